@@ -105,6 +105,12 @@ const definitions = {
     'precondition',
     f => `ERR condition not met: command ${f.operation}, ${f.command}; no command was applied`,
   ),
+  /** This and CONFLICT stay inside the cluster: the request is repeated until it succeeds or its time is up. */
+  LOCKED: define<{ key: string; isExclusive: boolean }>(
+    'precondition',
+    () => 'ERR the key is locked by a transaction',
+  ),
+  CONFLICT: define<{ why: string }>('precondition', f => `ERR the transaction must be repeated: ${f.why}`),
   OVERFLOW: define<{ what: string; words?: string }>(
     'precondition',
     f => `ERR ${f.words ?? 'increment or decrement would overflow'}: ${f.what}`,

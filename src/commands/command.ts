@@ -21,8 +21,8 @@ export interface Command {
   /** The number of arguments, including the key. */
   readonly arity: { readonly min: number; readonly max: number }
   /**
-   * Which arguments are keys. Several keys must be in one slot, unless `gather` or `across` defines how the command
-   * runs on several shards.
+   * Which arguments are keys. `gather`, `across` or transactions/spanning.ts defines how the command runs if they are in
+   * several shards.
    */
   readonly keys: KeyPositions
   /** For `keys: 'stored'`: returns the destination key, if an option names one. */
@@ -56,6 +56,13 @@ export interface Command {
    * can return it.
    */
   readonly takes?: boolean
+  /** Like `frees` and `takes`, for a command that carries other commands. */
+  readonly freesOf?: (args: readonly Bytes[]) => boolean
+  readonly takesOf?: (args: readonly Bytes[]) => boolean
+  /** True for a write that may be sent again without a session, because a duplicate does no harm. */
+  readonly isIdempotent?: true
+  /** True if the command may access keys that it does not declare. It may then meet any lock in its shard. */
+  readonly touchesAnyKey?: true
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean
   /** True if an argument packs many values. The value limit then applies to each of them, not to the argument. */
@@ -98,6 +105,11 @@ export interface Command {
    * error's facts are stored in the session. Changing those facts, even their wording, therefore needs a feature level.
    */
   readonly run: (keyspace: Keyspace, args: readonly Bytes[]) => Reply
+}
+
+/** Whether the operation only removes rows. */
+export function isFreeing(command: Command | undefined, args: readonly Bytes[]): boolean {
+  return command?.frees === true || command?.freesOf?.(args) === true
 }
 
 /** By default the first argument is the key, and the number of arguments follows from `usage`. */

@@ -1,7 +1,6 @@
-import { slotOf } from '../api/slot.ts'
 import { RoundhouseError } from '../errors.ts'
 import { largeLimits, limits } from '../keyspace/limits.ts'
-import { type Bytes, quote } from '../lib/bytes.ts'
+import type { Bytes } from '../lib/bytes.ts'
 import { nearest } from '../lib/nearest.ts'
 import { bitmapCommands } from './bitmaps/bitmaps.ts'
 import type { Command } from './command.ts'
@@ -18,11 +17,12 @@ import { redisStreamCommands } from './redis-streams/redis-streams.ts'
 import { serverCommands } from './server/server.ts'
 import { setCommands } from './sets/sets.ts'
 import { usesDatabase } from './shared/databases.ts'
-import { checkOneSlot } from './shared/one-slot.ts'
+import { checkOneSlot, maySpanShards } from './shared/one-slot.ts'
 import { keysOf } from './shared/scatter.ts'
 import { sortedSetCommands } from './sorted-sets/sorted-sets.ts'
 import { streamCommands } from './streams/streams.ts'
 import { stringCommands } from './strings/strings.ts'
+import { transactionCommands } from './transactions/commands.ts'
 
 /** All commands, by name. To add one, define it in the file of its data type and list it at the end of that file. */
 export const commands: CommandTable = new Map(
@@ -41,6 +41,7 @@ export const commands: CommandTable = new Map(
     ...geoCommands,
     ...streamCommands,
     ...groupCommands,
+    ...transactionCommands,
   ].map(command => [command.name, command]),
 )
 
@@ -56,6 +57,19 @@ export interface ParsedCall {
  * WRONG_ARITY, EMPTY_KEY, TOO_LARGE, INVALID_ARGUMENT, and whatever `check` throws.
  */
 export function parseCall(
+  name: string,
+  args: readonly Bytes[],
+  table: CommandTable = commands,
+  isChecked = false,
+  database = 0,
+): ParsedCall {
+  const parsed = parseSpanningCall(name, args, table, isChecked, database)
+  if (database === 0 && !isChecked) checkSlots(parsed, table)
+  return parsed
+}
+
+/** Like `parseCall`, but accepts keys in different slots if a transaction across shards can run the call. */
+export function parseSpanningCall(
   name: string,
   args: readonly Bytes[],
   table: CommandTable = commands,
@@ -86,37 +100,41 @@ export function parseCall(
     bytes += length
   }
   checkSize('command', bytes, limits.argumentBytesMax)
-  if (!isChecked) {
-    command.check?.(args, database)
-    if (keyArgs.length > 1 && database === 0 && command.gather === undefined && command.across === undefined)
-      for (const key of keyArgs.slice(1)) checkOneSlot(keyArgs[0]!, key)
+  if (!isChecked) command.check?.(args, database)
+  if (command.operations !== undefined) {
+    const maySpan = checkOperations(command.operations(args), table, database)
+    if (!maySpan && database === 0) checkSlots({ command, args }, table)
   }
-  if (command.operations !== undefined) checkOperations(args[0]!, command.operations(args), table, database)
   return { command, args }
 }
 
-/**
- * Each operation must be a valid call on keys in the slot of `key`. Throws CROSS_SHARD, and what `parseCall` throws.
- */
-function checkOperations(
-  key: Bytes,
-  operations: readonly Operation[],
-  table: CommandTable,
-  database: number,
-): void {
+/** Throws CROSS_SHARD if the call needs a transaction across shards. */
+export function checkSlots({ command, args }: ParsedCall, table: CommandTable): void {
+  if (command.operations !== undefined) {
+    for (const operation of command.operations(args))
+      for (const key of keysOf(table.get(operation.command)!, operation.args)) checkOneSlot(args[0]!, key)
+  } else if (command.keys !== 'first' && command.gather === undefined && command.across === undefined) {
+    const keys = keysOf(command, args)
+    for (const key of keys) checkOneSlot(keys[0]!, key)
+  }
+}
+
+/** Each operation must be a valid call on keys. Returns whether they may be in several shards. */
+function checkOperations(operations: readonly Operation[], table: CommandTable, database: number): boolean {
   if (operations.length > limits.operationsMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${operations.length} commands`,
       accepted: `at most ${limits.operationsMax}`,
     })
-  const slot = slotOf(key)
+  let maySpan = true
   for (const { command: name, args } of operations) {
-    const { command } = parseCall(name, args, table, false, database)
+    const { command } = parseSpanningCall(name, args, table, false, database)
+    maySpan &&= maySpanShards(command)
     const keys = keysOf(command, args)
     if (keys.length === 0 || command.operations !== undefined || command.mayBeAtomic === false)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `${name} in an atomic entry`,
-        accepted: 'commands on keys with one hash tag, STREAM.APPEND or STREAM.TRIM',
+        accepted: 'commands on keys, STREAM.APPEND or STREAM.TRIM',
       })
     if (database !== 0) {
       if (usesDatabase(command)) continue
@@ -125,13 +143,8 @@ function checkOperations(
         accepted: 'commands on keys; use database 0 to combine them with streams or geo objects',
       })
     }
-    for (const other of keys)
-      if (slotOf(other) !== slot)
-        throw new RoundhouseError('CROSS_SHARD', {
-          ...{ first: quote(key), firstSlot: slot },
-          ...{ other: quote(other), otherSlot: slotOf(other) },
-        })
   }
+  return maySpan
 }
 
 function checkSize(what: string, bytes: number, max: number): void {

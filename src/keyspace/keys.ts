@@ -69,6 +69,10 @@ export class Keys {
   private readRandom: Random | null = null
   /** Called with the header row of each key that the current entry writes, deletes or expires. `events` replaces the command's notifications. */
   onKey: (row: string, became: 'set' | 'delete' | 'expire', events?: string) => void = () => {}
+  /** Called before a key is accessed, while the shard has locks or a transaction runs. It throws LOCKED. */
+  onAccess: ((name: string) => void) | null = null
+  /** Whether a prepared transaction holds the key. Background work skips such a key instead of waiting. */
+  isLocked: (name: string) => boolean = () => false
   private lastName = ''
   private lastRow: string = prefixes.header
   /**
@@ -119,6 +123,11 @@ export class Keys {
     return this.entryRandom
   }
 
+  /** Replaces the source of random choices for the rest of the entry. */
+  useRandom(random: Random): void {
+    this.entryRandom = random
+  }
+
   /** The number of keys, including expired ones not yet swept. */
   get count(): number {
     return readCount(this.rows, systemRows.keys)
@@ -135,6 +144,7 @@ export class Keys {
 
   /** Returns the key's header, even if it has expired. Without `hasValue`, a string's value is omitted. */
   load(name: string, hasValue = true): Header | undefined {
+    this.onAccess?.(name)
     // Without the value a glance is safe: no other field is a view of the bytes, and only a string's header is long
     // enough to be truncated.
     const bytes = this.rows.get(this.rowOf(name), !hasValue)

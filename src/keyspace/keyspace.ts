@@ -192,13 +192,14 @@ export class Keyspace {
     return wasLive
   }
 
-  /** Deletes up to `keysMax` keys, including expired ones, and returns how many remain. */
+  /** Deletes up to `keysMax` keys, including expired ones but no locked ones, and returns how many remain. */
   deleteSome(keysMax: number): number {
     const { keys, rows } = this
     const found: (readonly [name: string, header: Header])[] = []
     for (const [row, bytes] of rows.range(prefixes.header, endOf(prefixes.header), true)) {
       if (found.length === keysMax) break
-      found.push([row.slice(prefixes.header.length), decodeHeader(bytes)])
+      const name = row.slice(prefixes.header.length)
+      if (!keys.isLocked(name)) found.push([name, decodeHeader(bytes)])
     }
     for (const [name, header] of found) keys.remove(name, header)
     return keys.count

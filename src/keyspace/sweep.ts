@@ -6,19 +6,18 @@ import type { Groups } from './groups/groups.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
 import { Stream } from './redis-streams/stream.ts'
-import { dueRange, endOf, type Header, numberKey, parseDueKey, prefixes, readNumberKey } from './rows/rows.ts'
+import {
+  dueRange,
+  elementPrefixes,
+  endOf,
+  type Header,
+  numberKey,
+  parseDueKey,
+  prefixes,
+  readNumberKey,
+} from './rows/rows.ts'
 import type { SessionTable } from './sessions.ts'
 import type { Hashes } from './types/hashes.ts'
-
-/** The namespaces whose rows belong to a generation. */
-const elementPrefixes = [
-  prefixes.field,
-  prefixes.fieldDue,
-  prefixes.element,
-  prefixes.node,
-  prefixes.streamEntry,
-  prefixes.streamGroup,
-]
 
 /**
  * Removes unreachable rows: expired keys, fields and sessions, and the elements of deleted collections and trimmed lists and streams.
@@ -79,6 +78,8 @@ export class Sweeper {
       // An earlier step may have removed this row along with its key.
       if (keys.rows.get(row) === undefined) continue
       const { dueMs, kind, name } = parseDueKey(row)
+      // A prepared transaction will run again at its own time, at which the key may not have expired.
+      if ((kind === 'key' || kind === 'fields') && keys.isLocked(name)) continue
       if (kind === 'session') swept += this.sessions.sweep(name, dueMs, keys.logNowMs, rowsMax - swept)
       else if (kind === 'group') swept += this.groups.sweep(name, dueMs)
       else if (kind === 'thing') {
@@ -114,6 +115,7 @@ export class Sweeper {
       for (garbage of rows.range(prefixes.garbage, endOf(prefixes.garbage), true)) break
       if (garbage === undefined) return swept
       const name = toLatin1(garbage[1])
+      if (this.keys.isLocked(name)) return swept
       const trimmed = name === '' ? undefined : this.keys.load(name)
       if (trimmed?.type === 'stream') swept += new Stream(this.keys, name, trimmed).sweep(rowsMax - swept)
       for (const [from, to] of this.garbageRanges(garbage[0].slice(1), trimmed, name !== '')) {

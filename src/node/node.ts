@@ -1,4 +1,5 @@
 import { thisRelease } from '../commands/machine/release.ts'
+import { stepsByName } from '../commands/transactions/commands.ts'
 import { hasCode, RoundhouseError } from '../errors.ts'
 import { Detector, defaultSettings } from '../gossip/detector.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -54,6 +55,7 @@ import { batchCommand } from './routing/write-batch.ts'
 import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
 import { Tracking } from './tracking/tracking.ts'
+import { Transactions } from './transactions/transactions.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
@@ -173,6 +175,7 @@ export class Node implements Service, PeerService {
           if (replica.group === metaGroup) this.controller.refresh()
           else {
             this.controller.progressed(replica)
+            this.router.shards.gate.progressed(replica)
             this.streams.progressed(replica)
             this.watches.progressed(replica)
             this.movements.progressed(replica)
@@ -342,6 +345,8 @@ export class Node implements Service, PeerService {
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
     intervals.every(lookIntervalMs, () => controller.tick())
     intervals.every(lookIntervalMs, () => this.router.shards.forwarded.review())
+    intervals.every(lookIntervalMs, () => this.router.shards.gate.review())
+    intervals.every(Transactions.reviewMs, () => this.router.transactions.review())
     intervals.every(options.cleanupIntervalMs, () => this.host.sweep())
     intervals.every(dueCheckMs, () => this.verifier.verifyDue())
     intervals.every(ClusterClock.tickMs, () => this.clusterClock.tick())
@@ -458,6 +463,7 @@ export class Node implements Service, PeerService {
     if (call.hops > 0 && call.command === deliverCommand) return Promise.resolve(this.channels.received(call))
     if (call.hops > 0 && call.command === partsCommand) return this.router.serveParts(call)
     if (call.hops > 0 && call.command === batchCommand) return this.router.shards.serveBatch(call)
+    if (call.hops > 0 && stepsByName.has(call.command)) return this.router.transactions.steps.serve(call)
     return executeOnNode(this, call) ?? this.router.execute(call)
   }
 
@@ -496,6 +502,7 @@ export class Node implements Service, PeerService {
       calls_refused: this.router.counters.refused,
       session_table_ratio: this.sessionPressure.usage.sessions,
       receipt_table_ratio: this.sessionPressure.usage.receipts,
+      ...this.router.transactions.stats(),
       stream_batches: this.streams.counters.batches,
       stream_records: this.streams.counters.records,
       stream_reads: this.streams.counters.reads,

@@ -23,6 +23,8 @@ export interface Call {
   /** The database of the keys (api/databases.ts). Absent: 0. */
   readonly database?: number | undefined
   readonly session: Session | null
+  /** The session belongs to this node, and the client cannot send the call again under it. */
+  readonly isSessionOwn?: true
   readonly read: 'linearizable' | 'stale'
   /** If false, a node that is not the leader returns NOT_LEADER instead of forwarding. */
   readonly forward: boolean

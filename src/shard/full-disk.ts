@@ -1,3 +1,4 @@
+import { isFreeing } from '../commands/command.ts'
 import { decodeEntry } from '../commands/machine/envelope.ts'
 import type { CommandTable } from '../commands/machine/machine.ts'
 import type { Entry, Message } from '../raft/types.ts'
@@ -18,7 +19,7 @@ function freesSpace({ kind, data }: Entry, table: CommandTable): boolean {
   if (kind !== 'normal') return false
   try {
     return decodeEntry(data).every(({ operations }) =>
-      operations.every(({ command }) => table.get(command)?.frees === true),
+      operations.every(({ command, args }) => isFreeing(table.get(command), args)),
     )
   } catch {
     return false

@@ -10,6 +10,7 @@ import {
 import { isError, RoundhouseError } from '../errors.ts'
 import { MovementRing } from '../keyspace/geo/movements.ts'
 import type { SessionUsage } from '../keyspace/sessions.ts'
+import type { Locks } from '../keyspace/transactions/locks.ts'
 import { ChangeRing } from '../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -229,6 +230,11 @@ export class Replica {
     const { lead } = this.raft
     if (lead === 0 || this.halted !== null) return null
     return this.nodeOf(lead)
+  }
+
+  /** The locks of prepared transactions, as of `revision`. */
+  get locks(): Locks {
+    return this.machine.locks
   }
 
   get logClockMs(): number {

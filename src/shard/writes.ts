@@ -1,4 +1,5 @@
 import type { Command, PrepareContext } from '../commands/command.ts'
+import { isFreeing } from '../commands/command.ts'
 import {
   type Envelope,
   encodeEnvelope,
@@ -161,7 +162,7 @@ export class Writes {
 
   /** Whether the write only deletes rows, which is allowed on a full disk. */
   private frees(write: Write): boolean {
-    return write.operations.every(({ command }) => this.options.table.get(command)?.frees === true)
+    return write.operations.every(({ command, args }) => isFreeing(this.options.table.get(command), args))
   }
 
   private noteProposed(index: number, writes: (Write | null)[]): void {

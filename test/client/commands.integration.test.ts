@@ -128,7 +128,7 @@ describe("the client's commands", () => {
     assert.deepEqual(await run('ZMPOP 2 six five MAX'), ['five', ['c', '7']])
     assert.equal(await run('SDIFFSTORE four one one'), 0)
     assert.equal(await run('EXISTS four'), 0)
-    await assert.rejects(run('SMOVE one two a'), /CROSSSLOT/)
+    assert.equal(await run('SMOVE one two a'), 1)
     await run('DEL one two three five')
   })
 

@@ -14,6 +14,7 @@ import {
   writeNumber,
 } from '../../keyspace/rows/rows.ts'
 import type { SessionUsage } from '../../keyspace/sessions.ts'
+import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -25,6 +26,8 @@ import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../shared/answer.ts'
 import { integerBytes } from '../shared/integer.ts'
+import { Participant } from '../transactions/participant.ts'
+import { isContention } from '../transactions/piece.ts'
 import { decodeEntry, type Envelope, type Operation } from './envelope.ts'
 import { KeyEvents } from './key-events.ts'
 
@@ -76,6 +79,7 @@ export class StateMachine {
   private readonly movements: MovementRing | null
   private readonly keyspace: Keyspace
   private readonly table: CommandTable
+  private readonly participant: Participant
   /** Raft index of the last entry applied. */
   private lastIndex = 0
   /** How far revisions are ahead of Raft indexes, because of batches and restores (keyspace/keys.ts). */
@@ -99,6 +103,7 @@ export class StateMachine {
     this.movements = movements
     this.keyspace = new Keyspace(this.rows)
     this.table = table
+    this.participant = new Participant(this.keyspace, this.rows, table, this.events)
     if (changes !== null)
       this.keyspace.keys.onKey = (row, kind, events) => this.events.note(row, kind, events)
     this.reload()
@@ -114,6 +119,7 @@ export class StateMachine {
     this.raised = readCount(this.rows, systemRows.raised)
     this.knownExpiry = undefined
     this.keyspace.geoObjects.reload()
+    this.participant.reload(this.revision)
     this.changes?.reset(this.revision)
     this.movements?.reset(this.revision)
   }
@@ -121,6 +127,10 @@ export class StateMachine {
   /** The revision of the last applied write. It increases with each write and is never below the Raft index. */
   get revision(): number {
     return this.lastIndex + this.raised
+  }
+
+  get locks(): Locks {
+    return this.participant.locks
   }
 
   /** Raft index of the last VERIFY entry applied by this instance, or 0. */
@@ -168,11 +178,12 @@ export class StateMachine {
     const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
     this.keyspace.beginEntry(revision, nowMs, term, envelope?.level)
     this.events.begin()
+    const isSweep = envelope?.operations[0]?.command === sweep.name
+    this.participant.begin(isSweep ? 'sweep' : 'entry')
     const applied: Applied =
       envelope === null
         ? { kind: 'replies', replies: [], revision, isDuplicate: false }
         : this.applyEnvelope(index, revision, envelope, nowMs)
-    const isSweep = envelope?.operations[0]?.command === sweep.name
     this.changes?.begin(revision, nowMs, isSweep, this.events)
     this.movements?.begin(revision, nowMs, isSweep)
     this.rows.commit(this.beforeCommit)
@@ -216,8 +227,12 @@ export class StateMachine {
         return { ...decodeResult(check.result), isDuplicate: true }
       case 'new': {
         const applied = this.run(keyspace, revision, commands, operations, isIndependent)
+        // The write will be proposed again under the same sequence.
+        if (applied.kind === 'refused' && isContention(applied.error)) return applied
         // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
-        const isTaken = level >= largeLimitsLevel && commands.some(({ takes }) => takes === true)
+        const isTaken =
+          level >= largeLimitsLevel &&
+          commands.some(({ takes, takesOf }, i) => takes === true || takesOf?.(operations[i]!.args) === true)
         const answer = encodeResult(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
         this.keyspace.sessions.keep(session, nowMs, level, answer)
         return applied
@@ -255,6 +270,7 @@ export class StateMachine {
         const reply = isIndependent
           ? this.runAlone(keyspace, command, operations[i]!.args)
           : command.run(keyspace, operations[i]!.args)
+        this.participant.checkUnlocked()
         this.events.applied(command, operations[i]!.args)
         // In a multi-operation entry, an unmet condition aborts the other operations.
         const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
@@ -273,7 +289,13 @@ export class StateMachine {
     } catch (error) {
       this.rows.discard()
       if (!isRejection(error)) throw error
-      return { kind: 'refused', error, operation: done, revision, isDuplicate: false }
+      return {
+        kind: 'refused',
+        error: this.participant.met ?? error,
+        operation: done,
+        revision,
+        isDuplicate: false,
+      }
     }
     return { kind: 'replies', replies, revision, isDuplicate: false }
   }
@@ -301,6 +323,7 @@ export class StateMachine {
     if (database !== 0) markDatabaseUsed(this.base, database)
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
+    this.participant.noteWrite(row, value)
     this.changes?.note(row, value, this.base)
     this.movements?.note(row, value, this.base)
   }
@@ -308,15 +331,16 @@ export class StateMachine {
   /**
    * Runs a read against the current state. `wallNowMs` is the leader's wall clock for a linearizable read (after
    * ReadIndex is confirmed and applied), or null for a stale one. Data that has expired by `nowMs` is hidden even if
-   * the log clock is behind.
+   * the log clock is behind. Only a stale read has a `nowMs`, and it ignores locks.
    */
   read(
     command: Command,
     args: readonly Bytes[],
-    { wallNowMs, nowMs = 0, database = 0 }: ReadOptions,
+    { wallNowMs, nowMs, database = 0 }: ReadOptions,
   ): ReadResult {
     assert(command.access === 'read', () => `${command.name} run as a read`)
-    this.keyspace.beginRead(this.revision, Math.max(this.clockMs, nowMs), wallNowMs)
+    this.keyspace.beginRead(this.revision, Math.max(this.clockMs, nowMs ?? 0), wallNowMs)
+    this.participant.begin(wallNowMs === null || nowMs !== undefined ? 'stale read' : 'read')
     const keyspace = this.keyspace.inDatabase(database)
     const result = this.answer(keyspace, command, args)
     return keyspace.clockWanted ? { kind: 'clock-wanted' } : result
@@ -324,10 +348,12 @@ export class StateMachine {
 
   private answer(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
     try {
-      return { kind: 'reply', reply: command.run(keyspace, args), revision: this.revision }
+      const reply = command.run(keyspace, args)
+      this.participant.checkUnlocked()
+      return { kind: 'reply', reply, revision: this.revision }
     } catch (error) {
       if (!isError(error)) throw error
-      return { kind: 'refused', error, revision: this.revision }
+      return { kind: 'refused', error: this.participant.met ?? error, revision: this.revision }
     }
   }
 

@@ -2,6 +2,7 @@ import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits, readLevel } from '../../keyspace/limits.ts'
+import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
@@ -14,8 +15,8 @@ import { scoreBytes } from './score.ts'
 
 /**
  * Plans a command whose keys are in several shards and that cannot be split by key. The values of all keys are read
- * concurrently into a scratch keyspace, the command runs there, and its destination is written in one entry. The reads
- * are not a snapshot: each key is read at some moment during the call. A pop runs on the first key that is not empty.
+ * concurrently into a scratch keyspace, the command runs there, and its destination is written in one entry. A pop
+ * runs on the first key that is not empty. The plan is atomic only inside a transaction (transactions/spanning.ts).
  */
 export function planAcross(command: Command, args: readonly Bytes[], shardCount: number): Plan {
   const shardOf = (key: Bytes) => shardOfSlot(slotOf(key), shardCount)
@@ -110,6 +111,8 @@ function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keysp
       const open = types.flatMap((reply, i): OpenRead[] => {
         assert(reply.kind === 'value', 'a type is a word')
         const type = toLatin1(reply.value)
+        // None of these commands reads a stream, but they must reject one.
+        if (type === 'stream') Stream.findOrCreate(scratch.keys, keys[i]!).save('')
         return Object.hasOwn(readers, type) ? [{ key: keys[i]!, type, cursor: zero }] : []
       })
       return read(open)

@@ -49,6 +49,7 @@ import type { RowStore } from './row-store.ts'
  *  'p' stream(8) partition(8)      start(8) end(8) timestamp ms(8) …, see partitions.ts
  *  'r' …                           receipts of single-use writes, see receipts.ts
  *  's' …                           sessions, see sessions.ts
+ *  't' 'u' …                       transactions across shards, see transactions/rows.ts
  *  'w' key                         a watched key that is missing, see absences.ts
  *  'x' generation(12) due(8) field –   a field's own expiry, in order within its hash
  *  'y' 'z' …                       the entries and groups of a stream key, see redis-streams/stream.ts
@@ -81,10 +82,22 @@ export const prefixes = {
   things: 'q',
   receipt: 'r',
   session: 's',
+  prepared: 't',
+  outcome: 'u',
   fieldDue: 'x',
   streamEntry: 'y',
   streamGroup: 'z',
 } as const
+
+/** The namespaces whose rows belong to a generation. */
+export const elementPrefixes = [
+  prefixes.field,
+  prefixes.fieldDue,
+  prefixes.element,
+  prefixes.node,
+  prefixes.streamEntry,
+  prefixes.streamGroup,
+]
 
 export const systemRows = {
   clock: prefixes.clock + 'clock',
@@ -96,6 +109,7 @@ export const systemRows = {
   groups: prefixes.clock + 'groups',
   groupGeneration: prefixes.clock + 'groupGeneration',
   streams: prefixes.clock + 'streams',
+  transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',

@@ -128,6 +128,7 @@ export class Partitions {
 
   /** Appends all `records` (record.ts) and returns the offset of the first. Throws NO_SUCH_STREAM. */
   append(id: PartitionId, key: Bytes, records: readonly Packed[]): number {
+    this.access(key)
     const { term, logNowMs } = this.keys
     const found = this.find(id) ?? this.create(id, key)
     const stamp = recordStamp(logNowMs, term)
@@ -153,6 +154,7 @@ export class Partitions {
     timesMs: readonly number[],
     records: readonly Bytes[],
   ): number {
+    this.access(key)
     checkCopiedOffset(at)
     const { term, logNowMs, revision, rows } = this.keys
     let found = this.find(id) ?? this.create(id, key)
@@ -173,6 +175,11 @@ export class Partitions {
     const end = at + records.length
     this.store(id, { ...found, end, timestampMs, chain: chained(found.chain, packed) })
     return end
+  }
+
+  /** A prepared append has promised its offset, so it locks the partition under its routing key. Throws LOCKED. */
+  private access(key: Bytes): void {
+    this.keys.onAccess?.(toLatin1(key))
   }
 
   /**
@@ -299,6 +306,7 @@ export class Partitions {
    * NOT_COMPACTED.
    */
   place(id: PartitionId, key: Bytes, at: number, records: readonly PlacedRecord[]): number {
+    this.access(key)
     const { term, logNowMs, revision, rows } = this.keys
     let found = this.find(id) ?? this.create(id, key)
     checkCopiedOffset(records.at(-1)!.offset)

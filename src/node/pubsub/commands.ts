@@ -9,7 +9,7 @@ import {
   parseBlockingPop,
 } from '../../api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
-import { commands, parseCall } from '../../commands/table.ts'
+import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall, type Service } from '../ports.ts'
@@ -36,7 +36,7 @@ export function executeOnNode(service: Ports, call: Call): Promise<CallResult> |
 /** Parses a blocking pop and validates all of its arguments, so that errors do not wait for an element. */
 export function checkedPop(name: string, args: readonly Bytes[], database = 0): BlockingPop {
   const pop = splitPop(name, args)
-  parseCall(pop.plain.command, pop.plain.args, commands, false, database)
+  parseSpanningCall(pop.plain.command, pop.plain.args, commands, false, database)
   return pop
 }
 
@@ -103,7 +103,7 @@ async function blockingRead(service: Ports, name: string, call: Call): Promise<C
       call,
       'wait with PubSub.WaitForElement, then send it without BLOCK and with a session',
     )
-  parseCall(name, call.args)
+  parseSpanningCall(name, call.args)
   const step = stepOf(call)
   const signal = call.signal ?? new AbortController().signal
   const started = await startRead(name, call.args, (command, args) =>

@@ -20,7 +20,7 @@ function isUnavailable(error: Error): boolean {
  * includes rejections by a node of an older release.
  */
 export function isRejectedEarly(error: Error): boolean {
-  return isUnavailable(error) || hasCode(error, 'QUARANTINED', 'UNKNOWN_COMMAND', 'LEVEL_TOO_LOW')
+  return isUnavailable(error) || hasCode(error, 'QUARANTINED', 'UNKNOWN_COMMAND', 'LEVEL_TOO_LOW', 'CONFLICT')
 }
 
 /** Errors after which nothing was appended, so a retry is safe. */

@@ -4,25 +4,28 @@ import type { Command, GatherPart, Plan, Reply } from '../../commands/command.ts
 import { planAcross } from '../../commands/shared/across.ts'
 import { checkDatabase, usesDatabase } from '../../commands/shared/databases.ts'
 import { argsOfPart, keysOf } from '../../commands/shared/scatter.ts'
-import { type ParsedCall, parseCall } from '../../commands/table.ts'
+import { checkSlots, type ParsedCall, parseCall, parseSpanningCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
 import { rejectEarlyDatabase } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
+import type { TransactionOptions } from '../transactions/steps.ts'
+import { Transactions } from '../transactions/transactions.ts'
 import { mayResend } from './failed-calls.ts'
 import { encodePart, type Part, partsCommand, readParts, serveParts } from './parts.ts'
-import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
+import { ShardCalls } from './shard-calls.ts'
 
 /**
- * Routes a call to its shards: key → slot → shard. A call with keys in several shards is scattered and its replies are
- * gathered. shard-calls.ts delivers each part to its leader.
+ * Routes a call to its shards: key → slot → shard. A call with keys in several shards becomes a transaction, or else is
+ * scattered and its replies are gathered. shard-calls.ts delivers each part to its leader.
  */
-export interface RouterOptions extends ShardCallsOptions {
+export interface RouterOptions extends TransactionOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalog: (command: Command, args: readonly Bytes[]) => Promise<CallResult>
   /** Overrides `callBytesMax`. */
@@ -49,15 +52,23 @@ export class Router {
   private inFlight = 0
   private inFlightBytes = 0
   readonly shards: ShardCalls
+  readonly transactions: Transactions
 
   constructor(options: RouterOptions) {
     this.options = options
     this.shards = new ShardCalls(options, this.counters)
+    this.transactions = new Transactions(options, this.shards)
   }
 
   /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. */
   async execute(call: Call): Promise<CallResult> {
-    const parsed = parseCall(call.command, call.args, this.options.commands, call.isChecked, call.database)
+    const parsed = parseSpanningCall(
+      call.command,
+      call.args,
+      this.options.commands,
+      call.isChecked,
+      call.database,
+    )
     checkSession(call)
     const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
@@ -130,6 +141,10 @@ export class Router {
     if (command.plan !== undefined)
       return this.follow(command, command.plan(args, shardCount, this.options.random), call)
     const keys = keysOf(command, args)
+    if (keys.length > 1 || command.operations !== undefined) {
+      if (this.isTransactional(command, call)) return this.runTransaction({ command, args }, call, shardCount)
+      checkSlots({ command, args }, this.options.commands)
+    }
     const slot = slotOf(keys[0]!)
     this.slotCalls[slot]!++
     const first = shardOfSlot(slot, shardCount)
@@ -151,6 +166,22 @@ export class Router {
       args: argsOfPart(command, args, positions),
     }))
     return this.scatter(command, args, call, parts)
+  }
+
+  /** Geo objects and restores are written shard by shard, and a stale read promises no single instant. */
+  private isTransactional(command: Command, call: Call): boolean {
+    if ((this.options.metadata()?.level ?? 1) < transactionLevel) return false
+    if (command.access === 'read' && (call.read === 'stale' || call.shards !== undefined)) return false
+    return command.redis !== undefined || command.operations !== undefined
+  }
+
+  private runTransaction(parsed: ParsedCall, call: Call, shardCount: number): Promise<CallResult> {
+    const split = this.transactions.splitOf(parsed)
+    for (const { command, args } of split.steps)
+      for (const key of keysOf(command, args)) this.slotCalls[slotOf(key)]!++
+    if (split.pieces.size > 1) return this.transactions.execute(parsed, call, split)
+    const [shard = shardOfSlot(slotOf(parsed.args[0]!), shardCount)] = split.pieces.keys()
+    return this.shards.run({ shard, ...parsed }, call)
   }
 
   /** A database other than 0 has one shard, which runs the whole call. */

@@ -4,7 +4,7 @@ import type { Operation } from '../../commands/machine/envelope.ts'
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { levelOf } from '../../commands/machine/release.ts'
 import { atomicReply } from '../../commands/server/atomic.ts'
-import { parseCall } from '../../commands/table.ts'
+import { parseSpanningCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.ts'
 import { largeLimitsLevel } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -15,6 +15,7 @@ import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
+import { LockGate } from '../transactions/lock-gate.ts'
 import type { Turn } from './call-order.ts'
 import type { ShardContext } from './context.ts'
 import { isRejectedEarly, isUnknown, isWithoutLeader, mayResend } from './failed-calls.ts'
@@ -72,11 +73,13 @@ export class ShardCalls {
   /** Writes proposed to local leaders, and those that failed to commit, by kind of error. */
   readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
   readonly forwarded: ForwardedCalls
+  readonly gate: LockGate
 
   constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
     this.options = options
     this.counters = counters
     const { clock, candidates, leaderTerm, nodeId } = options
+    this.gate = new LockGate(clock, options.commands)
     this.forwarded = new ForwardedCalls({
       ...{ clock, leaderTerm, isCutOff: shard => this.isCutOff(shard) },
       leaderOf: shard => (this.leadsHere(shard) ? nodeId : (candidates(shard)[0] ?? null)),
@@ -137,7 +140,7 @@ export class ShardCalls {
           // An earlier attempt may have been applied. An early rejection of this attempt does not change that.
           const isBehind = this.isBehind(error, located)
           const reported = unknown !== null && isRejectedEarly(error) ? unknown : error
-          if (!mayResend(error, isRead || call.session !== null) && !isBehind) throw reported
+          if (!mayResend(error, isRepeatable(located)) && !isBehind) throw reported
           if (!call.forward && !this.leadsHere(shard)) throw reported
           if (this.isCutOff(shard))
             throw isWithoutLeader(reported) ? new RoundhouseError('NO_LEADER', { shard }) : reported
@@ -250,7 +253,7 @@ export class ShardCalls {
     this.counters.forwarded++
     const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
     const answer = this.options.peers.execute(leader.address, call)
-    if (located.command.access !== 'read' && session === null) return answer
+    if (!isRepeatable(located)) return answer
     return this.forwarded.waitFor(answer, shard, leader.node, leader.likeliest)
   }
 
@@ -261,7 +264,7 @@ export class ShardCalls {
     if (shard >= (this.options.shardCount() ?? 0) || replica?.isLeader !== true)
       throw new RoundhouseError('HOP_LIMIT', { shard })
     const batch = decodeBatch(call).map(each => {
-      const { command, args } = parseCall(
+      const { command, args } = parseSpanningCall(
         each.command,
         each.args,
         this.options.commands,
@@ -293,13 +296,29 @@ export class ShardCalls {
           outcomes[i] = outcome
           if (--left === 0) resolve(outcomes)
         }
-        this.begin(replica, located, settle, () => firstRejected < i)
+        this.begin(replica, located, settle, () => firstRejected < i, located.call.order ?? batch)
       }
     })
   }
 
-  /** Submits the call to the local leader. */
+  /** Submits the call to the local replica, after any locks on its keys are released. Writes keep the order of their `line`. */
   private begin(
+    replica: Replica,
+    located: LocatedCall,
+    done: (outcome: Outcome) => void,
+    isWithdrawn?: () => boolean,
+    line: object | undefined = located.call.order,
+  ): void {
+    const settle = (outcome?: Outcome) => {
+      if (outcome !== undefined && !isError(outcome, 'LOCKED')) return done(outcome)
+      const submit = (next: typeof done) => this.submit(replica, located, next, isWithdrawn)
+      this.gate.enter(replica, { located, line, submit, done })
+    }
+    if (this.gate.isOpen(replica, located.command)) this.submit(replica, located, settle, isWithdrawn)
+    else settle()
+  }
+
+  private submit(
     replica: Replica,
     { command, args, call, deadline }: LocatedCall,
     done: (outcome: Outcome) => void,
@@ -343,6 +362,10 @@ export class ShardCalls {
     if (command.access === 'read' || !isError(error) || !proposalFailures.includes(error.kind)) return
     failures.set(error.kind, (failures.get(error.kind) ?? 0) + 1)
   }
+}
+
+function isRepeatable({ command, call }: LocatedCall): boolean {
+  return command.access === 'read' || call.session !== null || command.isIdempotent === true
 }
 
 interface Leader {

@@ -1,7 +1,7 @@
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
-import { commands, parseCall } from '../../commands/table.ts'
+import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { AtomicRequest, Append as WireAppend } from '../../gen/clusterpb/cluster.ts'
 import { AtomicResponse } from '../../gen/clusterpb/cluster.ts'
@@ -54,11 +54,11 @@ export async function readAtomic(
       throw new RoundhouseError('INVALID_ARGUMENT', { what: 'operation', accepted: 'a command or an append' })
   }
   const { command, args } = operations[0]!
-  const [key] = keysOf(parseCall(command, args, commands, false, database).command, args)
+  const [key] = keysOf(parseSpanningCall(command, args, commands, false, database).command, args)
   if (key === undefined)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${command} in an atomic entry`,
-      accepted: 'commands on keys with one hash tag',
+      accepted: 'commands on keys',
     })
   return { command: 'ATOMIC', args: atomicArgs(key, operations), database, session: readSession(request) }
 }

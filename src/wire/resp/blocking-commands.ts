@@ -1,7 +1,7 @@
 /** The blocking pops for Redis clients: command metadata, reply shapes and blocking of the connection. */
 import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
-import { commands, parseCall } from '../../commands/table.ts'
+import { commands, parseSpanningCall } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { firstReady, splitPop } from '../../node/pubsub/commands.ts'
 import { lengthCommands } from '../../node/pubsub/waiting-pops.ts'
@@ -43,7 +43,7 @@ const run =
     const { dispatcher, database } = conversation
     // Invalid arguments are reported now, not when an element arrives.
     dispatcher.find(plain.command, plain.args)
-    parseCall(plain.command, plain.args, commands, false, database)
+    parseSpanningCall(plain.command, plain.args, commands, false, database)
     const lengthOf = async (key: Bytes) => {
       const length = await dispatcher.execute(conversation, lengthCommands[type], [key])
       return length.kind === 'integer' ? Number(length.value) : 0

@@ -153,6 +153,7 @@ export class Dispatcher {
           sequence: sequence.sequence,
           ackedBelow: sequence.ackedBelow(),
         },
+        isSessionOwn: true,
         read: 'linearizable',
         forward: true,
         hops: 0,

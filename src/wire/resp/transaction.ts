@@ -1,7 +1,7 @@
 /**
- * MULTI/EXEC. The queued commands that have keys become one isolated entry on one slot, in which each succeeds or fails
- * individually. WATCH records revisions, which the entry checks first. Keyless commands (PUBLISH, CONFIG, DBSIZE) run
- * after the entry, except for a leading FLUSHALL, which runs before it.
+ * MULTI/EXEC. The queued commands that have keys become one isolated call (KEY.EXEC), in which each succeeds or fails
+ * individually. WATCH records revisions, which the call checks first. Keyless commands (PUBLISH, CONFIG, DBSIZE) run
+ * after the call, except for a leading FLUSHALL, which runs before it.
  */
 
 import type { Command } from '../../commands/command.ts'
@@ -10,8 +10,8 @@ import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../commands/server/exec.ts'
 import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
-import { parseCall, commands as table } from '../../commands/table.ts'
-import { hasCode, isError } from '../../errors.ts'
+import { parseSpanningCall, commands as table } from '../../commands/table.ts'
+import { hasCode } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { Conversation } from './conversation.ts'
@@ -64,7 +64,7 @@ export class Transaction {
     return queued
   }
 
-  /** Whether EXEC consists of one entry on one shard, which it submits at once: no cursor has to be resolved first. */
+  /** Whether EXEC consists of one call, which it submits at once: no cursor has to be resolved first. */
   get isOneEntry(): boolean {
     return (
       this.commands.length > 0 && this.commands.every(each => each.kind === 'keyed' && !isScan(each.name))
@@ -184,11 +184,10 @@ export class Transaction {
             args: await withPosition(conversation, name, args),
             answer: page => withCursor(conversation, name, args, page),
           })
-        parseCall(name, (scans.get(command) ?? command).args, table, false, command.database)
+        parseSpanningCall(name, (scans.get(command) ?? command).args, table, false, command.database)
         sound.push(command)
       } catch (error) {
-        // As in Redis, the error affects only this command. Keys in different slots fail the whole transaction.
-        if (isError(error, 'CROSS_SHARD')) throw error
+        // As in Redis, the error affects only this command.
         answers.set(command, { kind: 'error', text: dispatcher.errorText(error as Error) })
       }
     }

@@ -128,6 +128,10 @@ class Bench {
       halted: null,
       isLeader: false,
       raft: { term: 1 },
+      get appliedTerm(): number {
+        return this.raft.term
+      },
+      locks: { size: 0 },
       enqueueWrite: enqueue,
       enqueueRead: enqueue,
       ...replica,

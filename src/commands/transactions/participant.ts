@@ -1,0 +1,292 @@
+import { RoundhouseError } from '../../errors.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { Overlay } from '../../keyspace/rows/overlay.ts'
+import { prefixes, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { Locks } from '../../keyspace/transactions/locks.ts'
+import {
+  deadlineOf,
+  decodePrepared,
+  encodeOutcome,
+  encodePrepared,
+  outcomeIn,
+  type PreparedPiece,
+} from '../../keyspace/transactions/rows.ts'
+import { expiresWithin, Removals } from '../../keyspace/transactions/versions.ts'
+import { ByteReader } from '../../lib/byte-reader.ts'
+import { ByteWriter } from '../../lib/byte-writer.ts'
+import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
+import type { Reply } from '../command.ts'
+import type { KeyEvents } from '../machine/key-events.ts'
+import type { CommandTable } from '../machine/machine.ts'
+import { refusedReply } from '../server/exec.ts'
+import { done } from '../shared/replies.ts'
+import { type Commit, committedReply, type Finish, type Prepare, type Read, responseOf } from './messages.ts'
+import {
+  addLock,
+  encodeReplies,
+  isRejection,
+  isWriting,
+  type Piece,
+  PieceRunner,
+  readPiece,
+  writePiece,
+} from './piece.ts'
+
+const participants = new WeakMap<Keyspace, Participant>()
+
+/** Returns the participant of the state machine that owns the keyspace. */
+export function participantOf(keyspace: Keyspace): Participant {
+  const participant = participants.get(keyspace)
+  if (participant !== undefined) return participant
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: 'step of a transaction',
+    accepted: 'it alone, in database 0',
+  })
+}
+
+const headerCode = prefixes.header.charCodeAt(0)
+const preparedCode = prefixes.prepared.charCodeAt(0)
+
+/**
+ * A shard's side of two-phase commit. A transaction has one piece per shard, and one shard is its *home*.
+ *
+ * 1. PREPARE, at each other shard, runs the piece without applying it, locks the keys that it accessed, and stores it.
+ * 2. COMMIT, at home, applies the home piece and records the outcome. This entry is the commit point.
+ * 3. FINISH applies a stored piece, or drops it, and releases its locks.
+ *
+ * RESOLVE asks home for the outcome, and records an abort if there is none. Any node can therefore end a transaction,
+ * and the coordinator has no state that matters.
+ *
+ * Invariant: from PREPARE to FINISH, nothing changes a locked key and no linearizable read sees an exclusively locked
+ * one. The whole transaction therefore appears to happen at its commit point.
+ */
+export class Participant {
+  readonly locks = new Locks()
+  /** The LOCKED error that the current entry or read has met. It overrides whatever the command made of it. */
+  met: RoundhouseError | null = null
+  private readonly removals = new Removals()
+  private readonly keyspace: Keyspace
+  private readonly rows: Overlay
+  private readonly table: CommandTable
+  private readonly events: KeyEvents
+  private isEntry = false
+  private isSweep = false
+  private readonly checkAccess = (key: string) => {
+    if (!this.locks.keys.excludes(key, this.isEntry)) return
+    this.met = new RoundhouseError('LOCKED', { key, isExclusive: this.isEntry })
+    throw this.met
+  }
+
+  constructor(keyspace: Keyspace, rows: Overlay, table: CommandTable, events: KeyEvents) {
+    this.keyspace = keyspace
+    this.rows = rows
+    this.table = table
+    this.events = events
+    keyspace.keys.isLocked = key => this.locks.keys.has(key)
+    participants.set(keyspace, this)
+  }
+
+  // --- Calls from the state machine -------------------------------------------------------------------------------------
+
+  reload(revision: number): void {
+    this.locks.reload(this.rows)
+    this.removals.reset(revision)
+  }
+
+  /** Makes the next entry or read respect the locks. An entry waits for any lock, and a read for an exclusive one. */
+  begin(access: 'entry' | 'sweep' | 'read' | 'stale read'): void {
+    this.isSweep = access === 'sweep'
+    this.isEntry = this.isSweep || access === 'entry'
+    this.met = null
+    this.keyspace.keys.onAccess = this.locks.size === 0 || access === 'stale read' ? null : this.checkAccess
+  }
+
+  /** Throws LOCKED if a locked key was accessed since `begin`. */
+  checkUnlocked(): void {
+    if (this.met !== null) throw this.met
+  }
+
+  /** Follows a committed row. `value` is null for a deletion. */
+  noteWrite(row: string, value: Bytes | null): void {
+    const namespace = row.charCodeAt(0)
+    if (namespace === preparedCode) this.locks.note(row.slice(1), value)
+    else if (namespace === headerCode && (value === null || this.isSweep))
+      this.removals.note(row, this.keyspace.revision)
+  }
+
+  // --- The protocol -----------------------------------------------------------------------------------------------------
+
+  /** Responds with the piece's revision and replies, or with its rejection. Throws LOCKED, CONFLICT, OVERLOADED. */
+  prepare(request: Prepare): Reply {
+    const { id, home, step, isDry } = request
+    const held = this.preparedOf(id)
+    if (held !== undefined && held.step > step) throw conflict('a later step has been prepared')
+    const isRepeated = held?.step === step
+    // A duplicate must give the replies of the piece that is stored, so it runs at the same time.
+    const storedMs = isRepeated && held.writes.length > 0 ? readPiece(new ByteReader(held.writes)).timeMs : 0
+    const piece = this.timed(request.piece, storedMs)
+    for (const [key, isExclusive] of request.locks) this.locks.check(key, isExclusive, id)
+    const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece.timeMs)
+    let replies: Bytes
+    try {
+      replies = runner.runAll(piece)
+    } catch (error) {
+      return replyOf(error)
+    }
+    // The coordinator may already have reported the stored revision to home, so a duplicate must not change it.
+    if (isRepeated) return responseOf([held.revision], replies)
+    const locks = new Map(held?.locks)
+    for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
+    for (const [key, isExclusive] of runner.locks) addLock(locks, key, isExclusive && !isDry)
+    this.checkCapacity(locks.size)
+    const { revision } = this.keyspace
+    const writes = isDry ? emptyBytes : this.writesOf(piece)
+    this.rows.put(prefixes.prepared + id, encodePrepared({ home, revision, step, locks, writes }))
+    return responseOf([revision], replies)
+  }
+
+  /** Throws LOCKED, CONFLICT and the piece's rejection. None of them decides the outcome. */
+  commit(request: Commit): Reply {
+    const { id, note, expected, isDry, participants } = request
+    const outcome = outcomeIn(this.rows, id)
+    if (outcome?.isCommitted === true) return committedReply({ id, note, replies: emptyBytes })
+    // After the deadline an outcome may have been removed, and the log clock never goes back.
+    if (outcome !== undefined || this.isOver(id)) throw conflict('it was aborted')
+    const piece = this.timed(request.piece, 0)
+    const runner = this.guarded(isDry ? this.dryRunner() : this.runner(), id, isDry, piece.timeMs)
+    const replies = runner.runAll(piece)
+    if (expected.length > 0 && !equalBytes(replies, expected)) throw conflict('what it read has changed')
+    if (!isDry && [...runner.locks.values()].includes(true)) this.noteTransacted()
+    if (this.locks.holders.has(id)) this.rows.delete(prefixes.prepared + id)
+    this.rows.put(prefixes.outcome + id, encodeOutcome({ isCommitted: true, participants }))
+    return committedReply({ id, note, replies: expected.length > 0 ? emptyBytes : replies })
+  }
+
+  /**
+   * Cannot fail. The piece runs at its own time, with its own seed, on keys that have not changed, so it does what it did
+   * in PREPARE. The one exception is an append to a stream that was deleted meanwhile, which is dropped with the stream.
+   */
+  finish({ id, verdict, revision }: Finish): Reply {
+    const held = this.preparedOf(id)
+    if (held === undefined || (verdict === 'release' && held.revision !== revision)) return done
+    // A duplicate of PREPARE that arrives after FINISH has another revision, so it is never applied.
+    if (verdict === 'commit' && held.revision === revision && held.writes.length > 0) {
+      const piece = readPiece(new ByteReader(held.writes))
+      const runner = this.runner()
+      for (const operation of piece.operations) runner.run(piece, operation)
+      this.noteTransacted()
+    }
+    this.rows.delete(prefixes.prepared + id)
+    return done
+  }
+
+  /** Responds with the log clock, whether the outcome may have been removed, and the outcome. */
+  resolve(id: string): Reply {
+    const row = prefixes.outcome + id
+    const known = this.rows.get(row)
+    const outcome = known ?? encodeOutcome({ isCommitted: false, participants: new Map() })
+    const isOver = this.isOver(id)
+    // Recording the abort keeps a slow coordinator from committing after a participant has dropped its piece.
+    if (known === undefined && !isOver) this.rows.put(row, outcome)
+    return responseOf([this.keyspace.keys.logNowMs, known === undefined && isOver ? 1 : 0], outcome)
+  }
+
+  /** The caller has checked that no participant still needs these outcomes. */
+  forget(ids: readonly string[]): Reply {
+    for (const id of ids) if (this.isOver(id)) this.rows.delete(prefixes.outcome + id)
+    return done
+  }
+
+  /**
+   * Runs a piece without locking. Responds with its time, the log clock, whether any of its keys may have changed since
+   * the given state, and its replies; or with its rejection. Throws LOCKED, CONFLICT.
+   */
+  read(request: Read): Reply {
+    const { id, sinceRevision, sinceMs, isDry: isLastOnly } = request
+    const { rows } = this
+    const { logNowMs, nowMs } = this.keyspace.keys
+    const piece = this.timed(request.piece, 0)
+    const runner = this.guarded(this.dryRunner(), id, true, piece.timeMs)
+    try {
+      const replies = isLastOnly
+        ? encodeReplies(piece.operations.map(operation => runner.run(piece, operation)).slice(-1))
+        : runner.runAll(piece)
+      const isChanged = [...runner.locks.keys()].some(
+        key =>
+          this.removals.lastChange(rows, key) > sinceRevision || expiresWithin(rows, key, sinceMs, nowMs),
+      )
+      return responseOf([piece.timeMs, logNowMs, isChanged ? 1 : 0], replies)
+    } catch (error) {
+      return replyOf(error)
+    }
+  }
+
+  private preparedOf(id: string): PreparedPiece | undefined {
+    return this.locks.holders.has(id) ? decodePrepared(this.rows.get(prefixes.prepared + id)!) : undefined
+  }
+
+  private isOver(id: string): boolean {
+    return this.keyspace.keys.logNowMs > deadlineOf(id)
+  }
+
+  private timed(piece: Piece, storedMs: number): Piece {
+    return piece.timeMs === 0 ? { ...piece, timeMs: storedMs || this.keyspace.nowMs } : piece
+  }
+
+  private runner(): PieceRunner {
+    return new PieceRunner(this.keyspace, this.rows, this.table, this.events)
+  }
+
+  private dryRunner(): PieceRunner {
+    const { revision, nowMs, level } = this.keyspace
+    return PieceRunner.dry(this.rows, this.table, this.isEntry ? revision : revision + 1, nowMs, level)
+  }
+
+  /** Makes the runner respect the locks of other transactions and, if `timeMs` is given, the shard's clock. */
+  private guarded(runner: PieceRunner, id: string, isDry: boolean, timeMs: number | null): PieceRunner {
+    const { rows } = this
+    const { keys } = this.keyspace
+    const { logNowMs, nowMs } = keys
+    runner.onLock = (key, isExclusive, isFirst) => {
+      this.locks.check(key, isExclusive && !isDry, id)
+      if (!isFirst || timeMs === null) return
+      // As for any read, an expiry must be committed before it is reported (keyspace/keys.ts).
+      if (expiresWithin(rows, key, logNowMs, nowMs)) keys.clockWanted = true
+      // Other clients see this key expire by the log clock. At its own time, the piece would disagree with them.
+      else if (expiresWithin(rows, key, Math.min(timeMs, logNowMs), Math.max(timeMs, logNowMs)))
+        throw conflict('a key has expired')
+    }
+    return runner
+  }
+
+  /** Encodes what FINISH runs. Guards have passed and conditions are met, so the operations can be independent. */
+  private writesOf(piece: Piece): Bytes {
+    const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
+    if (operations.length === 0) return emptyBytes
+    const writer = new ByteWriter()
+    writePiece(writer, { ...piece, isIndependent: true, operations })
+    return writer.finish()
+  }
+
+  private checkCapacity(keys: number): void {
+    const { preparedMax, lockedKeysMax } = transactionLimits
+    if (this.locks.size >= preparedMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'prepared transactions in a shard', max: preparedMax })
+    if (this.locks.keys.size + keys > lockedKeysMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'locked keys in a shard', max: lockedKeysMax })
+  }
+
+  private noteTransacted(): void {
+    writeCount(this.rows, systemRows.transacted, this.keyspace.revision)
+  }
+}
+
+export function conflict(why: string): RoundhouseError {
+  return new RoundhouseError('CONFLICT', { why })
+}
+
+function replyOf(error: unknown): Reply {
+  if (!isRejection(error) || error.code === 'UNSUPPORTED_ENTRY') throw error
+  return refusedReply(error)
+}

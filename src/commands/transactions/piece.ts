@@ -1,0 +1,217 @@
+import { isError, RoundhouseError } from '../../errors.ts'
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { Overlay } from '../../keyspace/rows/overlay.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
+import { ByteReader } from '../../lib/byte-reader.ts'
+import { ByteWriter } from '../../lib/byte-writer.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { Prng } from '../../lib/prng.ts'
+import type { Command, Reply } from '../command.ts'
+import type { Operation } from '../machine/envelope.ts'
+import type { KeyEvents } from '../machine/key-events.ts'
+import type { CommandTable } from '../machine/machine.ts'
+import { readReply, writeReply } from '../machine/reply-codec.ts'
+import { refusedReply } from '../server/exec.ts'
+import { keysOf } from '../shared/scatter.ts'
+
+/**
+ * The part of a transaction that runs on one shard. It carries its own time and random seed, so it gives the same
+ * replies whenever and wherever it runs on the same values.
+ *
+ * ```
+ *  varint time · varint seed · independent(1) · varint count · each: varint position · sized command · varint count ·
+ *  each argument sized
+ * ```
+ */
+export interface Piece {
+  /** In ms since 1970. With 0, the shard uses its own clock when it first runs the piece. */
+  readonly timeMs: number
+  readonly seed: number
+  /** A rejected operation does not fail the piece, unless it is a guard (server/exec.ts). */
+  readonly isIndependent: boolean
+  readonly operations: readonly PieceOperation[]
+}
+
+/** The arguments are those of the call: `Command.prepare` is applied with the piece's time. */
+export interface PieceOperation extends Operation {
+  /** The operation's index in the whole transaction. */
+  readonly position: number
+}
+
+export const emptyPiece: Piece = { timeMs: 0, seed: 0, isIndependent: true, operations: [] }
+
+export function writePiece(writer: ByteWriter, { timeMs, seed, isIndependent, operations }: Piece): void {
+  writer.varint(timeMs)
+  writer.varint(seed)
+  writer.byte(isIndependent ? 1 : 0)
+  writer.varint(operations.length)
+  for (const { position, command, args } of operations) {
+    writer.varint(position)
+    writer.sizedLatin1(command)
+    writer.varint(args.length)
+    for (const arg of args) writer.sized(arg)
+  }
+}
+
+/** Throws Malformed. */
+export function readPiece(reader: ByteReader): Piece {
+  const timeMs = reader.varint()
+  const seed = reader.varint()
+  const isIndependent = reader.byte() !== 0
+  const operations: PieceOperation[] = []
+  for (let left = reader.count(); left > 0; left--) {
+    const position = reader.varint()
+    const command = reader.name()
+    const args = new Array<Bytes>(reader.count())
+    for (let i = 0; i < args.length; i++) args[i] = reader.sized()
+    operations.push({ position, command, args })
+  }
+  return { timeMs, seed, isIndependent, operations }
+}
+
+/** The encoding is canonical, so two runs gave the same replies if these bytes are equal. */
+export function encodeReplies(replies: readonly Reply[]): Bytes {
+  const writer = new ByteWriter()
+  for (const reply of replies) writeReply(writer, reply)
+  return writer.finish()
+}
+
+export function decodeReplies(bytes: Bytes): Reply[] {
+  const reader = new ByteReader(bytes)
+  const replies: Reply[] = []
+  while (!reader.isAtEnd) replies.push(readReply(reader))
+  return replies
+}
+
+/** Guards are writes only because they must be in an entry. */
+export function isWriting({ access, isGuard }: Command): boolean {
+  return access === 'write' && isGuard !== true
+}
+
+/** Adds the locks that the declared keys of the operations need to `locks`. */
+export function addLocksOf(
+  operations: readonly Operation[],
+  table: CommandTable,
+  locks = new Map<string, boolean>(),
+): Map<string, boolean> {
+  for (const { command: name, args } of operations) {
+    const command = table.get(name)!
+    for (const key of keysOf(command, args)) addLock(locks, toLatin1(key), isWriting(command))
+  }
+  return locks
+}
+
+export function addLock(locks: Map<string, boolean>, key: string, isExclusive: boolean): void {
+  if (isExclusive || !locks.has(key)) locks.set(key, isExclusive)
+}
+
+/** True for the errors that ask for another attempt. They are never the result of a command, and no session stores them. */
+export function isContention(error: unknown): boolean {
+  return isError(error, 'LOCKED') || isError(error, 'CONFLICT')
+}
+
+/** True for an error that is the result of a command. A storage error is local to one replica, which must stop. */
+export function isRejection(error: unknown): error is RoundhouseError {
+  return isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED' && !isContention(error)
+}
+
+/** Runs the operations of pieces on a keyspace and records the keys that they access. */
+export class PieceRunner {
+  /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
+  onLock: (key: string, isExclusive: boolean, isFirst: boolean) => void = () => {}
+  private readonly accessed = new Map<string, boolean>()
+  private readonly keyspace: Keyspace
+  private readonly rows: Overlay
+  private readonly table: CommandTable
+  private readonly events: KeyEvents | null
+
+  constructor(keyspace: Keyspace, rows: Overlay, table: CommandTable, events: KeyEvents | null) {
+    this.keyspace = keyspace
+    this.rows = rows
+    this.table = table
+    this.events = events
+  }
+
+  /**
+   * Returns a runner whose writes never reach `base`. No collection in `base` may have been created at `revision`,
+   * because the revision names the rows of new collections.
+   */
+  static dry(
+    base: RowStore,
+    table: CommandTable,
+    revision: number,
+    nowMs: number,
+    level: number,
+  ): PieceRunner {
+    const rows = new Overlay(base)
+    const keyspace = new Keyspace(rows)
+    keyspace.beginEntry(revision, nowMs, 0, level)
+    return new PieceRunner(keyspace, rows, table, null)
+  }
+
+  /** The locks that keep the replies so far valid. */
+  get locks(): KeyLocks {
+    return this.accessed
+  }
+
+  /** Returns the encoded replies. Throws the rejection that fails the piece, and what `onLock` throws. */
+  runAll(piece: Piece): Bytes {
+    const writer = new ByteWriter()
+    for (const operation of piece.operations) {
+      writeReply(writer, this.run(piece, operation))
+      // The margin covers the framing of a reply that a single command may return.
+      if (writer.written > limits.replyBytesMax + 512 * 1024)
+        throw new RoundhouseError('REPLY_TOO_LARGE', {
+          max: limits.replyBytesMax,
+          hint: 'read less in one transaction',
+        })
+    }
+    return writer.finish()
+  }
+
+  run(piece: Omit<Piece, 'operations'>, operation: PieceOperation): Reply {
+    const command = this.table.get(operation.command)
+    if (command === undefined)
+      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
+    const { keys } = this.keyspace
+    const { logNowMs, onAccess } = keys
+    const isExclusive = isWriting(command)
+    // The timestamps of a partition's records must never decrease, and they are in no reply.
+    if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
+    // Each operation has its own seed, so that omitting the reads does not change the writes.
+    const random = new Prng(piece.seed + operation.position)
+    keys.useRandom(random)
+    keys.onAccess = key => this.access(key, isExclusive)
+    this.rows.mark()
+    try {
+      const args = command.prepare?.(operation.args, { wallMs: piece.timeMs, random }) ?? operation.args
+      const reply = command.run(this.keyspace, args)
+      if (!piece.isIndependent) checkCondition(reply, operation)
+      this.events?.applied(command, args)
+      return reply
+    } catch (error) {
+      if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error
+      this.rows.discardToMark()
+      this.events?.refused()
+      return refusedReply(error)
+    } finally {
+      keys.logNowMs = logNowMs
+      keys.onAccess = onAccess
+    }
+  }
+
+  private access(key: string, isExclusive: boolean): void {
+    const held = this.accessed.get(key)
+    if (held === true || held === isExclusive) return
+    this.onLock(key, isExclusive, held === undefined)
+    this.accessed.set(key, isExclusive)
+  }
+}
+
+/** In ATOMIC, an unmet condition such as that of SET NX fails the whole transaction. Throws CONDITION_NOT_MET. */
+export function checkCondition(reply: Reply, { position, command }: PieceOperation): void {
+  if (reply.kind === 'success' && !reply.success && reply.integer === undefined)
+    throw new RoundhouseError('CONDITION_NOT_MET', { operation: position + 1, command })
+}

@@ -1,0 +1,164 @@
+/**
+ * Runs a command whose keys are in several shards as a sequence of commands that each stay in one. An interactive
+ * transaction makes the sequence atomic. Each sequence checks everything that can fail before its first write.
+ */
+import { RoundhouseError } from '../../errors.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import type { GatherPart, Plan, Reply } from '../command.ts'
+import type { Operation } from '../machine/envelope.ts'
+import { operationsOf } from '../server/atomic.ts'
+import { rejectionIn } from '../server/exec.ts'
+import { planAcross } from '../shared/across.ts'
+import { checkOneSlot } from '../shared/one-slot.ts'
+import { rejectNoSuchKey } from '../shared/refusals.ts'
+import { count, done, nil } from '../shared/replies.ts'
+import { argsOfPart, keysOf } from '../shared/scatter.ts'
+import { keysByShard, type Step } from './split.ts'
+import { dumpKey, putKey } from './transfer.ts'
+
+export interface Request extends Operation {
+  /** A read of one key whose reply may be too long to repeat at commit. */
+  readonly mayBeLong?: true
+}
+
+/** Yields requests and receives their replies. */
+export type Sequence<Result = Reply> = Generator<Request, Result, Reply>
+
+/** The sequence throws the command's rejection. */
+export function sequenceOf(step: Step, shardCount: number): Sequence {
+  const { command, args } = step
+  const [source, destination] = args as [Bytes, Bytes]
+  if (command.gather !== undefined) return scatter(step, command.name, shardCount)
+  if (command.across !== undefined) return follow(planAcross(command, args, shardCount), command.name)
+  switch (command.name) {
+    case 'MSETNX':
+      return setIfAllMissing(step, shardCount)
+    case 'RENAME':
+    case 'RENAMENX':
+      return rename(source, destination, command.name === 'RENAME')
+    case 'COPY':
+      return copy(source, destination, args.slice(2).some(isWord('REPLACE')))
+    case 'RPOPLPUSH':
+      return moveElement(source, destination, 'RPOP', 'LPUSH')
+    case 'LMOVE': {
+      const [from, to] = args.slice(2).map(isWord('LEFT'))
+      return moveElement(source, destination, from ? 'LPOP' : 'RPOP', to ? 'LPUSH' : 'RPUSH')
+    }
+    case 'SMOVE':
+      return moveMember(source, destination, args[2]!)
+    default:
+      return rejectSpan(keysOf(command, args))
+  }
+}
+
+function rejectSpan(keys: readonly Bytes[]): never {
+  for (const key of keys) checkOneSlot(keys[0]!, key)
+  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'keys', accepted: 'keys with one hash tag' })
+}
+
+const isWord = (word: string) => (arg: Bytes) => toLatin1(arg).toUpperCase() === word
+
+function* send(request: Request): Sequence {
+  const reply = yield request
+  const rejection = rejectionIn(reply)
+  if (rejection !== undefined) throw rejection
+  return reply
+}
+
+const call = (command: string, ...args: Bytes[]) => send({ command, args })
+
+const isZero = (reply: Reply) => reply.kind === 'count' && Number(reply.count) === 0
+
+/** Returns whether the key exists. Throws WRONG_TYPE. */
+function* exists(key: Bytes, wanted?: string): Sequence<boolean> {
+  const reply = yield* call('TYPE', key)
+  const actual = reply.kind === 'value' ? toLatin1(reply.value) : 'none'
+  if (actual === 'none') return false
+  if (wanted !== undefined && actual !== wanted) throw new RoundhouseError('WRONG_TYPE', { actual, wanted })
+  return true
+}
+
+function* scatter(step: Step, name: string, shardCount: number): Sequence {
+  const { command, args } = step
+  const parts: GatherPart[] = []
+  for (const positions of keysByShard(step, shardCount).values())
+    parts.push({
+      positions,
+      reply: yield* send({ command: name, args: argsOfPart(command, args, positions) }),
+    })
+  return command.gather?.(parts, args) ?? done
+}
+
+function* setIfAllMissing(step: Step, shardCount: number): Sequence {
+  const keys = keysOf(step.command, step.args)
+  for (const positions of keysByShard(step, shardCount).values())
+    if (!isZero(yield* send({ command: 'EXISTS', args: positions.map(at => keys[at]!) }))) return count(0)
+  yield* scatter(step, 'MSET', shardCount)
+  return count(1)
+}
+
+function* put(key: Bytes, event: string, dumped?: Reply): Sequence {
+  return yield* call(putKey.name, key, fromLatin1(event), ...(dumped?.kind === 'value' ? [dumped.value] : []))
+}
+
+const dump = (key: Bytes) => send({ command: dumpKey.name, args: [key], mayBeLong: true })
+
+function* rename(from: Bytes, to: Bytes, mayReplace: boolean): Sequence {
+  if (!(yield* exists(from))) rejectNoSuchKey(from)
+  if (!mayReplace && (yield* exists(to))) return count(0)
+  const dumped = yield* dump(from)
+  yield* put(to, 'rename_to', dumped)
+  yield* put(from, 'rename_from')
+  return mayReplace ? done : count(1)
+}
+
+function* copy(from: Bytes, to: Bytes, mayReplace: boolean): Sequence {
+  if (!(yield* exists(from)) || (!mayReplace && (yield* exists(to)))) return count(0)
+  yield* put(to, 'copy_to', yield* dump(from))
+  return count(1)
+}
+
+function* moveElement(source: Bytes, destination: Bytes, pop: string, push: string): Sequence {
+  if (!(yield* exists(source, 'list'))) return nil
+  yield* exists(destination, 'list')
+  const popped = yield* call(pop, source)
+  if (popped.kind === 'value') yield* call(push, destination, popped.value)
+  return popped
+}
+
+function* moveMember(source: Bytes, destination: Bytes, member: Bytes): Sequence {
+  if (!(yield* exists(source))) return count(0)
+  yield* exists(destination, 'set')
+  if (isZero(yield* call('SREM', source, member))) return count(0)
+  yield* call('SADD', destination, member)
+  return count(1)
+}
+
+/** An even number, so that no pair of score and member is divided. */
+const elementArgumentsMax = 20_000
+
+function* follow(plan: Plan, name: string): Sequence {
+  let step: Plan | Reply = plan
+  while ('ask' in step) {
+    const replies: Reply[] = []
+    for (const { command = name, args } of step.ask) {
+      if (command === 'ATOMIC') replies.push(yield* store(operationsOf(args)))
+      else replies.push(yield* send({ command, args, ...(isValueRead(command) ? { mayBeLong: true } : {}) }))
+    }
+    step = step.next(replies)
+  }
+  return step
+}
+
+const isValueRead = (command: string) => /^(GET|LRANGE|[HSZ]SCAN)$/.test(command)
+
+function* store(operations: readonly Operation[]): Sequence {
+  for (const { command, args } of operations) {
+    let at = 1
+    do {
+      yield* send({ command, args: [args[0]!, ...args.slice(at, at + elementArgumentsMax)] })
+      at += elementArgumentsMax
+    } while (at < args.length)
+  }
+  return done
+}

@@ -1,0 +1,83 @@
+/** Splits a transaction without data flow between shards into one piece per shard, and combines the pieces' replies. */
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Command, Reply } from '../command.ts'
+import { refusedReply, rejectionIn } from '../server/exec.ts'
+import { argsOfPart, keysOf } from '../shared/scatter.ts'
+import { isRejection, type PieceOperation } from './piece.ts'
+
+export interface Step {
+  readonly command: Command
+  readonly args: readonly Bytes[]
+}
+
+/** Returns the positions of a call's keys, by shard. */
+export function keysByShard({ command, args }: Step, shardCount: number): Map<number, number[]> {
+  const byShard = new Map<number, number[]>()
+  for (const [position, key] of keysOf(command, args).entries()) {
+    const shard = shardOfSlot(slotOf(key), shardCount)
+    const positions = byShard.get(shard)
+    if (positions === undefined) byShard.set(shard, [position])
+    else positions.push(position)
+  }
+  return byShard
+}
+
+/** One shard's part of a step: its index in that shard's piece, and the positions of its keys. */
+interface Part {
+  readonly shard: number
+  readonly index: number
+  readonly positions: readonly number[]
+}
+
+export class Split {
+  /** The operations of each shard, in ascending order of shards. */
+  readonly pieces: ReadonlyMap<number, readonly PieceOperation[]>
+  /** True if a step carries data from one shard to another. The pieces then only tell which shards are involved. */
+  readonly hasDataFlow: boolean
+  readonly steps: readonly Step[]
+  private readonly parts: readonly (readonly Part[])[]
+
+  constructor(steps: readonly Step[], shardCount: number) {
+    const pieces = new Map<number, PieceOperation[]>()
+    let hasDataFlow = false
+    this.steps = steps
+    this.parts = steps.map((step, position) => {
+      const { command } = step
+      const byShard = keysByShard(step, shardCount)
+      const isDivided = byShard.size > 1 && command.gather !== undefined
+      hasDataFlow ||= byShard.size > 1 && !isDivided
+      return [...byShard].map(([shard, positions]) => {
+        const operations = pieces.get(shard) ?? []
+        pieces.set(shard, operations)
+        const args = isDivided ? argsOfPart(command, step.args, positions) : step.args
+        return { shard, index: operations.push({ command: command.name, args, position }) - 1, positions }
+      })
+    })
+    this.pieces = new Map([...pieces].sort(([a], [b]) => a - b))
+    this.hasDataFlow = hasDataFlow
+  }
+
+  /** The highest shard. It is the same for every attempt, and it is last in the order in which locks are taken. */
+  get home(): number {
+    return [...this.pieces.keys()].at(-1)!
+  }
+
+  /** Returns one reply per step, given the replies of each piece. */
+  combine(replies: ReadonlyMap<number, readonly Reply[]>): Reply[] {
+    return this.steps.map(({ command, args }, i) => {
+      const parts = this.parts[i]!.map(({ shard, index, positions }) => ({
+        positions,
+        reply: replies.get(shard)![index]!,
+      }))
+      if (parts.length === 1) return parts[0]!.reply
+      const rejected = parts.find(({ reply }) => rejectionIn(reply) !== undefined)
+      try {
+        return rejected?.reply ?? command.gather!(parts, args)
+      } catch (error) {
+        if (!isRejection(error)) throw error
+        return refusedReply(error)
+      }
+    })
+  }
+}

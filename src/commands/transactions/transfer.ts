@@ -1,0 +1,105 @@
+/**
+ * Carries a key of any type from one shard to another, for RENAME and COPY. These commands appear only inside pieces.
+ *
+ * ```
+ *  sized header · each element row: prefix(1) · sized row key after the generation · sized value
+ * ```
+ */
+import { RoundhouseError } from '../../errors.ts'
+import type { Keys } from '../../keyspace/keys.ts'
+import { limits } from '../../keyspace/limits.ts'
+import {
+  decodeHeader,
+  dueKey,
+  elementPrefixes,
+  emptyRow,
+  encodeHeader,
+  endOf,
+  type Header,
+  numberKey,
+  prefixes,
+} from '../../keyspace/rows/rows.ts'
+import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { ByteReader } from '../../lib/byte-reader.ts'
+import { ByteWriter } from '../../lib/byte-writer.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { read, write } from '../command.ts'
+import { done, nil } from '../shared/replies.ts'
+
+export const dumpKey = read({
+  name: 'TXN.DUMP',
+  summary: 'Returns the rows of a key',
+  usage: 'key',
+  since: transactionLevel,
+  isInternal: true,
+  run({ keys }, [key]) {
+    const header = keys.find(toLatin1(key!))
+    return header === undefined ? nil : { kind: 'value', value: dump(keys, header) }
+  },
+})
+
+export const putKey = write({
+  name: 'TXN.PUT',
+  summary: 'Replaces a key with dumped rows, or deletes it',
+  usage: 'key event [rows]',
+  events: args => toLatin1(args[1]!),
+  since: transactionLevel,
+  isInternal: true,
+  run({ keys }, [key, , dumped]) {
+    const name = toLatin1(key!)
+    keys.clear(name)
+    if (dumped !== undefined) load(keys, name, dumped)
+    return done
+  },
+})
+
+/** Throws INVALID_ARGUMENT if the key is too large. */
+function dump(keys: Keys, header: Header): Bytes {
+  const writer = new ByteWriter()
+  // Without the revision, equal values have equal dumps.
+  writer.sized(encodeHeader({ ...header, revision: 0 }))
+  if (header.type === 'string') return writer.finish()
+  let rows = 0
+  // A stream's garbage rows tell the sweep which of its other rows are obsolete.
+  for (const prefix of header.type === 'stream' ? [...elementPrefixes, prefixes.garbage] : elementPrefixes) {
+    const start = prefix + header.generation
+    // A trimmed list may still have rows outside its range.
+    const [from, to] =
+      header.type === 'list' && prefix === prefixes.element
+        ? [start + numberKey(header.head), start + numberKey(header.tail)]
+        : [start, endOf(start)]
+    for (const [row, value] of keys.rows.range(from, to)) {
+      writer.byte(prefix.charCodeAt(0))
+      writer.sizedLatin1(row.slice(start.length))
+      writer.sized(value)
+      if (++rows > keys.limits.rowsVisitedMax || writer.written > limits.callBytesMax)
+        throw new RoundhouseError('INVALID_ARGUMENT', {
+          what: 'move of a large key to another shard',
+          accepted: `at most ${keys.limits.rowsVisitedMax} elements and ${limits.callBytesMax} bytes, or keys with one hash tag`,
+        })
+    }
+  }
+  return writer.finish()
+}
+
+function load(keys: Keys, name: string, dumped: Bytes): void {
+  const reader = new ByteReader(dumped)
+  let header = decodeHeader(reader.sized())
+  const { expiresAtMs } = header
+  if (header.type !== 'string') {
+    const generation = keys.birth()
+    // Decoding derives the fields that contain the generation.
+    header = decodeHeader(encodeHeader({ ...header, generation }))
+    while (!reader.isAtEnd) {
+      const row = String.fromCharCode(reader.byte()) + generation + toLatin1(reader.sized())
+      const value = reader.sized()
+      const isTrimMarker = row[0] === prefixes.garbage && value.length > 0
+      // A view would retain the whole entry for as long as the row is in memory.
+      keys.rows.put(row, isTrimMarker ? fromLatin1(name) : value.slice())
+    }
+    if (header.type === 'hash' && header.fieldsDueMs !== 0)
+      keys.rows.put(dueKey(header.fieldsDueMs, 'fields', name), emptyRow)
+  }
+  header.expiresAtMs = null
+  keys.store(name, keys.create(header), expiresAtMs)
+}

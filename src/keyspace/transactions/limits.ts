@@ -1,0 +1,20 @@
+/** Limits of transactions across shards. Shards enforce the first two while applying, so changing them needs a feature level. */
+export const transactionLimits = {
+  /** Prepared pieces per shard. */
+  preparedMax: 20_000,
+  /** Locked keys per shard. */
+  lockedKeysMax: 250_000,
+  /** The commands of an interactive transaction. MULTI and ATOMIC have `limits.operationsMax`. */
+  operationsMax: 10_000,
+  /** One shard's commands, with the replies that they must repeat: one maximum-size call and its framing. */
+  pieceBytesMax: 9 * 1024 * 1024,
+  /** An attempt must commit within this time. Home retains its outcome for at least as long. */
+  attemptMs: 30_000,
+  /** A leader that has seen a piece for this long assumes that its coordinator is gone. */
+  abandonedMs: 2_000,
+  /** The interval between removals of old outcomes. */
+  forgetMs: 5_000,
+}
+
+/** The feature level that introduced transactions across shards. */
+export const transactionLevel = 4

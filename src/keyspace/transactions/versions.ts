@@ -1,0 +1,50 @@
+/** Tells whether a key has changed since an earlier state of its shard. */
+import type { RowStore } from '../rows/row-store.ts'
+import { decodeHeader, numberKey, prefixes, revisionOfHeader } from '../rows/rows.ts'
+
+const buckets = 512
+
+/**
+ * A deleted key has no revision, and a sweep removes hash fields without changing one. This table holds the revision of
+ * the last such removal for each hash bucket of keys. It is not replicated and may overstate, so only reads may use it.
+ */
+export class Removals {
+  private readonly revisions = new Float64Array(buckets)
+
+  /** Nothing is known about removals up to this revision. */
+  reset(revision: number): void {
+    this.revisions.fill(revision)
+  }
+
+  /** `row` is the key's header row. */
+  note(row: string, revision: number): void {
+    this.revisions[bucketOf(row)] = revision
+  }
+
+  /** Returns a revision at or above the key's last change. */
+  lastChange(rows: RowStore, name: string): number {
+    const row = prefixes.header + name
+    const header = rows.get(row, true)
+    return Math.max(header === undefined ? 0 : revisionOfHeader(header), this.revisions[bucketOf(row)]!)
+  }
+}
+
+/** Keys differ mostly at their ends, so a long key is not hashed in full. */
+function bucketOf(row: string): number {
+  let hash = row.length
+  for (let i = Math.max(0, row.length - 16); i < row.length; i++) hash = (hash * 31 + row.charCodeAt(i)) | 0
+  return hash & (buckets - 1)
+}
+
+/** Whether the key, or one of its fields, expires after `afterMs` and no later than `untilMs`. */
+export function expiresWithin(rows: RowStore, name: string, afterMs: number, untilMs: number): boolean {
+  const bytes = afterMs < untilMs ? rows.get(prefixes.header + name) : undefined
+  if (bytes === undefined) return false
+  const header = decodeHeader(bytes, false)
+  const { expiresAtMs } = header
+  if (expiresAtMs !== null && expiresAtMs > afterMs && expiresAtMs <= untilMs) return true
+  if (header.type !== 'hash' || header.expiringFields === 0) return false
+  const prefix = prefixes.fieldDue + header.generation
+  for (const _ of rows.range(prefix + numberKey(afterMs + 1), prefix + numberKey(untilMs + 1))) return true
+  return false
+}

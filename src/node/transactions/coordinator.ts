@@ -1,0 +1,370 @@
+import type { Reply } from '../../commands/command.ts'
+import { refusedReply } from '../../commands/server/exec.ts'
+import { nil } from '../../commands/shared/replies.ts'
+import { committedIn, unwrapCommitted } from '../../commands/transactions/messages.ts'
+import { conflict } from '../../commands/transactions/participant.ts'
+import {
+  addLocksOf,
+  decodeReplies,
+  emptyPiece,
+  encodeReplies,
+  isRejection,
+  isWriting,
+  type Piece,
+} from '../../commands/transactions/piece.ts'
+import type { Split } from '../../commands/transactions/split.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
+import type { CallResult, Session } from '../ports.ts'
+import { isUnknown } from '../routing/failed-calls.ts'
+import { Attempt, type Progress, type ShardPiece, type Stage } from './attempt.ts'
+import { RecentWrites } from './recent-writes.ts'
+import { readSnapshot } from './snapshot.ts'
+import { Rejected, type Steps } from './steps.ts'
+import { type Trial, TrialRun, usableReplica } from './trial.ts'
+
+export interface SplitRun {
+  readonly split: Split
+  readonly isIndependent: boolean
+  readonly session: Session | null
+  /** The caller may send the transaction again, so its session must store the result, even a rejection. */
+  readonly isRetried: boolean
+  /** The session stores the replies in full. */
+  readonly takes: boolean
+  readonly deadline: number
+}
+
+export interface SplitResult {
+  /** Null if the transaction was applied but its replies were too long for the session to store. */
+  readonly replies: readonly Reply[] | null
+  readonly revision: number
+}
+
+/** It may run several times, so it must have no effects other than its calls. A RoundhouseError that it throws is its result. */
+export type Body = (trial: Trial) => Reply | Promise<Reply>
+
+export interface BodyRun {
+  readonly body: Body
+  /** The session of a caller that may send the transaction again, and the shard that checks it. */
+  readonly retried: { readonly session: Session; readonly home: number } | null
+  readonly deadline: number
+}
+
+/** The locks that an interactive transaction takes before its trial, by shard. */
+type Footprint = Map<number, Map<string, boolean>>
+
+/** How long a trial waits for a local replica to reach a known revision before it reads at the leader. */
+const catchUpMsMax = 20
+const pauseMsMax = 100
+/** The attempts of an interactive transaction before it locks its keys first. */
+const optimisticAttemptsMax = 2
+
+/** Drives transactions across shards until they commit, are rejected, or run out of time. */
+export class Coordinator {
+  /** Awaited between the steps of the protocol. Tests stop the coordinator here. */
+  onStage: (stage: Stage) => void | Promise<void> = () => {}
+  readonly recent = new RecentWrites()
+  readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
+  private readonly steps: Steps
+
+  constructor(steps: Steps) {
+    this.steps = steps
+  }
+
+  // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
+
+  /** Reads without locks. Returns null if the keys keep changing. */
+  async readSplit({ split, isIndependent, deadline }: SplitRun): Promise<SplitResult | null> {
+    const progress = this.progressOf(deadline)
+    const replies = await readSnapshot(this.steps, progress, this.piecesOf(split, isIndependent)).catch(
+      error => {
+        throw error instanceof Rejected ? error.error : error
+      },
+    )
+    if (replies === null) {
+      this.counters.lockingReads++
+      return null
+    }
+    checkTotal(replies)
+    return { replies: combine(split, replies), revision: Math.max(...progress.revisions.values()) }
+  }
+
+  runSplit(run: SplitRun): Promise<SplitResult> {
+    const progress = this.progressOf(run.deadline)
+    return this.repeat(progress, async () => {
+      const attempt = new Attempt(this.steps, progress, run.split.home)
+      try {
+        return await this.attemptSplit(run, attempt)
+      } catch (error) {
+        if (!(error instanceof Rejected)) throw error
+        attempt.abandon()
+        const retried = run.isRetried && run.session !== null && { session: run.session, home: attempt.home }
+        const stored = await this.reject(error.error, retried || null, progress)
+        return stored && storedResultOf(run.split, stored)
+      } finally {
+        attempt.abandon()
+      }
+    })
+  }
+
+  private async attemptSplit(run: SplitRun, attempt: Attempt): Promise<SplitResult | null> {
+    const { split, session, takes } = run
+    const pieces = this.piecesOf(split, run.isIndependent)
+    const others = pieces.slice(0, -1)
+    const frees = this.frees(pieces)
+    const replies = await attempt
+      .prepare(others, { step: 1, mayWait: true, isDry: false, frees })
+      .catch(definite)
+    try {
+      checkTotal(replies)
+    } catch (error) {
+      throw new Rejected(error as RoundhouseError)
+    }
+    const shards = others.map(({ shard }) => shard)
+    const value = run.isRetried ? Buffer.concat(shards.map(shard => replies.get(shard)!)) : null
+    const isStored = value !== null && (takes || value.length <= limits.sessionReplyBytesMax)
+    const note = isStored ? encodeReplies([{ kind: 'value', value }]) : emptyBytes
+    const { piece } = pieces.at(-1)!
+    // Home is the highest shard, so it may wait without breaking the order of locking.
+    const request = { piece, mayWait: true, isDry: false, frees, takes, expected: emptyBytes, note }
+    const result = await attempt.commit(request, shards, session)
+    if (result === null) return null
+    const committed = committedIn(result.reply)
+    if (committed?.id !== attempt.id) return storedResultOf(split, result)
+    // A read whose reply was lost can simply be repeated.
+    if (committed.replies.length === 0 && pieces.every(each => this.writesOf(each.piece).length === 0))
+      return null
+    this.noteCommitted(attempt, pieces, result.revision)
+    const all =
+      committed.replies.length === 0 ? null : combine(split, replies.set(attempt.home, committed.replies))
+    return { replies: all, revision: result.revision }
+  }
+
+  private piecesOf(split: Split, isIndependent: boolean): ShardPiece[] {
+    const seed = this.steps.options.random.below(2 ** 32)
+    return [...split.pieces].map(([shard, operations]) => ({
+      shard,
+      piece: { timeMs: 0, seed, isIndependent, operations },
+    }))
+  }
+
+  // --- Interactive transactions -----------------------------------------------------------------------------------------
+
+  /**
+   * Runs the body as a trial and commits its commands if every leader repeats their replies. After a conflict it locks
+   * all keys that the trials so far have used before it runs the body again, so that it cannot starve.
+   */
+  runBody(run: BodyRun): Promise<CallResult> {
+    const progress = this.progressOf(run.deadline)
+    const footprint: Footprint = new Map()
+    let isLocking = false
+    return this.repeat(progress, async count => {
+      let attempt: Attempt | null = null
+      const begin = (shards: Iterable<number>) => {
+        attempt ??= new Attempt(this.steps, progress, run.retried?.home ?? Math.max(...shards))
+        return attempt
+      }
+      try {
+        const holder = (isLocking || count >= optimisticAttemptsMax) && footprint.size > 0
+        if (holder) await this.lock(begin(footprint.keys()), footprint)
+        if (count > 0) await this.catchUp(progress)
+        const trial = new TrialRun(this.steps, this.recent, progress, holder ? begin([]).id : null)
+        const result = await this.tryBody(run.body, trial, footprint)
+        return await this.commitTrial(run, trial, result, progress, begin, holder)
+      } catch (error) {
+        // A locked key means that other nodes compete for these keys. Stale replies only mean that a replica lags.
+        isLocking ||= hasCode(error, 'CONFLICT')
+        if (!(error instanceof Rejected)) throw error
+        ;(attempt as Attempt | null)?.abandon()
+        const stored = await this.reject(error.error, run.retried, progress)
+        return stored && { ...stored, reply: unwrapCommitted(stored.reply) }
+      } finally {
+        ;(attempt as Attempt | null)?.abandon()
+      }
+    })
+  }
+
+  private async lock(attempt: Attempt, footprint: Footprint): Promise<void> {
+    const pieces = [...footprint].map(([shard, locks]) => ({ shard, piece: emptyPiece, locks }))
+    const options = { step: 0, mayWait: true, isDry: false, frees: true } as const
+    await attempt.prepare(pieces.sort(byShard), options).catch(definite)
+  }
+
+  private async catchUp({ revisions }: Progress): Promise<void> {
+    const { clock } = this.steps.options
+    const isBehind = ([shard, revision]: readonly [number, number]) =>
+      (usableReplica(this.steps, shard)?.revision ?? revision) < revision
+    const untilMs = clock.now() + catchUpMsMax
+    while ([...revisions].some(isBehind) && clock.now() < untilMs) await sleep(clock, 1)
+  }
+
+  private async tryBody(body: Body, trial: TrialRun, footprint: Footprint): Promise<Reply | RoundhouseError> {
+    let result: Reply | RoundhouseError
+    try {
+      result = await body(trial)
+    } catch (error) {
+      if (trial.failure === null && !isRejection(error)) throw error
+      result = error as RoundhouseError
+    }
+    for (const [shard, { operations }] of trial.pieces)
+      footprint.set(shard, addLocksOf(operations, this.steps.options.commands, footprint.get(shard)))
+    if (trial.failure !== null) definite(trial.failure)
+    return result
+  }
+
+  /** An error is validated like a reply, because the trial may have read a state that never existed. */
+  private async commitTrial(
+    { retried }: BodyRun,
+    trial: TrialRun,
+    result: Reply | RoundhouseError,
+    progress: Progress,
+    begin: (shards: Iterable<number>) => Attempt,
+    isLocked: boolean,
+  ): Promise<CallResult | null> {
+    const isDry = result instanceof Error
+    const tried = [...trial.pieces].map(([shard, each]) => ({ shard, piece: each.pieceOf(each.operations) }))
+    const pieces = tried.sort(byShard)
+    const isRepeated = (replies: ReadonlyMap<number, Bytes>) =>
+      [...replies].every(([shard, bytes]) => equalBytes(bytes, trial.pieces.get(shard)!.expected))
+    const isReadOnly = isDry || [...trial.pieces.values()].every(({ writes }) => writes.length === 0)
+    if (isReadOnly && retried === null && !isLocked) {
+      const replies = await readSnapshot(this.steps, progress, pieces)
+      if (replies === null) throw conflict('what it read keeps changing')
+      if (!isRepeated(replies)) return null
+      if (isDry) throw result
+      return { reply: result, revision: Math.max(0, ...progress.revisions.values()), lagMs: 0 }
+    }
+    const attempt = begin(trial.pieces.keys())
+    const others = pieces.filter(({ shard }) => shard !== attempt.home)
+    const frees = isDry || this.frees(pieces)
+    const replies = await attempt.prepare(others, { step: 1, mayWait: false, isDry, frees }).catch(definite)
+    if (!isRepeated(replies)) return null
+    const own = trial.pieces.get(attempt.home)
+    const request = {
+      piece: own?.pieceOf(own.operations) ?? emptyPiece,
+      mayWait: !isLocked && others.every(({ shard }) => shard < attempt.home),
+      isDry,
+      frees,
+      takes: true,
+      expected: own?.expected ?? emptyBytes,
+      note: retried === null ? emptyBytes : noteOf(result),
+    }
+    const shards = others.map(({ shard }) => shard)
+    const stored = await attempt.commit(request, shards, retried?.session ?? null)
+    if (stored === null) return null
+    if (committedIn(stored.reply)?.id !== attempt.id)
+      return { ...stored, reply: unwrapCommitted(stored.reply) }
+    if (isDry) throw result
+    this.noteCommitted(attempt, pieces, stored.revision)
+    return { ...stored, reply: result }
+  }
+
+  // --- Both ---------------------------------------------------------------------------------------------------------------
+
+  /**
+   * Reports a rejection. If the caller may have sent the transaction before, the session decides: an earlier attempt may
+   * have committed, which can be the very reason for the rejection, and one that is still running must not commit later.
+   */
+  private reject(
+    error: RoundhouseError,
+    retried: BodyRun['retried'],
+    progress: Progress,
+  ): Promise<CallResult | null> {
+    if (retried === null) throw error
+    const flags = { mayWait: false, isDry: true, frees: true, takes: true }
+    const request = { ...flags, piece: emptyPiece, expected: emptyBytes, note: noteOf(error) }
+    return new Attempt(this.steps, progress, retried.home).commit(request, [], retried.session)
+  }
+
+  /** Repeats an attempt that returns null or throws CONFLICT. */
+  private async repeat<Result>(
+    progress: Progress,
+    attempt: (count: number) => Promise<Result | null>,
+  ): Promise<Result> {
+    const { clock, random } = this.steps.options
+    for (let count = 0; ; count++) {
+      try {
+        const result = await attempt(count)
+        if (result !== null) return result
+      } catch (error) {
+        if (!hasCode(error, 'CONFLICT')) throw error
+      }
+      this.counters.conflicts++
+      const pauseMs = count < optimisticAttemptsMax ? 0 : Math.min(pauseMsMax, 2 ** count) * random.next()
+      if (clock.now() + pauseMs >= progress.deadline)
+        throw new RoundhouseError('NOT_READY', {
+          why: 'the transaction timed out waiting for other transactions',
+        })
+      if (pauseMs > 0) await sleep(clock, pauseMs)
+    }
+  }
+
+  private progressOf(deadline: number): Progress {
+    return { deadline, homeClockMs: 0, revisions: new Map(), onStage: this.onStage }
+  }
+
+  private frees(pieces: readonly ShardPiece[]): boolean {
+    return pieces.every(({ piece }) =>
+      this.writesOf(piece).every(({ command }) => this.steps.options.commands.get(command)!.frees === true),
+    )
+  }
+
+  private writesOf({ operations }: Piece): Piece['operations'] {
+    return operations.filter(({ command }) => isWriting(this.steps.options.commands.get(command)!))
+  }
+
+  private noteCommitted(
+    { id, home, prepared }: Attempt,
+    pieces: readonly ShardPiece[],
+    committed: number,
+  ): void {
+    this.counters.committed++
+    for (const { shard, piece } of pieces) {
+      const operations = this.writesOf(piece)
+      if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
+      const revision = shard === home ? committed : prepared.get(shard)!
+      const timeMs = piece.timeMs || this.steps.timeMs
+      this.recent.add(shard, { id, revision, piece: { ...piece, timeMs, isIndependent: true, operations } })
+    }
+  }
+}
+
+const byShard = (a: ShardPiece, b: ShardPiece) => a.shard - b.shard
+
+/** Before COMMIT is sent, nothing can have been applied, whatever became of a request. */
+function definite(error: Error): never {
+  throw isUnknown(error) ? conflict(error.message) : error
+}
+
+/** Encodes a result for `unwrapCommitted`. */
+function noteOf(result: Reply | RoundhouseError): Bytes {
+  return encodeReplies(result instanceof Error ? [nil, refusedReply(result)] : [result])
+}
+
+/** Throws REPLY_TOO_LARGE. The margin covers the framing of a reply that is within the limit. */
+function checkTotal(replies: ReadonlyMap<number, Bytes>): void {
+  const bytes = [...replies.values()].reduce((sum, { length }) => sum + length, 0)
+  if (bytes > limits.replyBytesMax + 512 * 1024)
+    throw new RoundhouseError('REPLY_TOO_LARGE', {
+      max: limits.replyBytesMax,
+      hint: 'ask for fewer keys at once',
+    })
+}
+
+function combine(split: Split, replies: ReadonlyMap<number, Bytes>): Reply[] {
+  return split.combine(new Map([...replies].map(([shard, bytes]) => [shard, decodeReplies(bytes)])))
+}
+
+/** Rebuilds the result of an earlier attempt from its session. Throws its rejection. */
+function storedResultOf(split: Split, { reply, revision }: CallResult): SplitResult {
+  const own = committedIn(reply)?.replies ?? emptyBytes
+  const others = unwrapCommitted(reply)
+  if (others.kind !== 'value' || own.length === 0) return { replies: null, revision }
+  const all = [...decodeReplies(others.value), ...decodeReplies(own)]
+  const replies = new Map([...split.pieces].map(([shard, { length }]) => [shard, all.splice(0, length)]))
+  // A caller that reuses a sequence number for another transaction gets no replies of that one.
+  const isSame = all.length === 0 && replies.get(split.home)!.length === split.pieces.get(split.home)!.length
+  return { replies: isSame ? split.combine(replies) : null, revision }
+}

@@ -1,0 +1,354 @@
+import type { Command } from '../../commands/command.ts'
+import type { CommandTable } from '../../commands/machine/machine.ts'
+import type { Outcome } from '../../commands/machine/packed-calls.ts'
+import { commit, finish, prepare, readPiece, stepsByName } from '../../commands/transactions/commands.ts'
+import {
+  decodeCommit,
+  decodeFinish,
+  decodePrepare,
+  decodeRead,
+} from '../../commands/transactions/messages.ts'
+import { conflict } from '../../commands/transactions/participant.ts'
+import { addLock, addLocksOf } from '../../commands/transactions/piece.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { KeyClaims } from '../../keyspace/transactions/locks.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Clock } from '../../lib/clock.ts'
+import type { Replica } from '../../shard/replica.ts'
+import { isUnknown, mayResend } from '../routing/failed-calls.ts'
+import type { LocatedCall } from '../routing/located-call.ts'
+
+/** A request at the leader, from its arrival until it is settled. */
+export interface GatedCall {
+  readonly located: LocatedCall
+  /** Writes that share this object must be applied in their order of arrival. */
+  readonly line: object | undefined
+  /** Hands the request to the replica. It may be called again after a LOCKED outcome. */
+  readonly submit: (settle: (outcome: Outcome) => void) => void
+  readonly done: (outcome: Outcome) => void
+}
+
+interface Needs {
+  readonly locks: Map<string, boolean>
+  /** The transaction that the request belongs to, or ''. */
+  readonly id: string
+  readonly mayWait: boolean
+  readonly touchesAnyKey: boolean
+}
+
+interface Waiter extends GatedCall, Needs {
+  readonly arrival: number
+  readonly term: number
+  readonly isRead: boolean
+  /** For a command on all keys: the transactions that it still waits for, once they are known. */
+  awaited: readonly string[] | null
+}
+
+/**
+ * Makes requests wait at the leader for locked keys, in order of arrival.
+ *
+ * Safety does not depend on the gate, because the state machine rejects every access to a locked key. The gate provides
+ * fairness, by holding new requests behind those that wait for the same key. It also keeps the order of pipelines: a
+ * write that may be rejected as LOCKED is the only one of its line in the log.
+ */
+export class LockGate {
+  private readonly clock: Clock
+  private readonly table: CommandTable
+  /** Only shards with requests in the gate have a queue. */
+  private readonly queues = new Map<Replica, ShardQueue>()
+  readonly counters = { waits: 0 }
+
+  constructor(clock: Clock, table: CommandTable) {
+    this.clock = clock
+    this.table = table
+  }
+
+  /** True if the request can go straight to the replica. If it meets a lock all the same, pass it to `enter`. */
+  isOpen(replica: Replica, command: Command): boolean {
+    // A follower serves only reads that meet no lock.
+    if (!replica.isLeader) return true
+    if (command.isInternal === true || replica.locks.size > 0 || !isCaughtUp(replica)) return false
+    return this.queues.size === 0 || !this.queues.has(replica)
+  }
+
+  enter(replica: Replica, call: GatedCall): void {
+    const queue = this.queues.get(replica) ?? new ShardQueue(replica, this.clock, this.table, this.counters)
+    this.queues.set(replica, queue)
+    queue.enter(call)
+  }
+
+  /** Called when the replica has applied entries. */
+  progressed(replica: Replica): void {
+    if (this.queues.size > 0) this.queues.get(replica)?.advanceSoon()
+  }
+
+  /** Fails the requests that are out of time or have lost their leader. Must be called every few ticks. */
+  review(): void {
+    for (const [replica, queue] of this.queues) {
+      queue.advance()
+      if (queue.isIdle) this.queues.delete(replica)
+    }
+  }
+}
+
+/** A new leader may have prepared pieces in its log that it has not applied yet. */
+const isCaughtUp = (replica: Replica) => replica.appliedTerm === replica.raft.term
+
+class ShardQueue {
+  private waiting: Waiter[] = []
+  private readonly replica: Replica
+  private readonly clock: Clock
+  private readonly table: CommandTable
+  private readonly counters: LockGate['counters']
+  /** The keys of the waiting requests. */
+  private wanted = new KeyClaims<Waiter>()
+  /** The keys of the PREPAREs in flight, and of the reads in flight that have had to wait. */
+  private readonly claimed = new KeyClaims<Waiter>()
+  /** For each line, the write that the others wait behind and the number of those others. */
+  private readonly lines = new Map<object, { head: Waiter | null; behind: number }>()
+  /** Transactions whose FINISH is in flight. A write that is proposed now follows it in the log. */
+  private readonly finishing = new Set<string>()
+  private inFlight = 0
+  /** PREPAREs in flight that may lock keys which they do not declare. */
+  private unpredictable = 0
+  /** A PREPARE with an unknown outcome may be in the log up to this index. */
+  private doubtfulIndex = 0
+  private arrivals = 0
+  private isAdvanceDue = false
+
+  constructor(replica: Replica, clock: Clock, table: CommandTable, counters: LockGate['counters']) {
+    this.replica = replica
+    this.clock = clock
+    this.table = table
+    this.counters = counters
+  }
+
+  get isIdle(): boolean {
+    return this.inFlight + this.waiting.length === 0 && !(this.replica.isLeader && this.isInDoubt)
+  }
+
+  private get isInDoubt(): boolean {
+    return this.replica.appliedIndex < this.doubtfulIndex
+  }
+
+  enter(call: GatedCall): void {
+    if (call.located.command === finish) this.finish(call)
+    else this.admit(call)
+  }
+
+  private admit(call: GatedCall): void {
+    const { command, args } = call.located
+    const isRead = command.access === 'read'
+    const { database = 0 } = call.located.call
+    const waiter: Waiter = {
+      ...call,
+      // Only database 0 has locks.
+      ...(database === 0 ? needsOf(command, args, this.table) : noNeeds),
+      line: isRead ? undefined : call.line,
+      arrival: ++this.arrivals,
+      term: this.replica.raft.term,
+      isRead,
+      awaited: null,
+    }
+    const line = waiter.line && this.lines.get(waiter.line)
+    if (line !== undefined) {
+      line.behind++
+      this.waiting.push(waiter)
+    } else if (!this.isBlocked(waiter)) this.submit(waiter, false)
+    else if (waiter.mayWait) {
+      this.counters.waits++
+      this.wait(waiter)
+    } else waiter.done(conflict('a key is locked'))
+  }
+
+  private finish({ located, submit, done }: GatedCall): void {
+    const { id } = decodeFinish(located.args)
+    this.finishing.add(id)
+    this.inFlight++
+    submit(outcome => {
+      this.finishing.delete(id)
+      this.inFlight--
+      this.advanceSoon()
+      done(outcome)
+    })
+    this.advanceSoon()
+  }
+
+  private isBlocked(waiter: Waiter): boolean {
+    const { locks } = this.replica
+    const { id, isRead } = waiter
+    const { command } = waiter.located
+    if (!isCaughtUp(this.replica) && (isOnAllKeys(command) || (isRead && isOnStream(command)))) return true
+    if (isOnAllKeys(command)) {
+      // These include every transaction that was acknowledged before the request arrived. It need not see later ones.
+      waiter.awaited ??= [...locks.holders].filter(([, { hasWrites }]) => hasWrites).map(([each]) => each)
+      waiter.awaited = waiter.awaited.filter(each => locks.holders.has(each))
+      return waiter.awaited.length > 0
+    }
+    const isIgnored = (holder: string) => holder === id || (!isRead && this.finishing.has(holder))
+    if (locks.keys.excludesAny(waiter.locks, isIgnored)) return true
+    // A holder must not queue behind requests that wait for its own locks.
+    if (locks.holders.has(id)) return false
+    return this.claimed.excludesAny(waiter.locks) || this.wanted.excludesAny(waiter.locks)
+  }
+
+  private mayMeetLock({ locks: needed, touchesAnyKey }: Waiter): boolean {
+    const { locks } = this.replica
+    if (this.unpredictable > 0 || this.isInDoubt || !isCaughtUp(this.replica)) return true
+    return touchesAnyKey ? locks.size + this.claimed.size > 0 : locks.keys.excludesAny(needed)
+  }
+
+  private wait(waiter: Waiter): void {
+    this.waiting.push(waiter)
+    this.wanted.add(waiter, waiter.locks)
+    this.lead(waiter)
+  }
+
+  private lead(waiter: Waiter): void {
+    if (waiter.line === undefined) return
+    const line = this.lines.get(waiter.line)
+    if (line === undefined) this.lines.set(waiter.line, { head: waiter, behind: 0 })
+    else line.head = waiter
+  }
+
+  /** Lets the next write of the line proceed. */
+  private yieldLine(waiter: Waiter): void {
+    const line = waiter.line && this.lines.get(waiter.line)
+    if (line?.head !== waiter) return
+    line.head = null
+    if (line.behind === 0) this.lines.delete(waiter.line!)
+  }
+
+  private submit(waiter: Waiter, hasWaited: boolean): void {
+    const isPrepare = waiter.located.command === prepare
+    // A stream of transactions would otherwise lock the key again before the read is served.
+    const isClaiming = isPrepare || (hasWaited && waiter.isRead)
+    const unpredictable = isPrepare && waiter.touchesAnyKey ? 1 : 0
+    if (waiter.line !== undefined && this.mayMeetLock(waiter)) this.lead(waiter)
+    else this.yieldLine(waiter)
+    if (isClaiming) this.claimed.add(waiter, waiter.locks)
+    this.unpredictable += unpredictable
+    this.inFlight++
+    waiter.submit(outcome => {
+      this.inFlight--
+      this.unpredictable -= unpredictable
+      if (isClaiming) this.claimed.remove(waiter, waiter.locks)
+      if (isPrepare && outcome instanceof Error && isUnknown(outcome))
+        this.doubtfulIndex = this.replica.raft.lastIndex
+      this.advanceSoon()
+      if (!isError(outcome, 'LOCKED')) this.settle(waiter, outcome)
+      else if (waiter.mayWait) this.requeue(waiter, outcome.facts)
+      else this.settle(waiter, conflict('a key is locked'))
+    })
+  }
+
+  /** Returns the request to its position in the queue. It now also waits for the key that it met. */
+  private requeue(waiter: Waiter, { key, isExclusive }: RoundhouseError<'LOCKED'>['facts']): void {
+    addLock(waiter.locks, key, isExclusive)
+    this.counters.waits++
+    this.wait(waiter)
+    this.waiting.sort((a, b) => a.arrival - b.arrival)
+    this.advanceSoon()
+  }
+
+  private settle(waiter: Waiter, outcome: Outcome): void {
+    const line = waiter.line && this.lines.get(waiter.line)
+    // The router will send this write again, so the writes behind it must be sent again too.
+    const isRetried = line?.head === waiter && outcome instanceof Error && mayResend(outcome, true)
+    const behind = isRetried ? this.waiting.filter(each => each.line === waiter.line) : []
+    if (isRetried) {
+      this.waiting = this.waiting.filter(each => each.line !== waiter.line)
+      this.lines.delete(waiter.line!)
+    } else this.yieldLine(waiter)
+    waiter.done(outcome)
+    for (const each of behind)
+      each.done(new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' }))
+  }
+
+  advanceSoon(): void {
+    if (this.isAdvanceDue || this.waiting.length === 0) return
+    this.isAdvanceDue = true
+    void Promise.resolve().then(() => this.advance())
+  }
+
+  advance(): void {
+    this.isAdvanceDue = false
+    if (this.waiting.length === 0) return
+    const nowMs = this.clock.now()
+    const waiters = this.waiting
+    /** Lines in which a write has failed during this pass. */
+    const broken = new Set<object | undefined>()
+    this.waiting = []
+    this.wanted = new KeyClaims()
+    for (const waiter of waiters) {
+      const line = waiter.line && this.lines.get(waiter.line)
+      const failure = this.failureOf(waiter, nowMs, waiter.line !== undefined && broken.has(waiter.line))
+      const isBehind = line !== undefined && line.head !== waiter
+      if (isBehind && line.head !== null && failure === null) {
+        this.waiting.push(waiter)
+        continue
+      }
+      if (isBehind) {
+        line.behind--
+        line.head ??= waiter
+      }
+      if (failure !== null) {
+        broken.add(waiter.line)
+        this.yieldLine(waiter)
+        waiter.done(failure)
+      } else if (this.isBlocked(waiter)) this.wait(waiter)
+      else this.submit(waiter, true)
+    }
+  }
+
+  private failureOf({ located, term }: Waiter, nowMs: number, isLineBroken: boolean): Error | null {
+    const { replica } = this
+    if (!replica.isLeader || replica.raft.term !== term) return replica.notLeader()
+    if (isLineBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
+    if (nowMs < located.deadline && located.call.signal?.aborted !== true) return null
+    const why = `the call timed out waiting for a transaction in shard ${replica.group}`
+    return new RoundhouseError('NOT_READY', { why })
+  }
+}
+
+/** True for a read that may have to wait although it accesses no locked key. Only the leader can serve it. */
+export function needsGate(command: Command): boolean {
+  return isOnAllKeys(command) || isOnStream(command)
+}
+
+const isOnStream = ({ name }: Command) => name.startsWith('STREAM.')
+
+/** SCAN, KEYS, DBSIZE, FLUSHALL and the like. */
+function isOnAllKeys({ keys, name }: Command): boolean {
+  return (
+    (keys === 'every-shard' || keys === 'shard-by-shard') && (!name.includes('.') || name.startsWith('KEY.'))
+  )
+}
+
+const noNeeds: Needs = { locks: new Map(), id: '', mayWait: true, touchesAnyKey: false }
+
+function needsOf(command: Command, args: readonly Bytes[], table: CommandTable): Needs {
+  const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
+  const request = command === prepare || command === commit || command === readPiece ? decode(args) : null
+  const own = stepsByName.has(command.name) ? [] : [{ command: command.name, args }]
+  const operations = request?.piece.operations ?? command.operations?.(args) ?? own
+  const locks = addLocksOf(operations, table)
+  // An ordinary entry waits for every lock, whatever it does with the key.
+  if (request === null || request.isDry || command === readPiece)
+    for (const key of locks.keys()) locks.set(key, request === null && command.access === 'write')
+  if (request !== null && 'locks' in request)
+    for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
+  return {
+    locks,
+    id: request?.id ?? '',
+    mayWait: request?.mayWait ?? true,
+    touchesAnyKey: operations.some(each => mayTouchAnyKey(table.get(each.command)!, each.args)),
+  }
+}
+
+function mayTouchAnyKey({ name, rights, touchesAnyKey }: Command, args: readonly Bytes[]): boolean {
+  // A geo write appends to the streams of fences.
+  if (touchesAnyKey === true || name.startsWith('GEO.')) return true
+  const declared = typeof rights === 'function' ? rights(args) : rights
+  return declared?.kind === 'keys' && declared.readsAnyKey === true
+}

@@ -1,0 +1,118 @@
+import { forget, list } from '../../commands/transactions/commands.ts'
+import { decodeIds, encodeIds } from '../../commands/transactions/messages.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { deadlineOf, outcomesIn } from '../../keyspace/transactions/rows.ts'
+import { emptyBytes } from '../../lib/bytes.ts'
+import { metaGroup } from '../../metadata/metadata.ts'
+import type { Replica } from '../../shard/replica.ts'
+import type { Steps } from './steps.ts'
+
+/** The outcomes that one entry removes. */
+const outcomesPerEntryMax = 1_000
+const resolutionsInFlightMax = 1_000
+
+/**
+ * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose locks have become old, and
+ * removes outcomes that no participant needs anymore. Ending a live transaction early is safe: it is then retried.
+ */
+export class Resolver {
+  readonly counters = { resolved: 0 }
+  private readonly steps: Steps
+  /** When each piece was first seen, on the monotonic clock. Followers count too, so an election does not restart it. */
+  private seenMs = new Map<string, number>()
+  private readonly resolving = new Set<string>()
+  private readonly forgetting = new Set<number>()
+  private forgottenMs = 0
+
+  constructor(steps: Steps) {
+    this.steps = steps
+  }
+
+  /** The age of the oldest piece in a replica on this node. */
+  get oldestMs(): number {
+    const nowMs = this.steps.options.clock.now()
+    return [...this.seenMs.values()].reduce((oldest, seenMs) => Math.max(oldest, nowMs - seenMs), 0)
+  }
+
+  /** Must be called every few ticks. */
+  review(): void {
+    const { clock, host } = this.steps.options
+    const nowMs = clock.now()
+    const isForgetDue = nowMs - this.forgottenMs >= transactionLimits.forgetMs
+    if (isForgetDue) this.forgottenMs = nowMs
+    const seenMs = new Map<string, number>()
+    for (const replica of host.all()) {
+      if (replica.group === metaGroup || replica.halted !== null) continue
+      for (const [id, { home }] of replica.locks.holders) {
+        const name = `${replica.group} ${id}`
+        const firstMs = this.seenMs.get(name) ?? nowMs
+        seenMs.set(name, firstMs)
+        if (replica.isLeader && nowMs - firstMs >= transactionLimits.abandonedMs)
+          void this.resolve(name, replica.group, home, id)
+      }
+      if (isForgetDue && replica.isLeader) void this.forgetOld(replica)
+    }
+    this.seenMs = seenMs
+  }
+
+  private async resolve(name: string, shard: number, home: number, id: string): Promise<void> {
+    if (this.resolving.has(name) || this.resolving.size >= resolutionsInFlightMax) return
+    this.resolving.add(name)
+    try {
+      const revision = (await this.steps.resolve(home, id)).participants.get(shard) ?? 0
+      await this.steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
+      this.counters.resolved++
+    } catch {
+      // A shard is unavailable. The next review tries again.
+    } finally {
+      this.resolving.delete(name)
+    }
+  }
+
+  /**
+   * An outcome is read here before its participants are queried. They prepared before it was recorded, so a participant
+   * that no longer lists the piece has finished it.
+   */
+  private async forgetOld(replica: Replica): Promise<void> {
+    const { group } = replica
+    if (this.forgetting.has(group)) return
+    this.forgetting.add(group)
+    const unreachable = new Set<number>()
+    try {
+      for (let after = ''; replica.isLeader && !replica.isInstalling; ) {
+        const old = this.oldOutcomes(replica, after)
+        if (old.size === 0) return
+        after = [...old.keys()].at(-1)!
+        const shards = new Set([...old.values()].flat().filter(shard => !unreachable.has(shard)))
+        const lists = [...shards].map(shard =>
+          this.preparedAt(shard).catch(() => void unreachable.add(shard)),
+        )
+        for (const id of (await Promise.all(lists)).flat()) old.delete(id ?? '')
+        const ids = [...old]
+          .filter(([, each]) => !each.some(shard => unreachable.has(shard)))
+          .map(([id]) => id)
+        if (ids.length > 0) await this.steps.send(group, forget, encodeIds(ids))
+      }
+    } catch {
+      // The leader has changed, or the rows could not be read. The next round tries again.
+    } finally {
+      this.forgetting.delete(group)
+    }
+  }
+
+  /** Returns a page of outcomes that are past their deadline, with the shards of their participants. */
+  private oldOutcomes(replica: Replica, after: string): Map<string, number[]> {
+    const nowMs = Math.max(this.steps.timeMs, replica.logClockMs)
+    const old = new Map<string, number[]>()
+    for (const [id, { participants }] of outcomesIn(replica.state, after)) {
+      if (old.size === outcomesPerEntryMax || deadlineOf(id) >= nowMs) break
+      old.set(id, [...participants.keys()])
+    }
+    return old
+  }
+
+  private async preparedAt(shard: number): Promise<string[]> {
+    const { reply } = await this.steps.send(shard, list, [emptyBytes])
+    return decodeIds(reply.kind === 'value' ? [reply.value] : [])
+  }
+}

@@ -1,0 +1,54 @@
+import { readPiece } from '../../commands/transactions/commands.ts'
+import { encodeRead, readResponse } from '../../commands/transactions/messages.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Progress, ShardPiece } from './attempt.ts'
+import { Rejected, type Steps } from './steps.ts'
+import { usableReplica } from './trial.ts'
+
+const noId = '\0'.repeat(16)
+
+/**
+ * Reads several shards at one instant without locks or entries, and returns each piece's encoded replies. Returns null if
+ * the keys keep changing. Throws Rejected, CONFLICT, or the error of a shard that is unavailable.
+ *
+ * Each round gives every leader a revision that was committed before the round started. The leader waits for exclusive
+ * locks, reads, and reports whether a key has changed since that revision. If none has, every reply was also valid at
+ * the start of the round. The first round uses the revisions of the local replicas, so it is usually the only one.
+ */
+export async function readSnapshot(
+  steps: Steps,
+  progress: Progress,
+  pieces: readonly ShardPiece[],
+): Promise<Map<number, Bytes> | null> {
+  const since = pieces.map(({ shard }) => {
+    const replica = usableReplica(steps, shard)
+    return { sinceRevision: replica?.revision ?? 0, sinceMs: replica?.logClockMs ?? 0 }
+  })
+  const rounds = since.some(({ sinceRevision }) => sinceRevision === 0) ? 3 : 2
+  for (let round = 0; round < rounds; round++) {
+    const replies = new Map<number, Bytes>()
+    let isConsistent = true
+    const reads = pieces.map(async ({ shard, piece }, i) => {
+      const request = {
+        id: noId,
+        mayWait: true,
+        isDry: false,
+        frees: false,
+        takes: false,
+        piece,
+        ...since[i]!,
+      }
+      const { reply, revision } = await steps.send(shard, readPiece, encodeRead(request), progress.deadline)
+      const response = readResponse(reply, 3)
+      if (response instanceof Error) throw new Rejected(response)
+      const [, logClockMs = 0, changed] = response.numbers
+      since[i] = { sinceRevision: revision, sinceMs: logClockMs }
+      progress.revisions.set(shard, revision)
+      replies.set(shard, response.bytes)
+      if (changed === 1) isConsistent = false
+    })
+    await Promise.all(reads)
+    if (isConsistent || pieces.length === 1) return replies
+  }
+  return null
+}

@@ -1,0 +1,121 @@
+/** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
+import type { Command } from '../../commands/command.ts'
+import { parseSpanningCall } from '../../commands/table.ts'
+import {
+  commit,
+  finish,
+  prepare,
+  readPiece,
+  resolve,
+  stepsByName,
+} from '../../commands/transactions/commands.ts'
+import {
+  decodeCommit,
+  decodeFinish,
+  decodePrepare,
+  decodeRead,
+  encodeFinish,
+  encodeIds,
+  type Finish,
+  readResponse,
+} from '../../commands/transactions/messages.ts'
+import { dumpKey, putKey } from '../../commands/transactions/transfer.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { decodeOutcome, type Outcome } from '../../keyspace/transactions/rows.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
+import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
+
+export interface TransactionOptions extends ShardCallsOptions {
+  /** The cluster time in ms since 1970, or 0 while it is unknown. */
+  readonly timeMs?: () => number
+}
+
+/** A piece was rejected, or a body failed. Unlike a failure to reach a shard, this is the transaction's result. */
+export class Rejected extends Error {
+  override readonly name = 'Rejected'
+  readonly error: RoundhouseError
+
+  constructor(error: RoundhouseError) {
+    super(error.message)
+    this.error = error
+  }
+}
+
+export interface Resolution extends Outcome {
+  /** Home has no outcome and the deadline has passed. No piece remains to apply, but the transaction may have committed. */
+  readonly isForgotten: boolean
+  readonly logClockMs: number
+  readonly revision: number
+}
+
+export class Steps {
+  readonly options: TransactionOptions
+  private readonly shards: ShardCalls
+
+  constructor(options: TransactionOptions, shards: ShardCalls) {
+    this.options = options
+    this.shards = shards
+  }
+
+  /** The cluster time in ms since 1970. Only progress depends on its accuracy. */
+  get timeMs(): number {
+    return Math.floor(this.options.timeMs?.() || this.options.clock.wall())
+  }
+
+  /** `deadline` is on the node's monotonic clock. Without one, the step gets the time of a whole call. */
+  send(
+    shard: number,
+    command: Command,
+    args: readonly Bytes[],
+    deadline = Number.POSITIVE_INFINITY,
+    session: Session | null = null,
+  ): Promise<CallResult> {
+    const timeoutMs = Math.max(1, deadline - this.options.clock.now())
+    return this.shards.run({ shard, command, args }, { ...plainCall(command.name, args, timeoutMs), session })
+  }
+
+  finish(shard: number, request: Finish, deadline?: number): Promise<CallResult> {
+    return this.send(shard, finish, encodeFinish(request), deadline)
+  }
+
+  /** Returns the transaction's outcome. If it had none, it is now aborted. */
+  async resolve(home: number, id: string): Promise<Resolution> {
+    const { reply, revision } = await this.send(home, resolve, encodeIds([id]))
+    const response = readResponse(reply, 2)
+    if (response instanceof Error) throw response
+    const [logClockMs = 0, forgotten] = response.numbers
+    return { ...decodeOutcome(response.bytes), isForgotten: forgotten === 1, logClockMs, revision }
+  }
+
+  /** Runs a step that another node has sent. Its operations get the checks of any call before they reach the log. */
+  async serve(call: Call): Promise<CallResult> {
+    const { shard, args } = call
+    const command = stepsByName.get(call.command)!
+    if (
+      shard === null ||
+      shard >= (this.options.shardCount() ?? 0) ||
+      args.length !== 1 ||
+      call.read === 'stale'
+    )
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: command.name,
+        accepted: 'one request for one data shard',
+      })
+    if (command === finish) decodeFinish(args)
+    const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
+    if (command === prepare || command === commit || command === readPiece)
+      for (const operation of decode(args).piece.operations) this.check(operation.command, operation.args)
+    return this.shards.run({ shard, command, args }, call)
+  }
+
+  private check(name: string, args: readonly Bytes[]): void {
+    if ((name === dumpKey.name && args.length === 1) || (name === putKey.name && args.length >= 2)) return
+    const { command } = parseSpanningCall(name, args, this.options.commands)
+    if (command.name !== name || command.operations !== undefined || command.mayBeAtomic === false)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `${name} in a transaction`,
+        accepted: 'commands on keys',
+      })
+  }
+}

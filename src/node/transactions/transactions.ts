@@ -1,0 +1,295 @@
+import type { Command, Reply } from '../../commands/command.ts'
+import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
+import { rejectionIn } from '../../commands/server/exec.ts'
+import { done } from '../../commands/shared/replies.ts'
+import type { ParsedCall } from '../../commands/table.ts'
+import { addLocksOf, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
+import { Split, type Step } from '../../commands/transactions/split.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import type { Call, CallResult, Session } from '../ports.ts'
+import { isUnknown } from '../routing/failed-calls.ts'
+import type { ShardCalls } from '../routing/shard-calls.ts'
+import { type Body, Coordinator, type SplitResult, type SplitRun } from './coordinator.ts'
+import type { LockGate } from './lock-gate.ts'
+import { type Queued, TransactionQueue } from './queue.ts'
+import { Resolver } from './resolver.ts'
+import { Steps, type TransactionOptions } from './steps.ts'
+import type { Trial } from './trial.ts'
+
+export interface Interaction {
+  /** Supplies the session, the timeout and the abort signal. */
+  readonly call: Call
+  /** The keys that the body is likely to write. Transactions of this node that share one do not run concurrently. */
+  readonly keys: readonly Bytes[]
+  /** The shard that checks the call's session. It must be the same whenever the call is sent again. */
+  readonly home: number
+  readonly body: Body
+}
+
+/** Runs a command that contains other commands, such as a script, inside an interactive transaction. */
+export type Runner = (trial: Trial, args: readonly Bytes[]) => Reply | Promise<Reply>
+
+type Job = Queued & {
+  readonly call: Call
+  readonly deadline: number
+  readonly reject: (error: Error) => void
+} & (
+    | { readonly kind: 'split'; readonly run: SplitRun; readonly resolve: (result: SplitResult) => void }
+    | {
+        readonly kind: 'body'
+        readonly body: Body
+        readonly home: number
+        readonly resolve: (result: CallResult) => void
+      }
+  )
+
+type JobOf<Kind> = Extract<Job, { kind: Kind }>
+
+/** A body is assumed to run this many commands. */
+const operationsPerBody = 16
+
+/** The entry point for transactions whose keys are in several shards. */
+export class Transactions {
+  static readonly reviewMs = 100
+  /** By command name. */
+  readonly runners = new Map<string, Runner>()
+  readonly steps: Steps
+  readonly coordinator: Coordinator
+  readonly resolver: Resolver
+  private readonly options: TransactionOptions
+  private readonly gate: LockGate
+  private readonly queue = new TransactionQueue<Job>(jobs => this.runJobs(jobs))
+
+  constructor(options: TransactionOptions, shards: ShardCalls) {
+    this.options = options
+    this.gate = shards.gate
+    this.steps = new Steps(options, shards)
+    this.coordinator = new Coordinator(this.steps)
+    this.resolver = new Resolver(this.steps)
+  }
+
+  stats(): Record<string, number> {
+    const { committed, conflicts, lockingReads } = this.coordinator.counters
+    const leaders = [...this.options.host.all()].filter(replica => replica.isLeader)
+    return {
+      transactions_committed: committed,
+      transactions_retried: conflicts,
+      transactions_queued: this.queue.size,
+      transactions_locking_reads: lockingReads,
+      transactions_resolved: this.resolver.counters.resolved,
+      transactions_prepared: leaders.reduce((sum, { locks }) => sum + locks.size, 0),
+      lock_age_ms: Math.round(this.resolver.oldestMs),
+      lock_waits: this.gate.counters.waits,
+    }
+  }
+
+  /** Must be called every `reviewMs`. */
+  review(): void {
+    this.resolver.review()
+    this.coordinator.recent.age()
+    this.queue.prune(job => this.rejectIfOver(job))
+  }
+
+  /** Returns the commands of a call, by shard. */
+  splitOf({ command, args }: ParsedCall): Split {
+    const { commands, shardCount } = this.options
+    const steps = command
+      .operations?.(args)
+      .map(each => ({ command: commands.get(each.command)!, args: each.args }))
+    return new Split(steps ?? [{ command, args }], shardCount()!)
+  }
+
+  /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction. */
+  async execute(parsed: ParsedCall, call: Call, split = this.splitOf(parsed)): Promise<CallResult> {
+    const deadline = this.deadlineOf(call)
+    const isRead = !split.steps.some(({ command }) => isWriting(command))
+    // The call takes its position among the calls of its connection on all its shards at once.
+    const turns = [...split.pieces.keys()].map(shard => call.order?.enter(shard, null, isRead))
+    try {
+      for (const turn of turns) if (turn?.previous != null) await turn.previous
+      const isInteractive =
+        split.hasDataFlow || split.steps.some(({ command }) => this.runners.has(command.name))
+      const run = isInteractive ? this.runInteractively : this.runSplit
+      return await run.call(this, parsed.command, split, call, deadline, isRead)
+    } finally {
+      for (const turn of turns) turn?.leave()
+    }
+  }
+
+  /** Runs a body that issues commands one at a time and sees their replies, as one transaction. */
+  interact({ call, keys, home, body }: Interaction): Promise<CallResult> {
+    const locks = new Map(keys.map(key => [toLatin1(key), true]))
+    return this.enqueueBody(body, home, locks, call, this.deadlineOf(call))
+  }
+
+  private deadlineOf({ timeoutMs }: Call): number {
+    return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax)
+  }
+
+  private async runSplit(
+    command: Command,
+    split: Split,
+    call: Call,
+    deadline: number,
+    isRead: boolean,
+  ): Promise<CallResult> {
+    const { steps } = split
+    const isIndependent = command.isIndependent === true
+    const isRetried = !isRead && retriedSessionOf(call) !== null
+    const takes = steps.some(step => step.command.takes === true)
+    const run = { split, isIndependent, session: isRead ? null : call.session, isRetried, takes, deadline }
+    const mayFail =
+      steps.some(step => step.command.isGuard === true) || (!isIndependent && command.operations)
+    const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
+    const { replies, revision } =
+      (isRead ? await this.coordinator.readSplit(run) : null) ??
+      (await new Promise<SplitResult>((resolve, reject) =>
+        this.queue.add({
+          ...sizeOf(steps, call),
+          kind: 'split',
+          run,
+          locks: this.locksOf(steps),
+          batchKind: mayFail ? null : batchKind,
+          call,
+          deadline,
+          resolve,
+          reject,
+        }),
+      ))
+    // Without replies, a session reports plain successes, as it does for one shard. Nothing else may pass for a result.
+    if (replies === null && (command.operations === undefined || run.session === null))
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+    const all = replies ?? steps.map(() => done)
+    const reply = command.operations === undefined ? orThrow(all[0]!) : atomicReply(all)
+    return { reply, revision, lagMs: 0 }
+  }
+
+  private runInteractively(
+    command: Command,
+    { steps, home }: Split,
+    call: Call,
+    deadline: number,
+    isRead: boolean,
+  ): Promise<CallResult> {
+    const body: Body = async trial => {
+      const replies: Reply[] = []
+      for (const [position, { command: each, args }] of steps.entries()) {
+        const reply = await (this.runners.get(each.name)?.(trial, args) ?? trial.call(each.name, args))
+        if (command.isIndependent !== true) orThrow(reply)
+        if (command.isIndependent !== true && steps.length > 1)
+          checkCondition(reply, { command: each.name, args, position })
+        replies.push(reply)
+      }
+      return command.operations === undefined ? replies[0]! : atomicReply(replies)
+    }
+    const isGuarded = steps.some(step => step.command.isGuard === true)
+    const unsessioned = isRead ? { ...call, session: null } : call
+    return this.enqueueBody(body, home, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
+  }
+
+  private locksOf(steps: readonly Step[]): Map<string, boolean> {
+    const operations = steps.map(({ command, args }) => ({ command: command.name, args }))
+    return addLocksOf(operations, this.options.commands)
+  }
+
+  /** `steps` is null if the body must run alone. */
+  private enqueueBody(
+    body: Body,
+    home: number,
+    locks: Queued['locks'],
+    call: Call,
+    deadline: number,
+    steps: readonly Step[] | null = [],
+  ): Promise<CallResult> {
+    const { operations, bytes } = sizeOf(steps ?? [], call)
+    return new Promise((resolve, reject) =>
+      this.queue.add({
+        kind: 'body',
+        body,
+        home,
+        locks,
+        batchKind: steps !== null && retriedSessionOf(call) === null ? 'body' : null,
+        operations: operations + operationsPerBody,
+        bytes,
+        call,
+        deadline,
+        resolve,
+        reject,
+      }),
+    )
+  }
+
+  private rejectIfOver({ call, deadline, reject }: Job): boolean {
+    if (call.signal?.aborted !== true && this.options.clock.now() < deadline) return false
+    reject(new RoundhouseError('NOT_READY', { why: 'the transaction timed out waiting for earlier calls' }))
+    return true
+  }
+
+  private async runJobs(queued: readonly Job[]): Promise<void> {
+    const jobs = queued.filter(job => !this.rejectIfOver(job))
+    if (jobs.length > 1) {
+      try {
+        const deadline = Math.min(...jobs.map(job => job.deadline))
+        if (jobs[0]!.kind === 'split') await this.runSplits(jobs as JobOf<'split'>[], deadline)
+        else await this.runBodies(jobs as JobOf<'body'>[], deadline)
+        return
+      } catch (error) {
+        if (isUnknown(error as Error)) return void jobs.map(job => job.reject(error as Error))
+        // Nothing was applied. One member must not fail the others, so each gets its own run.
+      }
+    }
+    for (const [i, job] of jobs.entries()) {
+      if (jobs.length > 1 && this.rejectIfOver(job)) continue
+      await this.runAlone(job, jobs.length > 1 && i === 0).catch(job.reject)
+    }
+  }
+
+  /** `isSessionSpent`: the job's session may have stored the rejection of its batch. */
+  private async runAlone(job: Job, isSessionSpent: boolean): Promise<void> {
+    const { call, deadline } = job
+    if (job.kind === 'split')
+      return job.resolve(
+        await this.coordinator.runSplit(isSessionSpent ? { ...job.run, session: null } : job.run),
+      )
+    const session = retriedSessionOf(call)
+    const retried = session && { session, home: job.home }
+    job.resolve(await this.coordinator.runBody({ body: job.body, retried, deadline }))
+  }
+
+  /** Commits the transactions as one, under the first one's session. They take effect in order, at the same instant. */
+  private async runSplits(jobs: readonly JobOf<'split'>[], deadline: number): Promise<void> {
+    const steps = jobs.flatMap(({ run }) => run.split.steps)
+    const split = new Split(steps, this.options.shardCount()!)
+    const run = { ...jobs[0]!.run, split, isIndependent: true, takes: true, deadline }
+    const { replies, revision } = await this.coordinator.runSplit(run)
+    const left = replies && [...replies]
+    for (const job of jobs)
+      job.resolve({ replies: left?.splice(0, job.run.split.steps.length) ?? null, revision })
+  }
+
+  private async runBodies(jobs: readonly JobOf<'body'>[], deadline: number): Promise<void> {
+    const body: Body = async trial => {
+      const replies: Reply[] = []
+      for (const job of jobs) replies.push(await job.body(trial))
+      return atomicReply(replies)
+    }
+    const result = await this.coordinator.runBody({ body, retried: null, deadline })
+    for (const [i, reply] of repliesOf(result.reply).entries()) jobs[i]!.resolve({ ...result, reply })
+  }
+}
+
+/** Returns the call's session unless it is the node's own, under which nobody sends the call again. */
+function retriedSessionOf({ session, isSessionOwn }: Call): Session | null {
+  return isSessionOwn === true ? null : session
+}
+
+function sizeOf(steps: readonly Step[], { args }: Call): Pick<Queued, 'operations' | 'bytes'> {
+  return { operations: steps.length, bytes: args.reduce((sum, { length }) => sum + length, 0) }
+}
+
+function orThrow(reply: Reply): Reply {
+  const rejection = rejectionIn(reply)
+  if (rejection !== undefined) throw rejection
+  return reply
+}

@@ -1,0 +1,257 @@
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
+import type { Reply } from '../../commands/command.ts'
+import { refusedReply } from '../../commands/server/exec.ts'
+import { revision as keyRevision } from '../../commands/server/guard.ts'
+import { checkOneSlot, maySpanShards } from '../../commands/shared/one-slot.ts'
+import { done } from '../../commands/shared/replies.ts'
+import { keysOf } from '../../commands/shared/scatter.ts'
+import { parseSpanningCall } from '../../commands/table.ts'
+import { readPiece } from '../../commands/transactions/commands.ts'
+import { encodeRead, readResponse } from '../../commands/transactions/messages.ts'
+import { conflict } from '../../commands/transactions/participant.ts'
+import {
+  decodeReplies,
+  encodeReplies,
+  isRejection,
+  isWriting,
+  type Piece,
+  type PieceOperation,
+  PieceRunner,
+} from '../../commands/transactions/piece.ts'
+import { type Request, type Sequence, sequenceOf } from '../../commands/transactions/spanning.ts'
+import { keysByShard, type Step } from '../../commands/transactions/split.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import type { Replica } from '../../shard/replica.ts'
+import type { Progress } from './attempt.ts'
+import type { RecentWrites } from './recent-writes.ts'
+import type { Steps } from './steps.ts'
+
+/** What the body of an interactive transaction sees. */
+export interface Trial {
+  /** The transaction's time in ms since 1970. */
+  readonly nowMs: number
+  /**
+   * Runs a command on any keys and returns its reply, synchronously if this node has the replicas. The command's own error
+   * is a reply (`rejectionIn`). Whatever is thrown ends the trial and must not be caught. Calls must not overlap.
+   */
+  call(name: string, args: readonly Bytes[]): Reply | Promise<Reply>
+}
+
+/** What a trial did on one shard. */
+export class TrialPiece {
+  readonly operations: PieceOperation[] = []
+  readonly writes: PieceOperation[] = []
+  /** The encoded reply of each operation. */
+  readonly replies: Bytes[] = []
+  readonly writtenKeys = new Set<string>()
+  readonly seed: number
+  readonly isIndependent = true
+  timeMs = 0
+  bytes = 0
+  /** The writes so far on top of the local replica. It is valid until the replica applies another entry. */
+  local: { readonly replica: Replica; readonly revision: number; readonly runner: PieceRunner } | null = null
+
+  constructor(seed: number) {
+    this.seed = seed
+  }
+
+  get expected(): Bytes {
+    return Buffer.concat(this.replies)
+  }
+
+  pieceOf(operations: readonly PieceOperation[]): Piece {
+    return { timeMs: this.timeMs, seed: this.seed, isIndependent: true, operations }
+  }
+}
+
+/** A longer reply is validated by the revision of its key, so that it need not be read and sent again. */
+const repeatedBytesMax = 16 * 1024
+const noId = '\0'.repeat(16)
+const empty = new Keyspace(new MemoryRows())
+
+/**
+ * Runs commands one at a time without applying them, and records them with their replies. The state that it reads may be
+ * stale or inconsistent. That is safe, because the result counts only if every leader gives the same replies.
+ */
+export class TrialRun implements Trial {
+  readonly nowMs: number
+  readonly pieces = new Map<number, TrialPiece>()
+  /** Set if a shard could not be read. The body's result is then void, whatever the body did with the error. */
+  failure: Error | null = null
+  private readonly steps: Steps
+  private readonly recent: RecentWrites
+  private readonly progress: Progress
+  private readonly shardCount: number
+  /** The ID under which this transaction holds locks, if it does. */
+  private readonly holder: string | null
+  private positions = 0
+
+  constructor(steps: Steps, recent: RecentWrites, progress: Progress, holder: string | null) {
+    this.steps = steps
+    this.recent = recent
+    this.progress = progress
+    this.holder = holder
+    this.shardCount = steps.options.shardCount()!
+    this.nowMs = steps.timeMs
+  }
+
+  /** The number of operations so far. */
+  get size(): number {
+    return this.positions
+  }
+
+  call(name: string, args: readonly Bytes[]): Reply | Promise<Reply> {
+    return this.drive(this.sequenceOf(name, args))
+  }
+
+  private *sequenceOf(name: string, args: readonly Bytes[]): Sequence {
+    try {
+      const step = parseSpanningCall(name, args, this.steps.options.commands)
+      const { command } = step
+      if (command.keys === 'none') return command.run(empty, args)
+      checkAllowed(step)
+      const isInOneShard = command.keys === 'first' || keysByShard(step, this.shardCount).size === 1
+      return isInOneShard ? yield { command: command.name, args } : yield* sequenceOf(step, this.shardCount)
+    } catch (error) {
+      if (!isRejection(error)) throw error
+      return refusedReply(error)
+    }
+  }
+
+  private drive(sequence: Sequence, received: Reply = done): Reply | Promise<Reply> {
+    for (let next = sequence.next(received); ; ) {
+      if (next.done === true) return next.value
+      const reply = this.request(next.value)
+      if (reply instanceof Promise) return reply.then(found => this.drive(sequence, found))
+      next = sequence.next(reply)
+    }
+  }
+
+  private request({ command: name, args, mayBeLong }: Request): Reply | Promise<Reply> {
+    const command = this.steps.options.commands.get(name)!
+    const keys = keysOf(command, args)
+    const shard = shardOfSlot(slotOf(keys[0]!), this.shardCount)
+    const piece = this.pieces.get(shard) ?? new TrialPiece(this.steps.options.random.below(2 ** 32))
+    const operation = { command: name, args, position: this.positions++ }
+    const record = (each: PieceOperation, reply: Reply, encoded = encodeReplies([reply])) => {
+      this.record(shard, piece, each, encoded)
+      if (isWriting(command)) {
+        piece.writes.push(each)
+        for (const key of keys) piece.writtenKeys.add(toLatin1(key))
+      }
+      return reply
+    }
+    // A guard could fail on a stale replica, so only the leader checks it.
+    if (command.isGuard === true) return record(operation, done)
+    if (mayBeLong !== true || piece.writtenKeys.has(toLatin1(keys[0]!)))
+      return then(this.run(shard, piece, operation), reply => record(operation, reply))
+    // The revision is read first: if it is still current at commit, the value that was read after it is current too.
+    const check = { ...operation, command: keyRevision.name, args: [keys[0]!] }
+    return then(this.run(shard, piece, check), revision =>
+      then(this.run(shard, piece, operation), reply => {
+        const encoded = encodeReplies([reply])
+        if (encoded.length <= repeatedBytesMax) return record(operation, reply, encoded)
+        if (revision.kind !== 'count' || revision.count === 0) this.fail(conflict('what it read has changed'))
+        record(check, revision)
+        return reply
+      }),
+    )
+  }
+
+  /** Throws INVALID_ARGUMENT or TOO_LARGE, which fail the whole transaction. */
+  private record(shard: number, piece: TrialPiece, operation: PieceOperation, reply: Bytes): void {
+    const { operationsMax, pieceBytesMax: max } = transactionLimits
+    if (this.positions > operationsMax)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: 'number of commands in a transaction across shards',
+        accepted: `at most ${operationsMax}`,
+      })
+    const bytes = operation.args.reduce(
+      (sum, { length }) => sum + length + 2,
+      piece.bytes + reply.length + 24,
+    )
+    if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what: 'transaction in one shard', bytes, max })
+    this.pieces.set(shard, piece)
+    piece.bytes = bytes
+    piece.operations.push(operation)
+    piece.replies.push(reply)
+  }
+
+  private run(shard: number, piece: TrialPiece, operation: PieceOperation): Reply | Promise<Reply> {
+    const replica = usableReplica(this.steps, shard)
+    if (replica === null || replica.revision < (this.progress.revisions.get(shard) ?? 0)) {
+      piece.local = null
+      return this.runAtLeader(shard, piece, operation).catch((error: Error) => this.fail(error))
+    }
+    try {
+      piece.timeMs ||= Math.max(this.nowMs, replica.logClockMs)
+      return this.runnerOf(replica, piece).run(piece, operation)
+    } catch (error) {
+      return this.fail(error as Error)
+    }
+  }
+
+  private fail(error: Error): never {
+    this.failure ??= error
+    throw error
+  }
+
+  private runnerOf(replica: Replica, piece: TrialPiece): PieceRunner {
+    const { revision, state } = replica
+    if (piece.local?.replica === replica && piece.local.revision === revision) return piece.local.runner
+    const { commands } = this.steps.options
+    const runner = PieceRunner.dry(state, commands, revision + 1, piece.timeMs, transactionLevel)
+    for (const earlier of [...this.recent.missingFrom(replica), piece.pieceOf(piece.writes)])
+      for (const operation of earlier.operations) runner.run(earlier, operation)
+    piece.local = { replica, revision, runner }
+    return runner
+  }
+
+  /** The leader keeps no state for a trial, so each request repeats the earlier writes. */
+  private async runAtLeader(shard: number, piece: TrialPiece, operation: PieceOperation): Promise<Reply> {
+    const args = encodeRead({
+      id: this.holder ?? noId,
+      // Waiting while holding locks in other shards could deadlock.
+      mayWait: this.holder === null,
+      isDry: true,
+      frees: false,
+      takes: false,
+      piece: piece.pieceOf([...piece.writes, operation]),
+      sinceRevision: 0,
+      sinceMs: 0,
+    })
+    const { reply } = await this.steps.send(shard, readPiece, args, this.progress.deadline)
+    const response = readResponse(reply, 3)
+    if (response instanceof Error) throw response
+    piece.timeMs = response.numbers[0]!
+    return decodeReplies(response.bytes)[0]!
+  }
+}
+
+/** Returns this node's replica of the shard if its rows can be read, however stale they are. */
+export function usableReplica({ options }: Steps, shard: number): Replica | null {
+  const replica = options.host.readable(shard)
+  return replica === null || replica.isInstalling || !replica.isFresh ? null : replica
+}
+
+function checkAllowed({ command, args }: Step): void {
+  const keys = keysOf(command, args)
+  const isPlain = command.operations === undefined && command.mayBeAtomic !== false && !command.touchesAnyKey
+  if (keys.length > 0 && isPlain && maySpanShards(command)) return
+  for (const key of keys) checkOneSlot(keys[0]!, key)
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: `${command.name} in a transaction across shards`,
+    accepted: 'commands on keys, or STREAM.APPEND',
+  })
+}
+
+function then(
+  reply: Reply | Promise<Reply>,
+  next: (reply: Reply) => Reply | Promise<Reply>,
+): Reply | Promise<Reply> {
+  return reply instanceof Promise ? reply.then(next) : next(reply)
+}

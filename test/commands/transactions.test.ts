@@ -1,0 +1,269 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { Command, Reply } from '../../src/commands/command.ts'
+import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { StateMachine } from '../../src/commands/machine/machine.ts'
+import { commands } from '../../src/commands/table.ts'
+import * as steps from '../../src/commands/transactions/commands.ts'
+import {
+  committedIn,
+  encodeCommit,
+  encodeFinish,
+  encodeIds,
+  encodePrepare,
+  encodeRead,
+  type Finish,
+  readResponse,
+} from '../../src/commands/transactions/messages.ts'
+import { decodeReplies, encodeReplies, type Piece } from '../../src/commands/transactions/piece.ts'
+import type { SessionUse } from '../../src/keyspace/sessions.ts'
+import { decodeOutcome, outcomeIn } from '../../src/keyspace/transactions/rows.ts'
+import { type Bytes, emptyBytes, toLatin1 } from '../../src/lib/bytes.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import { plain, refusal, Shard, sessionId, toBytes } from './shard.ts'
+
+const flags = { mayWait: false, isDry: false, frees: false, takes: false }
+const locked = refusal('LOCKED')
+const conflict = refusal('CONFLICT')
+
+/** `lines` are commands separated by semicolons. */
+function pieceOf(lines: string, timeMs = 0): Piece {
+  const operations = lines.split('; ').map((line, position) => {
+    const [command = '', ...args] = line.split(' ')
+    return { command, args: args.map(toBytes), position }
+  })
+  return { timeMs, seed: 7, isIndependent: false, operations }
+}
+
+class Participant extends Shard {
+  /** The IDs of two transactions that have 30 seconds to commit. */
+  readonly id = toLatin1(sessionId(this.nowMs + 30_000, 1))
+  readonly otherId = toLatin1(sessionId(this.nowMs + 30_000, 2))
+
+  step({ name }: Command, args: readonly Bytes[], session: SessionUse | null = null): Reply {
+    const operations = [{ command: name, args }]
+    const applied = this.apply(encodeEnvelope({ timestampMs: this.nowMs, session, operations, level: 4 }))
+    if (applied.kind === 'refused') throw applied.error
+    return applied.replies[0]!
+  }
+
+  prepare(lines: string, id = this.id, timeMs = 0) {
+    const request = { ...flags, id, piece: pieceOf(lines, timeMs), home: 1, step: 1, locks: new Map() }
+    const response = readResponse(this.step(steps.prepare, encodePrepare(request)), 1)
+    if (response instanceof Error) throw response
+    return { revision: response.numbers[0]!, replies: decodeReplies(response.bytes).map(plain) }
+  }
+
+  finish(verdict: Finish['verdict'], revision: number, id = this.id): void {
+    this.step(steps.finish, encodeFinish({ id, verdict, revision }))
+  }
+
+  commit(lines: string, id = this.id, session: SessionUse | null = null, expected = emptyBytes) {
+    const participants = new Map([[0, 5]])
+    const request = { ...flags, id, piece: pieceOf(lines), participants, expected, note: emptyBytes }
+    return committedIn(this.step(steps.commit, encodeCommit(request), session))!
+  }
+
+  resolve(id = this.id) {
+    const response = readResponse(this.step(steps.resolve, encodeIds([id])), 2)
+    assert(!(response instanceof Error))
+    return decodeOutcome(response.bytes)
+  }
+
+  /** Returns a function that tells whether the keys that `lines` read may have changed since now. */
+  since(lines: string): () => boolean {
+    const { revision: sinceRevision, logClockMs: sinceMs } = this.machine
+    const args = encodeRead({ ...flags, id: this.id, piece: pieceOf(lines), sinceRevision, sinceMs })
+    return () => {
+      const result = this.machine.read(steps.readPiece, args, { wallNowMs: this.machine.logClockMs })
+      assert(result.kind === 'reply')
+      const response = readResponse(result.reply, 3)
+      assert(!(response instanceof Error))
+      return response.numbers[2] === 1
+    }
+  }
+}
+
+describe('a prepared piece', () => {
+  it('changes nothing until it is committed, and nothing if it is aborted', () => {
+    for (const [verdict, value] of [['commit', '6'] as const, ['abort', '5'] as const]) {
+      const shard = new Participant()
+      shard.call('SET', 'a', '5')
+      const { revision, replies } = shard.prepare('INCR a; GET a')
+      assert.deepEqual(replies, [6, '6'])
+      const stale = shard.read('GET', ['a'], null)
+      assert.equal(stale.kind === 'reply' && plain(stale.reply), '5')
+      shard.finish(verdict, revision)
+      assert.equal(shard.call('GET', 'a'), value)
+    }
+  })
+
+  it('excludes all access to what it writes, and writes to what it reads or guards', () => {
+    const shard = new Participant()
+    shard.prepare('SET written 1; GET read; KEY.GUARD guarded 0')
+    assert.throws(() => shard.call('GET', 'written'), locked)
+    for (const key of ['written', 'read', 'guarded']) {
+      assert.throws(() => shard.call('DEL', key), locked)
+      assert.throws(() => shard.prepare(`SET ${key} 2`, shard.otherId), locked)
+    }
+    assert.equal(shard.call('GET', 'read'), null)
+    assert.deepEqual(shard.prepare('GET read; SET free 1', shard.otherId).replies, [null, true])
+  })
+
+  it('stops an entry that reaches a locked key without naming it', () => {
+    const shard = new Participant()
+    shard.call('RPUSH', '{t}list', 'a')
+    shard.prepare('SET {t}weight:a 1')
+    assert.throws(() => shard.call('SORT', '{t}list', 'GET', '{t}weight:*', 'ALPHA'), locked)
+  })
+
+  it('leaves no trace of a locked entry, which can be repeated under its session', () => {
+    const shard = new Participant()
+    const session = { id: sessionId(shard.nowMs), sequence: 2, ackedBelow: 1 }
+    const operations = [shard.operation('INCR', 'free'), shard.operation('INCR', 'a')]
+    const envelope = { timestampMs: shard.nowMs, session, operations, level: 4, isIndependent: true }
+    const { revision } = shard.prepare('SET a 10')
+    assert.equal(shard.apply(encodeEnvelope(envelope)).kind, 'refused')
+    shard.finish('commit', revision)
+    const applied = shard.apply(encodeEnvelope(envelope))
+    assert.deepEqual(applied.kind === 'replies' && applied.replies.map(plain), [1, 11])
+  })
+
+  it('locks nothing if it is rejected, and names the command by its position', () => {
+    const shard = new Participant()
+    shard.call('SET', 'a', '1')
+    assert.throws(() => shard.prepare('SET b 1; SET a 2 NX'), { facts: { operation: 2, command: 'SET' } })
+    assert.equal(shard.machine.locks.size, 0)
+  })
+
+  it('is applied as it was tried, despite expiry, the sweep and FLUSHALL', () => {
+    const shard = new Participant()
+    shard.call('SET', 'a', '5', 'PX', '100')
+    shard.call('SADD', 'set', ...'abcdefghijklmnop')
+    const { revision, replies } = shard.prepare('INCR a; PERSIST a; SRANDMEMBER set; SPOP set')
+    shard.nowMs += 1_000
+    shard.sweep()
+    assert.equal(shard.call('FLUSHALL'), 2)
+    shard.finish('commit', revision)
+    assert.equal(shard.call('GET', 'a'), '6')
+    assert.deepEqual(
+      [shard.call('SCARD', 'set'), shard.call('SISMEMBER', 'set', String(replies[3]))],
+      [15, 0],
+    )
+  })
+
+  it('must not disagree with its shard about what has expired', () => {
+    const shard = new Participant()
+    const triedMs = shard.nowMs
+    shard.call('SET', 'a', '5', 'PX', '100')
+    shard.nowMs += 100
+    assert.throws(() => shard.prepare('PERSIST a', shard.id, triedMs), conflict)
+  })
+
+  it('is applied once, whichever requests are duplicated', () => {
+    const shard = new Participant()
+    const first = shard.prepare('INCR a')
+    assert.deepEqual(shard.prepare('INCR a'), first)
+    shard.finish('commit', first.revision)
+    shard.prepare('INCR a')
+    shard.finish('commit', first.revision)
+    assert.equal(shard.call('GET', 'a'), '1')
+  })
+
+  it('survives a late release of its predecessor', () => {
+    const shard = new Participant()
+    const first = shard.prepare('INCR a')
+    shard.finish('release', first.revision)
+    const second = shard.prepare('INCR a')
+    shard.finish('release', first.revision)
+    shard.finish('commit', second.revision)
+    assert.equal(shard.call('GET', 'a'), '1')
+  })
+
+  it('keeps its locks in a replica that starts from the rows', () => {
+    const shard = new Participant()
+    shard.prepare('SET a 1; GET b')
+    assert.deepEqual(new StateMachine(shard.rows, commands).locks.holders, shard.machine.locks.holders)
+  })
+})
+
+describe('the home of a transaction', () => {
+  it('decides once', () => {
+    const shard = new Participant()
+    assert.equal(shard.resolve().isCommitted, false)
+    assert.throws(() => shard.commit('INCR a'), conflict)
+    shard.commit('INCR a', shard.otherId)
+    shard.commit('INCR a', shard.otherId)
+    assert.deepEqual(shard.resolve(shard.otherId), { isCommitted: true, participants: new Map([[0, 5]]) })
+    assert.equal(shard.call('GET', 'a'), '1')
+  })
+
+  it('gives a second attempt under the same session the reply of the first', () => {
+    const shard = new Participant()
+    const session = { id: sessionId(shard.nowMs), sequence: 2, ackedBelow: 1 }
+    const first = shard.commit('INCR a', shard.id, session)
+    assert.deepEqual(shard.commit('INCR a', shard.otherId, session), first)
+    assert.equal(shard.resolve(shard.otherId).isCommitted, false)
+  })
+
+  it('commits only if the replies are the expected ones', () => {
+    const shard = new Participant()
+    const one = encodeReplies([{ kind: 'count', count: 1 }])
+    shard.commit('INCR a', shard.id, null, one)
+    assert.throws(() => shard.commit('INCR a', shard.otherId, null, one), conflict)
+    assert.equal(shard.call('GET', 'a'), '1')
+  })
+
+  it('forgets an outcome only when a late commit is certain to be rejected', () => {
+    const shard = new Participant()
+    shard.commit('INCR a')
+    shard.step(steps.forget, encodeIds([shard.id]))
+    assert.notEqual(outcomeIn(shard.rows, shard.id), undefined)
+    shard.nowMs += 30_001
+    shard.step(steps.forget, encodeIds([shard.id]))
+    assert.equal(outcomeIn(shard.rows, shard.id), undefined)
+    assert.throws(() => shard.commit('INCR a'), conflict)
+  })
+})
+
+describe('a read without locks', () => {
+  it('notices a write, an expiry, and a key that came and went', () => {
+    const shard = new Participant()
+    shard.call('SET', 'expiring', '1', 'PX', '100')
+    const checks = ['written', 'expiring', 'gone', 'untouched'].map(key => shard.since(`GET ${key}`))
+    shard.nowMs += 100
+    shard.call('MSET', 'written', '1', 'gone', '1')
+    shard.call('DEL', 'gone')
+    assert.deepEqual(
+      checks.map(isChanged => isChanged()),
+      [true, true, true, false],
+    )
+  })
+})
+
+describe('a damaged request', () => {
+  it('is rejected or applied, and never stops the replica', () => {
+    const random = new Prng(38)
+    const shard = new Participant()
+    const piece = { ...pieceOf('GET a'), operations: [] }
+    const requests = [
+      [
+        steps.prepare,
+        encodePrepare({ ...flags, id: shard.id, piece, home: 1, step: 1, locks: new Map([['a', true]]) }),
+      ],
+      [steps.finish, encodeFinish({ id: shard.id, verdict: 'commit', revision: 1 })],
+      [steps.resolve, encodeIds([shard.id])],
+      [steps.forget, encodeIds([shard.id])],
+    ] as const
+    for (let round = 0; round < 2_000; round++) {
+      const [command, [request]] = requests[random.below(requests.length)]!
+      const damaged = Uint8Array.from(request!.subarray(0, request!.length - random.below(2)))
+      damaged[random.below(damaged.length)] = random.below(256)
+      try {
+        shard.step(command, [damaged])
+      } catch (error) {
+        assert.match((error as { code: string }).code, /^(INVALID_ARGUMENT|LOCKED|CONFLICT)$/)
+      }
+    }
+  })
+})

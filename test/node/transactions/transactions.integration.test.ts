@@ -1,0 +1,312 @@
+import assert from 'node:assert/strict'
+import { after, afterEach, before, describe, it, mock } from 'node:test'
+import { sessionId } from '../../../src/api/sessions.ts'
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { connect } from '../../../src/client/entry.ts'
+import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
+import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
+import { outcomesIn } from '../../../src/keyspace/transactions/rows.ts'
+import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
+import { Prng } from '../../../src/lib/prng.ts'
+import { Node } from '../../../src/node/node.ts'
+import { plainCall, type Session } from '../../../src/node/ports.ts'
+import type { Stage } from '../../../src/node/transactions/attempt.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import type { Seen } from '../../commands/redis/door.ts'
+import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { plain } from '../../commands/shard.ts'
+import { until } from '../../wire/grpc/harness.ts'
+
+const shardCount = 4
+const defaults = { ...transactionLimits }
+let cluster: Cluster
+const opened: RedisConnection[] = []
+let names = 0
+
+/** Returns a new key in the shard. */
+function keyIn(shard: number): string {
+  for (;;) {
+    const key = `key${names++}`
+    if (shardOfSlot(slotOf(fromUtf8(key)), shardCount) === shard) return key
+  }
+}
+
+const keysInAll = () => [keyIn(0), keyIn(1), keyIn(2), keyIn(3)] as const
+const started: Node[] = []
+const nodeOf = (index: number) => started[index]!
+const nodes = () => [0, 1, 2].map(nodeOf)
+
+/** Returns a function that sends commands, separated by semicolons, as one pipeline. */
+async function open(node = 0): Promise<(lines: string) => Promise<Seen[]>> {
+  const connection = await RedisConnection.open(Number(cluster.addresses[node]!.split(':')[1]))
+  opened.push(connection)
+  return lines => Promise.all(lines.split('; ').map(line => connection.call(line.split(' '))))
+}
+
+const multi = async (send: Awaited<ReturnType<typeof open>>, lines: string) =>
+  (await send(`MULTI; ${lines}; EXEC`)).at(-1)
+
+async function atomic(node: number, lines: string, session: Session | null = null) {
+  const operations = lines.split('; ').map(line => {
+    const [command = '', ...args] = line.split(' ')
+    return { command, args: args.map(fromUtf8) }
+  })
+  const call = plainCall('ATOMIC', atomicArgs(operations[0]!.args[0]!, operations), 10_000)
+  return repliesOf((await nodeOf(node).execute({ ...call, session })).reply).map(plain)
+}
+
+/** Stops the next transaction of the node at the stage. Resolves then, with a function that lets it continue. */
+function stopAt(node: number, wanted: Stage): Promise<() => void> {
+  const { coordinator } = nodeOf(node).router.transactions
+  return new Promise(resolve => {
+    coordinator.onStage = stage => {
+      if (stage !== wanted) return
+      coordinator.onStage = () => {}
+      const resumed = deferred<void>()
+      resolve(() => resumed.resolve())
+      return resumed.promise
+    }
+  })
+}
+
+const total = (name: string) => nodes().reduce((sum, node) => sum + node.stats()[name]!, 0)
+
+before(async () => {
+  // The test cluster does not expose its nodes.
+  const start = mock.method(Node.prototype, 'start')
+  cluster = await startCluster({ nodes: 3, shardCount, settings: { message_timeout: '20s' } })
+  started.push(...start.mock.calls.map(call => call.this as Node))
+  start.mock.restore()
+  await until('level 4', () => nodes().every(node => node.status().level >= 4), 20_000)
+})
+afterEach(async () => {
+  await until('no locks remain', () => total('transactions_prepared') === 0, 20_000)
+  Object.assign(transactionLimits, defaults)
+  for (const connection of opened.splice(0)) connection.close()
+})
+after(() => cluster.stop())
+
+describe('transactions across shards', () => {
+  it('runs MULTI over any keys, in which each command fails on its own', async () => {
+    const [a, b, c, d] = keysInAll()
+    const send = await open()
+    const replies = await multi(
+      send,
+      `MSET ${a} 1 ${b} x; INCR ${a}; INCR ${b}; PING; PUBLISH news 1; RPUSH ${c} 1; DEL ${b} ${d}; MGET ${a} ${b}`,
+    )
+    const notInteger = '-ERR value is not an integer or out of range'
+    assert.deepEqual(replies, ['OK', 2, notInteger, 'PONG', 0, 1, 1, ['2', null]])
+  })
+
+  it('aborts if a watched key in any shard has changed', async () => {
+    const [send, other] = [await open(0), await open(1)]
+    for (const lines of ['INCR $1; INCR $2', 'GET $1; GET $2', 'SET $1 1; RENAME $1 $2'])
+      for (const shard of [0, 3]) {
+        const [watched, a, b] = [keyIn(shard), keyIn(1), keyIn(2)]
+        const run = () => multi(send, lines.replaceAll('$1', a).replaceAll('$2', b))
+        await send(`WATCH ${watched}`)
+        await other(`SET ${watched} 1`)
+        assert.deepEqual([await run(), await send(`EXISTS ${a} ${b}`)], [null, [0]])
+        await send(`WATCH ${watched}`)
+        assert.notEqual(await run(), null)
+      }
+  })
+
+  it('applies all of ATOMIC or nothing', async () => {
+    const [a, b, c, d] = keysInAll()
+    await atomic(0, `SET ${b} 1; SET ${d} 1`)
+    for (const taken of [b, d])
+      await assert.rejects(atomic(1, `SET ${a} 1; SET ${c} 1; SET ${taken} 2 NX`), /command 3, SET/)
+    await assert.rejects(atomic(1, `SET ${a} 1; LMOVE ${b} ${c} LEFT LEFT`), { code: 'WRONG_TYPE' })
+    assert.deepEqual(await atomic(2, `GET ${a}; GET ${b}; GET ${c}; GET ${d}`), [null, '1', null, '1'])
+  })
+
+  it('gives commands with data flow the replies and effects that they have in one shard', async () => {
+    const send = await open(1)
+    const templates = [
+      ...['SET A 1', 'RPUSH A x y', 'SADD A x y', 'SADD A y z', 'ZADD A 1 x 2 y', 'HSET A f v', 'DEL A B'],
+      ...['XADD A MAXLEN 1 0-* f v', 'XGROUP CREATE A g 0', 'PEXPIREAT A 99999999999999', 'LTRIM A 1 -1'],
+      ...['RENAME A B', 'RENAMENX A B', 'COPY A B', 'COPY A B REPLACE', 'MSETNX A 1 B 2', 'SMOVE A B x'],
+      ...['LMOVE A B LEFT RIGHT', 'RPOPLPUSH A B', 'SUNIONSTORE A B C', 'ZUNIONSTORE A 2 B C', 'SINTER A B'],
+      ...[
+        'LMPOP 2 A B LEFT',
+        'SORT A ALPHA STORE B',
+        'BITOP OR A B C',
+        'ZRANGESTORE A B 0 -1',
+        'EXISTS A B A',
+      ],
+    ]
+    const reads = [
+      'GET',
+      'LRANGE K 0 -1',
+      'SMEMBERS',
+      'HGETALL',
+      'ZRANGE K 0 -1',
+      'XRANGE K - +',
+      'PEXPIRETIME',
+    ]
+    const random = new Prng(38)
+    for (let round = 0; round < 24; round++) {
+      const sides = [keysInAll().slice(1), ['a', 'b', 'c'].map(name => `{${round}}${name}`)]
+      const lines = Array.from({ length: 12 }, () => {
+        const first = random.below(3)
+        return templates[random.below(templates.length)]!.replaceAll(
+          /\b[ABC]\b/g,
+          name => `@${(first + 'ABC'.indexOf(name)) % 3}`,
+        )
+      }).join('; ')
+      const state = [0, 1, 2].flatMap(i =>
+        reads.map(read => (read.includes(' K') ? read : `${read} K`).replace(' K', ` @${i}`)),
+      )
+      const seen = sides.map(async keys => {
+        const named = (text: string) => text.replaceAll(/@(\d)/g, (_, i) => keys[i]!)
+        const own = await open(round % 3)
+        const replies = round % 2 === 0 ? await own(named(lines)) : await multi(own, named(lines))
+        const text = JSON.stringify([replies, await send(named(state.join('; ')))])
+        return keys.reduce((each, key, i) => each.replaceAll(`"${key}"`, `"@${i}"`), text)
+      })
+      const [across, within] = await Promise.all(seen)
+      assert.equal(across, within, lines)
+    }
+  })
+
+  it('moves an element to another shard for a client that waits', async () => {
+    const [source, destination] = keysInAll()
+    const [waiter, send] = [await open(0), await open(1)]
+    const moved = waiter(`BLMOVE ${source} ${destination} LEFT RIGHT 10`)
+    const popped = (await open(2))(`BLPOP ${destination} 10`)
+    await multi(send, `RPUSH ${source} job; SET ${keyIn(3)} 1`)
+    assert.deepEqual([await moved, await popped], [['job'], [[destination, 'job']]])
+  })
+
+  it('handles calls with very many keys and large values', async () => {
+    const send = await open()
+    const keys = Array.from({ length: 12_000 }, (_, i) => `many${i}`)
+    const [a, b, c] = keysInAll()
+    const all = keys.join(' ')
+    assert.deepEqual(await send(`MSET ${keys.join(' 1 ')} 1; EXISTS ${all}; DEL ${all}`), [
+      'OK',
+      12_000,
+      12_000,
+    ])
+    assert.deepEqual(
+      await send(`SADD ${a} ${all}; RENAME ${a} ${b}; SUNIONSTORE ${c} ${a} ${b}; SCARD ${c}; DEL ${b} ${c}`),
+      [12_000, 'OK', 12_000, 12_000, 2],
+    )
+  })
+
+  it('appends to a stream together with keys in other shards', async () => {
+    const client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
+    try {
+      await client.streams.create('outbox', { partitions: 1 })
+      const [a, b] = keysInAll()
+      const order = (value: string) =>
+        client.atomic([
+          ['SET', a, value, 'NX'],
+          ['INCR', b],
+          { stream: 'outbox', partition: 0, records: [{ value }] },
+        ])
+      assert.deepEqual((await order('first')).replies.slice(1), [1, 0])
+      await assert.rejects(order('second'), { code: 'CONDITION_NOT_MET' })
+      await client.del(a)
+      assert.deepEqual((await order('third')).replies.slice(1), [2, 1])
+    } finally {
+      await client.destroy()
+    }
+  })
+
+  it('keeps the total constant while clients of all nodes compete for the same keys', async () => {
+    const [a, b, left, right] = keysInAll()
+    const send = await open()
+    await send(`MSET ${a} 0 ${b} 0; RPUSH ${left} 1 2 3`)
+    const clients = Array.from({ length: 18 }, async (_, i) => {
+      const own = await open(i % 3)
+      for (let round = 0; round < 8; round++) {
+        const [debited, credited] = (await multi(own, `DECR ${a}; INCR ${b}`)) as number[]
+        assert.equal(debited! + credited!, 0)
+        const [from, to] = (i + round) % 2 === 0 ? [left, right] : [right, left]
+        const [, balances] = await own(`RPOPLPUSH ${from} ${to}; MGET ${a} ${b}`)
+        assert.equal(
+          (balances as string[]).reduce((sum, each) => sum + Number(each), 0),
+          0,
+        )
+        const lists = await multi(own, `LRANGE ${left} 0 -1; LRANGE ${right} 0 -1`)
+        assert.deepEqual((lists as string[][]).flat().sort(), ['1', '2', '3'])
+      }
+    })
+    await Promise.all(clients)
+    assert.deepEqual(await send(`GET ${b}`), ['144'])
+  })
+
+  it('makes reads, scans and pipelined writes wait for a committed transaction, in order', async () => {
+    transactionLimits.abandonedMs = 60_000
+    const [a, , , home] = keysInAll()
+    const stopped = stopAt(0, 'committed')
+    const committed = atomic(0, `SET ${a} x; SET ${home} x`)
+    const resume = await stopped
+    const waits = total('lock_waits')
+    const waiting = [0, 1, 2].map(async node => {
+      const log = keyIn(0)
+      return Promise.all([
+        (await open(node))(`GETRANGE ${a} 0 0`),
+        (await open(node))(`KEYS ${a}`),
+        (await open(node))(`MSET ${log} 1 ${a} x; APPEND ${log} 2; APPEND ${log} 3; GET ${log}`),
+      ])
+    })
+    await until('all wait', () => total('lock_waits') >= waits + 9, 20_000)
+    resume()
+    await committed
+    for (const replies of await Promise.all(waiting))
+      assert.deepEqual(replies, [['x'], [[a]], ['OK', 2, 3, '123']])
+  })
+
+  it('ends the transaction of a coordinator that has stopped, and applies its retry once', async () => {
+    transactionLimits.abandonedMs = 200
+    for (const stage of ['prepared', 'committed'] as const)
+      for (const isInteractive of [false, true]) {
+        const [a, b, c, d] = keysInAll()
+        const session = { id: sessionId(Date.now()), sequence: 1, ackedBelow: 1 }
+        const lines = `SET ${a} 1 NX; INCR ${b}; INCR ${d}${isInteractive ? `; COPY ${b} ${c}` : ''}`
+        const expected = [true, 1, 1, ...(isInteractive ? [1] : [])]
+        const stopped = stopAt(0, stage)
+        const first = atomic(0, lines, session)
+        const resume = await stopped
+        const value = stage === 'committed' ? '1' : null
+        assert.deepEqual(await atomic(1, `GET ${b}; GET ${d}`), [value, value])
+        assert.deepEqual(await atomic(1, lines, session), expected)
+        resume()
+        assert.deepEqual(await first, expected)
+        assert.deepEqual(await atomic(2, `GET ${b}; GET ${d}`), ['1', '1'])
+      }
+  })
+
+  it('repeats a rejection to a retry that would now succeed', async () => {
+    const [a, b] = keysInAll()
+    const send = await open()
+    const session = { id: sessionId(Date.now()), sequence: 1, ackedBelow: 1 }
+    await send(`SET ${a} 1`)
+    for (const node of [0, 1]) {
+      await assert.rejects(atomic(node, `SET ${a} 1 NX; INCR ${b}`, session), { code: 'CONDITION_NOT_MET' })
+      await send(`DEL ${a}`)
+    }
+  })
+
+  it('removes an outcome once its participants have finished, and no earlier', async () => {
+    Object.assign(transactionLimits, { attemptMs: 1_000, forgetMs: 50, abandonedMs: 60_000 })
+    const [a, b, , home] = keysInAll()
+    const { state } = nodeOf(0).host.group(3)!
+    const old = new Set([...outcomesIn(state)].map(([id]) => id))
+    const outcomes = () => [...outcomesIn(nodeOf(0).host.readable(3)!.state)].filter(([id]) => !old.has(id))
+    const stopped = stopAt(0, 'committed')
+    const first = atomic(0, `SET ${a} 1; SET ${home} 1`)
+    const resume = await stopped
+    await atomic(1, `SET ${b} 1; SET ${home} 1`)
+    await until('both outcomes are here', () => outcomes().length === 2, 20_000)
+    await until('one outcome is removed', () => outcomes().length === 1, 20_000)
+    assert.deepEqual([...outcomes()[0]![1].participants.keys()], [0])
+    resume()
+    await first
+    await until('both outcomes are removed', () => outcomes().length === 0, 20_000)
+  })
+})
