@@ -12,7 +12,7 @@ import {
   readLevel,
   readLimits,
 } from './limits.ts'
-import type { RowStore } from './rows/row-store.ts'
+import { getReplaced, type RowStore } from './rows/row-store.ts'
 import {
   decodeHeader,
   dueKey,
@@ -142,12 +142,16 @@ export class Keys {
     return this.lastRow
   }
 
-  /** Returns the key's header, even if it has expired. Without `hasValue`, a string's value is omitted. */
-  load(name: string, hasValue = true): Header | undefined {
+  /**
+   * Returns the key's header, even if it has expired. Without `hasValue`, a string's value is omitted. With `isReplaced`,
+   * the caller must not use a string's revision either.
+   */
+  load(name: string, hasValue = true, isReplaced = false): Header | undefined {
     this.onAccess?.(name)
     // Without the value a glance is safe: no other field is a view of the bytes, and only a string's header is long
     // enough to be truncated.
-    const bytes = this.rows.get(this.rowOf(name), !hasValue)
+    const row = this.rowOf(name)
+    const bytes = isReplaced ? getReplaced(this.rows, row) : this.rows.get(row, !hasValue)
     return bytes && decodeHeader(bytes, hasValue)
   }
 

@@ -263,7 +263,7 @@ export class Keyspace {
   putString(key: Bytes, value: Bytes, expiresAtMs: number | null | 'keep'): void {
     const { keys } = this
     const name = toLatin1(key)
-    let old = keys.load(name, false)
+    let old = keys.load(name, false, true)
     if (old !== undefined && (old.type !== 'string' || !keys.isLive(old))) {
       const kept = keys.isLive(old) ? old.expiresAtMs : null
       keys.remove(name, old)

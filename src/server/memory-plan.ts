@@ -20,6 +20,8 @@ export interface MemoryPlan {
   /** The memtables of all replicas. Beyond it, entries are applied only as fast as checkpoints free memory. */
   readonly memtablesBytes: number
   readonly journalCacheBytes: number
+  /** The indexes that let a write replace a key without reading it. */
+  readonly keyIndexBytes: number
   /** The recent changes of keys, which watches resume from. Those of geo objects get the same amount. */
   readonly changesBytes: number
   readonly scanCursorsBytes: number
@@ -45,6 +47,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     youngGenerationBytes: share(8),
     memtablesBytes: share(16),
     journalCacheBytes: share(32, 64),
+    keyIndexBytes: share(32, 64),
     changesBytes: share(32, 64),
     scanCursorsBytes: share(128, 8),
     trackingBytes: share(32, 64),

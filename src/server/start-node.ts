@@ -195,7 +195,11 @@ async function bind(
       replica,
       trouble,
     })
-  const state = new LmdbStateStore({ directory: path, lost: lost.map(({ replica }) => replica) })
+  const state = new LmdbStateStore({
+    directory: path,
+    lost: lost.map(({ replica }) => replica),
+    keyIndexBytesMax: plan.keyIndexBytes,
+  })
   opened.push(() => state.close())
 
   const identity = () => ({

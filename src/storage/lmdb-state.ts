@@ -72,6 +72,8 @@ export interface LmdbStateOptions {
   readonly isTemporary?: boolean
   /** The size at which a stream partition's segment is sealed. */
   readonly streamSegmentBytes?: number
+  /** The memory for the key indexes of all replicas (key-index.ts). */
+  readonly keyIndexBytesMax?: number
 }
 
 /** Rows are packed for the worker in slices of this size, one per turn of the event loop. */
@@ -612,7 +614,7 @@ export class LmdbStateStore extends LayeredStateStore {
 
   constructor(options: LmdbStateOptions) {
     const lmdb = new LmdbBase(options)
-    super(lmdb)
+    super(lmdb, options.keyIndexBytesMax)
     this.lmdb = lmdb
   }
 

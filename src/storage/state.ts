@@ -1,9 +1,9 @@
 import { isError } from '../errors.ts'
 import type { RecordStore } from '../keyspace/rows/row-store.ts'
-import { endOf, prefixes } from '../keyspace/rows/rows.ts'
+import { encodeHeader, endOf, prefixes } from '../keyspace/rows/rows.ts'
 import { isPutOnce } from '../keyspace/sessions.ts'
 import { assert } from '../lib/assert.ts'
-import type { Bytes } from '../lib/bytes.ts'
+import { type Bytes, emptyBytes } from '../lib/bytes.ts'
 import type {
   CheckpointMeta,
   ReplicaState,
@@ -14,6 +14,7 @@ import type {
   StateStore,
 } from '../shard/ports.ts'
 import type { CheckpointRecord } from './checkpoint-record.ts'
+import { headersEnd, type IndexBudget, KeyIndex, keyIndexLimits, shapes } from './key-index.ts'
 import { LongRows } from './long-rows.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
 import {
@@ -70,6 +71,15 @@ export interface BaseStaged extends Omit<StagedSnapshot, 'install'> {
 /** The generation of a replica that has never installed a snapshot. */
 export const firstGeneration = 1
 
+const headerCode = prefixes.header.charCodeAt(0)
+const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: null, value: emptyBytes })
+
+/**
+ * After a start or an install, inserts pay for completing the key index: a step of the scan reads this many rows, and
+ * the next one follows after `lookupsMin` futile lookups, or one per `bytesPerLookup` that it read.
+ */
+const scanStep = { rowsMax: 80, bytesMax: 128 * 1024, lookupsMin: 16, bytesPerLookup: 1024 } as const
+
 class LayeredState implements ReplicaState {
   private readonly replica: number
   private readonly base: StateBase
@@ -77,6 +87,9 @@ class LayeredState implements ReplicaState {
   /** The memtable being checkpointed, or null. */
   private frozen: Memtable | null = null
   private longRows = new LongRows()
+  private readonly indexBudget: IndexBudget
+  private keys: KeyIndex
+  private lookupsUntilScan: number = scanStep.lookupsMin
   private record: CheckpointRecord | null
   /** The checkpoint or install in progress. Never rejects. */
   private running: Promise<void> | null = null
@@ -86,10 +99,12 @@ class LayeredState implements ReplicaState {
   /** Opened on first use. */
   private logs: RecordLogs | null = null
 
-  constructor(replica: number, base: StateBase) {
+  constructor(replica: number, base: StateBase, indexBudget: IndexBudget) {
     this.replica = replica
     this.base = base
     this.record = base.record(replica)
+    this.indexBudget = indexBudget
+    this.keys = new KeyIndex(indexBudget, this.record === null)
   }
 
   get checkpointed(): CheckpointMeta | null {
@@ -123,6 +138,38 @@ class LayeredState implements ReplicaState {
     if (frozen !== undefined) return frozen ?? undefined
     if (this.record === null) return undefined
     return (isGlance ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isGlance)
+  }
+
+  getReplaced(key: string): Bytes | undefined {
+    const shape = this.keys.shapeOf(key)
+    if (shape === shapes.plain) return plainStandIn
+    if (shape === shapes.missing) return undefined
+    // The scan comes first, because it would invalidate a glance.
+    if (this.lookupsUntilScan <= 0) this.scanKeys()
+    const found = this.get(key, true)
+    if (found === undefined) this.lookupsUntilScan--
+    return found
+  }
+
+  /** Adds the next rows of the base to the key index. Rows that are only in a memtable were added when they were put. */
+  private scanKeys(): void {
+    const { keys } = this
+    const from = keys.scanFrom
+    let rows = 0
+    let bytes = 0
+    if (from !== null) {
+      let to = headersEnd
+      for (const [key, value] of this.base.range(this.replica, from, headersEnd)) {
+        // A newer version in a memtable is already in the index.
+        if (this.memtable.get(key) === undefined && this.frozen?.get(key) === undefined) keys.note(key, value)
+        bytes += value.length
+        if (++rows < scanStep.rowsMax && bytes < scanStep.bytesMax) continue
+        to = `${key}\x00`
+        break
+      }
+      keys.scanned(to)
+    }
+    this.lookupsUntilScan = Math.max(scanStep.lookupsMin, Math.ceil(bytes / scanStep.bytesPerLookup))
   }
 
   get records(): RecordStore {
@@ -168,6 +215,7 @@ class LayeredState implements ReplicaState {
     )
     this.memtable.set(key, value)
     this.longRows.note(key, value)
+    if (key.charCodeAt(0) === headerCode) this.keys.note(key, value)
   }
 
   range(from: string, to: string): Iterable<readonly [string, Bytes]> {
@@ -258,6 +306,8 @@ class LayeredState implements ReplicaState {
         this.memtable = new Memtable()
         this.frozen = null
         this.longRows = new LongRows()
+        this.keys.clear()
+        this.keys = new KeyIndex(this.indexBudget, false)
         this.refused = null
         this.showRecord(manifest)
         // Close the old generation's logs. The new ones are opened on first use.
@@ -292,6 +342,7 @@ class LayeredState implements ReplicaState {
   async retire(): Promise<void> {
     this.destroyed = true
     while (this.running !== null) await this.running
+    this.keys.clear()
     this.logs?.close()
     this.logs = null
   }
@@ -310,9 +361,12 @@ function generationOf(base: StateBase, replica: number): number | 'unknown' | nu
 export class LayeredStateStore implements StateStore {
   private readonly base: StateBase
   private readonly states = new Map<number, LayeredState>()
+  private readonly indexBudget: IndexBudget
 
-  constructor(base: StateBase) {
+  /** `keyIndexBytesMax` limits the key indexes of all replicas together. */
+  constructor(base: StateBase, keyIndexBytesMax: number = keyIndexLimits.nodeBytesMax) {
     this.base = base
+    this.indexBudget = { bytesLeft: keyIndexBytesMax }
     if (base.recordHome === null) return
     const named = new Map<number, number | 'unknown'>()
     for (const replica of base.replicas()) {
@@ -336,7 +390,7 @@ export class LayeredStateStore implements StateStore {
     assert(Number.isSafeInteger(replica) && replica > 0, `a replica id is an integer above 0, not ${replica}`)
     let state = this.states.get(replica)
     if (state === undefined) {
-      state = new LayeredState(replica, this.base)
+      state = new LayeredState(replica, this.base, this.indexBudget)
       this.states.set(replica, state)
     }
     return state

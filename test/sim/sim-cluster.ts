@@ -208,6 +208,8 @@ export class SimMachine {
       schedule: run => clock.soon(0.5 + 4 * this.diskDelay.meanMs * world.random.next(), run),
       random: random.fork(),
       snapshotPartBytes: settings.snapshotPartBytes,
+      // In every other process, the key indexes soon run out of memory.
+      keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,
       recordHome: {
         ...{ disk: this.disk, map: heapMapper(this.disk), random: random.fork(), warm: new WarmSegments(4) },
         segmentBytesMax: settings.streamSegmentBytes,
@@ -242,6 +244,7 @@ export class SimMachine {
           const wrong = wrongSessionRow(key, value, before)
           if (wrong !== null) invariants.violated(`${this.nodeId}: ${wrong}`)
         },
+        wrong => invariants.violated(`${this.nodeId}: ${wrong}`),
       )
     }
     const peers = network.peersOf(this.endpoint, node => this.node?.addressOf(node) ?? null)

@@ -4,6 +4,7 @@
  */
 
 import type { Keyspace } from '../../src/keyspace/keyspace.ts'
+import { isPlainString, prefixes } from '../../src/keyspace/rows/rows.ts'
 import type { SessionStore } from '../../src/keyspace/session-store.ts'
 import type { SessionTable } from '../../src/keyspace/sessions.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
@@ -63,12 +64,36 @@ type Look = <Seen>(read: () => Seen) => Seen
 export type RowWatcher = (key: string, value: Bytes, before: () => Bytes | undefined) => void
 
 /** `look` exempts the observer's own reads from injected faults. */
-export function watchStates(store: StateStore, look: Look, seen: RowWatcher): void {
+export function watchStates(
+  store: StateStore,
+  look: Look,
+  seen: RowWatcher,
+  violated: (what: string) => void,
+): void {
   const open = store.open.bind(store)
   store.open = replica => {
     const state = open(replica)
-    if (!watched.has(state)) watched.set(state, new RowsWatch(state, look, seen))
+    if (!watched.has(state)) {
+      watched.set(state, new RowsWatch(state, look, seen))
+      watchKeyIndex(state, look, violated)
+    }
     return state
+  }
+}
+
+/** Compares the key index with the rows before each write of a header, whichever command makes it. */
+function watchKeyIndex(state: ReplicaState, look: Look, violated: (what: string) => void): void {
+  const shapeOf = (row: Bytes | undefined) =>
+    row === undefined ? 'missing' : isPlainString(row) ? 'plain' : 'other'
+  const put = state.put.bind(state)
+  state.put = (key, value) => {
+    if (key[0] === prefixes.header)
+      look(() => {
+        const [indexed, stored] = [shapeOf(state.getReplaced!(key)), shapeOf(state.get(key))]
+        if (indexed !== stored)
+          violated(`the key index calls ${key.slice(1)} ${indexed}, but it is ${stored}`)
+      })
+    put(key, value)
   }
 }
 

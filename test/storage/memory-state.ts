@@ -67,6 +67,7 @@ export interface MemoryStateOptions {
   readonly schedule: (run: () => void) => void
   readonly random: Random
   readonly snapshotPartBytes?: number
+  readonly keyIndexBytesMax?: number
   /** Where record logs are stored, if anywhere. The caller simulates crashes of that disk. */
   readonly recordHome?: RecordHome
   /** Called before a transaction becomes durable. False means that the disk is full. By default it never is. */
@@ -391,7 +392,7 @@ export class MemoryStateStore extends LayeredStateStore {
 
   constructor(options: MemoryStateOptions) {
     const memory = new MemoryBase(options)
-    super(memory)
+    super(memory, options.keyIndexBytesMax)
     this.memory = memory
   }
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { isError } from '../../src/errors.ts'
 import { glanceBytes } from '../../src/keyspace/rows/row-store.ts'
-import { prefixes } from '../../src/keyspace/rows/rows.ts'
+import { encodeHeader, isPlainString, prefixes } from '../../src/keyspace/rows/rows.ts'
 import { BrokenInvariant } from '../../src/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../src/shard/ports.ts'
@@ -83,6 +83,30 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(state.get('row', true), undefined)
       assert.equal(text(state.get('row 2', true)), values[2])
       assert.deepEqual(kept.map(text), values)
+    })
+
+    it('knows which row a write replaces, before and after its key index is rebuilt', async () => {
+      const headerOf = (expiresAtMs: number | null) =>
+        encodeHeader({ type: 'string', revision: 9, expiresAtMs, value: fromUtf8('v') })
+      const keys = Array.from({ length: 600 }, (_, i) => `${prefixes.header}${i}`)
+      const shapeOf = (row: Bytes | undefined) => row && isPlainString(row)
+      let state = store.open(1)
+      const write = (turn: number) => {
+        for (const [i, key] of keys.entries())
+          if ((i + turn) % 4 === 0) state.delete(key)
+          else if ((i + turn) % 4 < 3) state.put(key, headerOf((i + turn) % 4 === 1 ? null : 5))
+      }
+      const check = () => {
+        for (const key of keys) assert.equal(shapeOf(state.getReplaced!(key)), shapeOf(state.get(key)), key)
+      }
+      write(0)
+      await state.checkpoint(meta(1))
+      check()
+      await reopen()
+      state = store.open(1)
+      write(2)
+      // Each pass looks up missing keys, which advances the scan.
+      for (let pass = 0; pass < 3; pass++) check()
     })
 
     it('returns the current prefix of a long string for a glance, whatever replaced it', async () => {

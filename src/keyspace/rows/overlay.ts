@@ -1,6 +1,6 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
-import type { RecordStore, RowStore } from './row-store.ts'
+import { getReplaced, type RecordStore, type RowStore } from './row-store.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
@@ -56,6 +56,11 @@ export class Overlay implements RowStore {
   get(key: string, isGlance = false): Bytes | undefined {
     const at = this.indexOf(key)
     return at === -1 ? this.base.get(key, isGlance) : (this.values[at] ?? undefined)
+  }
+
+  getReplaced(key: string): Bytes | undefined {
+    const at = this.indexOf(key)
+    return at === -1 ? getReplaced(this.base, key) : (this.values[at] ?? undefined)
   }
 
   put(key: string, value: Bytes): void {

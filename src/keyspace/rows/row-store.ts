@@ -18,6 +18,11 @@ export interface RowStore {
    * `glanceBytes` of a large row, so the store can avoid a copy.
    */
   get(key: string, isGlance?: boolean): Bytes | undefined
+  /**
+   * A glance at a header row that is about to be replaced. For a string without an expiry, the result may be a stand-in
+   * with another revision and value, so the store need not read the row.
+   */
+  getReplaced?(key: string): Bytes | undefined
   put(key: string, value: Bytes): void
   delete(key: string): void
   /**
@@ -60,6 +65,10 @@ export interface RecordStore {
    * fits.
    */
   cutFor(log: string, bytesMax: number): number
+}
+
+export function getReplaced(rows: RowStore, key: string): Bytes | undefined {
+  return rows.getReplaced === undefined ? rows.get(key, true) : rows.getReplaced(key)
 }
 
 /** Enough bytes for a string's header without its value. */

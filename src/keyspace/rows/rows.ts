@@ -391,6 +391,11 @@ export function typeOfHeader(bytes: Bytes): Header['type'] {
   return types[bytes[0]!] as Header['type']
 }
 
+/** Whether the header is that of a string without an expiry, which no other row refers to. */
+export function isPlainString(bytes: Bytes): boolean {
+  return bytes[0] === typeBytes.string && bytes[1] === 0
+}
+
 export function revisionOfHeader(bytes: Bytes): number {
   return readNumber(bytes, 2)
 }
