@@ -36,6 +36,8 @@ export interface DumpCounts {
   groups: number
   /** Set once a line needs this format of the manifest. */
   format?: 3
+  /** The databases other than 0 that had keys. */
+  databases?: number[]
 }
 
 /** The approximate share of a collection per line, small enough for one command to restore it. */
@@ -57,7 +59,7 @@ export function revisionOf(rows: RowStore): number {
 
 /** Selects the data of a partial export. */
 export interface DumpChoice {
-  readonly hasKey: (name: Bytes) => boolean
+  readonly hasKey: (name: Bytes, database: number) => boolean
   readonly hasOthers: boolean
 }
 
@@ -79,13 +81,17 @@ export function* dump(
   keyspace.beginRead(0, nowMs, null)
   const isLive = (expiresAtMs: number | null) => expiresAtMs === null || expiresAtMs > nowMs
 
-  for (const [row, bytes] of rows.range(prefixes.header, endOf(prefixes.header))) {
-    const header = decodeHeader(bytes)
-    const name = fromLatin1(row.slice(prefixes.header.length))
-    if (!isLive(header.expiresAtMs) || !choice.hasKey(name)) continue
-    counts.keys++
-    if (header.type === 'stream') counts.format = 3
-    yield* keyLines(rows, name, header, nowMs)
+  for (const { database, rows: own } of keyspace.everyDatabase()) {
+    const before = counts.keys
+    for (const [row, bytes] of own.range(prefixes.header, endOf(prefixes.header))) {
+      const header = decodeHeader(bytes)
+      const name = fromLatin1(row.slice(prefixes.header.length))
+      if (!isLive(header.expiresAtMs) || !choice.hasKey(name, database)) continue
+      counts.keys++
+      if (database !== 0 || header.type === 'stream') counts.format = 3
+      yield* keyLines(own, database, name, header, nowMs)
+    }
+    if (database !== 0 && counts.keys > before) counts.databases = [...(counts.databases ?? []), database]
   }
   for (const { namespace, id, position, expiresAtMs } of choice.hasOthers ? keyspace.geoObjects.all() : []) {
     if (!isLive(expiresAtMs)) continue
@@ -119,12 +125,19 @@ export function* dump(
   }
 }
 
-function* keyLines(rows: RowStore, key: Bytes, header: Header, nowMs: number): Generator<string> {
+function* keyLines(
+  rows: RowStore,
+  database: number,
+  key: Bytes,
+  header: Header,
+  nowMs: number,
+): Generator<string> {
   const { type, expiresAtMs } = header
   const line = (value: KeyLine['value'], hasMore: boolean) =>
     // JSON.stringify omits undefined fields.
     JSON.stringify({
-      key: jsonOf(key),
+      database: database === 0 ? undefined : database,
+      [database === 0 ? 'key' : 'database_key']: jsonOf(key),
       type,
       value,
       expires_at_ms: expiresAtMs ?? undefined,

@@ -1,3 +1,4 @@
+import { databaseCount, isDatabase } from '../../api/databases.ts'
 import { bytesOfJson, type JsonBytes } from '../../api/json/bytes.ts'
 import { keepJsonText, type OnIgnoredField } from '../../api/json/fields.ts'
 import { recordFields } from '../../api/json/record.ts'
@@ -14,6 +15,11 @@ export type Line = KeyLine | GeoObjectLine | StreamLine | PartitionLine | Record
 export type Element = JsonBytes | readonly JsonBytes[] | readonly [JsonBytes, JsonBytes, number]
 
 export interface KeyLine {
+  /**
+   * Absent for database 0. In the text of any other line, the name is in `database_key` instead of `key`, so that an earlier
+   * release rejects the line instead of writing the key to database 0.
+   */
+  readonly database?: number
   readonly key: JsonBytes
   readonly type: 'string' | 'hash' | 'list' | 'set' | 'zset' | 'stream'
   /**
@@ -198,6 +204,7 @@ export function lineOf(text: string, number: number, onIgnored?: OnIgnoredField)
   }
   if (typeof line !== 'object' || line === null || Array.isArray(line))
     return reject('one JSON object per line')
+  const database = takeDatabase(line, reject)
   const fields = formsOf(line) ?? reject('an object with the field key, stream, place, fence or group')
   const hasElements = !('stream' in line) && line.type !== 'string'
   if (!keepJsonText(line, text, hasElements ? ['key'] : ['key', 'value'])) reject('less deeply nested JSON')
@@ -214,7 +221,25 @@ export function lineOf(text: string, number: number, onIgnored?: OnIgnoredField)
       'a positive number of seconds, or -1 for no expiry, and no expires_at_ms beside it',
       ', field "ttl"',
     )
+  if (database !== 0) line.database = database
   return line as unknown as Line
+}
+
+/** Turns the line of a key in another database into an ordinary one, and returns the database. Returns 0 for any other line. */
+function takeDatabase(
+  line: Record<string, unknown>,
+  reject: (accepted: string, detail: string) => never,
+): number {
+  if (!('database_key' in line) || ['key', 'stream', 'place', 'fence', 'group'].some(field => field in line))
+    return 0
+  const { database, database_key: key } = line
+  if (typeof database !== 'number' || database === 0 || !isDatabase(database))
+    reject(`an integer from 1 to ${databaseCount - 1}`, ', field "database"')
+  if (!isBytes(key)) reject(bytes[1], ', field "database_key"')
+  delete line.database
+  delete line.database_key
+  line.key = key
+  return database
 }
 
 /** Converts `ttl`, in seconds from now, to `expires_at_ms`. Returns false if it is invalid. */

@@ -68,7 +68,13 @@ export interface ShardEntry extends FileEntry {
   readonly groups: number
   /** Present if the shard has lines that a reader of format 2 does not know. */
   readonly format?: 3
+  /** The databases other than 0 that have keys in the file. Absent if there are none. */
+  readonly databases?: readonly number[]
 }
+
+/** Returns the databases other than 0 that have keys in these shards. */
+export const databasesOf = (shards: readonly ShardEntry[]) =>
+  shards.flatMap(({ databases = [] }) => databases)
 
 export const filesOf = (shard: ShardEntry): readonly FileEntry[] => [...(shard.ranges ?? []), shard]
 

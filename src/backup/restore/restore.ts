@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { bytesOfJson } from '../../api/json/bytes.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
-import type { Manifest, StreamEntry } from '../format/manifest.ts'
+import { databasesOf, type Manifest, type StreamEntry } from '../format/manifest.ts'
 import { readLines } from '../format/shard-file.ts'
 import { type Selection, WriteBack, type WriteTarget, type WrittenCounts } from './write-back.ts'
 
@@ -12,10 +12,10 @@ export interface RestoreTarget extends WriteTarget {
   /** Creates a stream without retention, so that old records are not deleted before they can be read. Returns its ID. */
   createStream(stream: StreamToRestore): Promise<number>
   deleteStream(name: string): Promise<void>
-  /** The number of keys in all shards. */
+  /** The number of keys in all databases. */
   keyCount(): Promise<number>
   hasGeoObjects(): Promise<boolean>
-  hasKeysWith(prefix: string): Promise<boolean>
+  hasKeysWith(prefix: string, database: number): Promise<boolean>
   /** The text last passed to `writeNote`. Empty if no restore is in progress. */
   readNote(): Promise<string>
   /**
@@ -33,8 +33,10 @@ export interface StreamToRestore {
   readonly leastId: number
 }
 
-/** Selects what to restore. If both lists are empty, everything is restored. */
+/** Selects what to restore. If nothing is selected, everything is restored. */
 export interface RestoreOptions {
+  /** Restores keys of this database only: those with one of the prefixes, or all if there are none. */
+  readonly database?: number | undefined
   readonly prefixes: readonly string[]
   readonly streams: readonly string[]
   /** A new name for the single selected prefix or stream, or null to keep the names. */
@@ -75,8 +77,19 @@ export async function restore(
   for (const name of options.streams)
     if (!streams.some(each => each.name === name)) throw rejection(directory, `it has no stream ${name}`)
 
+  const databases = [0, ...databasesOf(manifest.shards)].filter(database => wanted.hasKeysIn(database))
+  // This fails before anything is written if the cluster does not support databases yet.
+  for (const database of databases) if (database !== 0) await target.inDatabase?.(database)
+
   const backup = `${manifest.cluster_id} ${manifest.started}`
-  const choice = digestOf(JSON.stringify([options.prefixes, options.streams, options.as]))
+  const choice = digestOf(
+    JSON.stringify([
+      options.prefixes,
+      options.streams,
+      options.as,
+      ...(options.database === undefined ? [] : [options.database]),
+    ]),
+  )
   const earlier = parseNote(await target.readNote())
   const isResumed = earlier?.backup === backup && earlier.choice === choice
   if (earlier !== null && !isResumed && !overwrite)
@@ -84,7 +97,7 @@ export async function restore(
       directory,
       `a restore of another backup (${earlier.backup}) is unfinished on this cluster; --overwrite starts this one instead`,
     )
-  if (!isResumed && !overwrite) await requireNoConflicts(directory, streams, target, wanted, options)
+  if (!isResumed && !overwrite) await requireNoConflicts(directory, streams, target, wanted, databases)
   const done = shardsIn(isResumed ? earlier.shards : '')
   let hasStreams = isResumed && earlier.hasStreams
   const note = (replaced: readonly string[] = []) => {
@@ -159,19 +172,28 @@ async function* interruptible(lines: AsyncIterable<string>, signal: AbortSignal)
 /** The selected keys and streams, and their names in the target cluster. */
 class Wanted {
   readonly isAll: boolean
+  private readonly database: number | undefined
   private readonly prefixes: readonly Buffer[]
   private readonly streams: readonly string[]
   private readonly as: string | null
 
-  constructor({ prefixes, streams, as }: RestoreOptions) {
-    this.isAll = prefixes.length === 0 && streams.length === 0
-    this.prefixes = prefixes.map(each => Buffer.from(each))
+  constructor({ database, prefixes, streams, as }: RestoreOptions) {
+    this.isAll = prefixes.length === 0 && streams.length === 0 && database === undefined
+    this.database = database
+    this.prefixes = (database !== undefined && prefixes.length === 0 ? [''] : prefixes).map(each =>
+      Buffer.from(each),
+    )
     this.streams = streams
     this.as = as
   }
 
-  key(name: Buffer): Buffer | null {
+  hasKeysIn(database: number): boolean {
+    return this.isAll || (this.prefixes.length > 0 && (this.database ?? database) === database)
+  }
+
+  key(name: Buffer, database: number): Buffer | null {
     if (this.isAll) return name
+    if (!this.hasKeysIn(database)) return null
     const prefix = this.prefixes.find(each => name.subarray(0, each.length).equals(each))
     if (prefix === undefined) return null
     return this.as === null ? name : Buffer.concat([Buffer.from(this.as), name.subarray(prefix.length)])
@@ -191,7 +213,7 @@ class Wanted {
 function selectionOf(streams: readonly StreamEntry[], wanted: Wanted): Selection {
   const ids = new Map(streams.map(({ name, id }) => [name, id]))
   return {
-    key: name => wanted.key(name),
+    key: (name, database) => wanted.key(name, database),
     stream: (name, id) => (ids.get(name) === id ? wanted.streamName(name) : null),
     hasGeoObjects: wanted.isAll,
     hasGroups: wanted.isAll,
@@ -204,7 +226,7 @@ async function requireNoConflicts(
   streams: readonly StreamEntry[],
   target: RestoreTarget,
   wanted: Wanted,
-  { prefixes }: RestoreOptions,
+  databases: readonly number[],
 ): Promise<void> {
   const there = await target.streams()
   const advice = '--overwrite replaces data that is also in the backup'
@@ -224,13 +246,16 @@ async function requireNoConflicts(
         directory,
         `not restored because the stream ${wanted.streamName(name)} exists; ${advice}, and --as restores under another name`,
       )
-  if (prefixes.length === 0) return
-  for (const prefix of wanted.newPrefixes)
-    if (await target.hasKeysWith(prefix))
+  if (wanted.isAll) return
+  for (const database of databases)
+    for (const prefix of wanted.newPrefixes) {
+      if (!(await target.hasKeysWith(prefix, database))) continue
+      const where = database === 0 ? '' : ` in database ${database}`
       throw rejection(
         directory,
-        `not restored because keys with the prefix ${JSON.stringify(prefix)} exist; ${advice}, and --as restores under another prefix`,
+        `not restored because keys with the prefix ${JSON.stringify(prefix)} exist${where}; ${advice}, and --as restores under another prefix`,
       )
+    }
 }
 
 /** Returns the streams' IDs by their new names. With `isNew`, existing streams with those names are deleted first. */

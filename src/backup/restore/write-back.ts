@@ -21,6 +21,8 @@ import { type Existing, type KeyTarget, KeyWriter } from './key-writer.ts'
 
 /** The cluster that lines are written to. It retries calls and applies each one once. */
 export interface WriteTarget extends KeyTarget {
+  /** Returns the target for the keys of a database other than 0. Absent if there is only database 0. */
+  readonly inDatabase?: (database: number) => Promise<KeyTarget>
   run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
   /** The partition's first offset and its end. */
   rangeOf(stream: string, partition: number): Promise<{ readonly start: number; readonly end: number }>
@@ -44,7 +46,7 @@ export interface TimedRecord extends GivenRecord {
 
 /** Selects what to write, and under which name. A null name skips the item. */
 export interface Selection {
-  key(name: Buffer): Buffer | null
+  key(name: Buffer, database: number): Buffer | null
   /** `id` is the stream's ID in the backup. A stream that was deleted and recreated has a different one. */
   stream(name: string, id: number): string | null
   /** Called before the other lines of a stream in an export. */
@@ -85,9 +87,12 @@ export class WriteBack {
   private line = 0
   /** Items are numbered by their first line. */
   private readonly calls = new CallWindow()
-  private readonly keys: KeyWriter
+  private readonly existing: Existing
+  /** By database. */
+  private readonly writers = new Map<number, KeyWriter>()
   /** The next line has more elements of this key. */
   private openKey: Buffer | null = null
+  private openDatabase = 0
   private appending: Promise<void> = Promise.resolve()
   private partition: OpenPartition | null = null
   /** The following records belong to a partition that is not selected. */
@@ -110,7 +115,8 @@ export class WriteBack {
     this.target = target
     this.selection = selection
     this.counts = counts
-    this.keys = new KeyWriter(target, existing, counts, this.calls)
+    this.existing = existing
+    this.writers.set(0, new KeyWriter(target, existing, counts, this.calls))
   }
 
   /** Every line before this one is written, so another attempt can resume here. */
@@ -130,10 +136,10 @@ export class WriteBack {
       if (this.openKey !== null && this.calls.failure === null) throw this.missingRest(this.line + 1)
     } catch (error) {
       unreadable = error
-      await this.keys.abandon().catch(() => {})
+      for (const writer of this.writers.values()) await writer.abandon().catch(() => {})
     }
     if (this.calls.failure === null) {
-      await this.keys.send()
+      for (const writer of this.writers.values()) await writer.send()
       await this.close()
     }
     await Promise.all([this.calls.settled(), this.appending])
@@ -158,16 +164,31 @@ export class WriteBack {
   private async key(line: KeyLine, number: number, bytes: number): Promise<void> {
     const name = bytesOf(line.key)
     const isFirst = this.openKey === null
-    if (this.openKey?.equals(name) === false) throw this.missingRest(number)
+    const { database = 0 } = line
+    if (!isFirst && (!this.openKey!.equals(name) || database !== this.openDatabase))
+      throw this.missingRest(number)
+    this.openDatabase = database
     this.openKey = line.more === true ? name : null
-    const key = this.selection.key(name)
+    const key = this.selection.key(name, database)
     if (key === null) return
     const elements = line.type === 'string' ? [line.value as JsonBytes] : (line.value as readonly Element[])
     const part = {
       ...{ key, type: line.type, elements: elements.flatMap<Bytes>(argumentsOf[line.type]) },
       ...{ expiresAtMs: line.expires_at_ms ?? null, bytes, isFirst, isLast: line.more !== true },
     }
-    await this.keys.add(part, number)
+    await (this.writers.get(database) ?? (await this.openWriter(database, number))).add(part, number)
+  }
+
+  private async openWriter(database: number, number: number): Promise<KeyWriter> {
+    const target = await this.target.inDatabase?.(database)
+    if (target === undefined)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `line ${number}`,
+        accepted: 'a key in database 0',
+      })
+    const writer = new KeyWriter(target, this.existing, this.counts, this.calls)
+    this.writers.set(database, writer)
+    return writer
   }
 
   private missingRest(number: number): RoundhouseError {

@@ -7,7 +7,7 @@ import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
 import { Puller } from '../../backup/dump/pull.ts'
 import { ExportFile } from '../../backup/format/export-file.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
-import { connectionOptions, withNodes } from '../core/connection.ts'
+import { connectionOptions, parseDatabase, withNodes } from '../core/connection.ts'
 import type { Output, Subcommand } from '../core/shell.ts'
 import { type OpenCopies, sourceOf } from './backup.ts'
 
@@ -19,6 +19,7 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
   group: 'data',
   options: {
     prefix: { kind: 'list', describe: 'Only keys with this prefix' },
+    database: { kind: 'text', describe: 'Only keys in this database', elsewhere: ['db'] },
     stream: { kind: 'list', describe: 'Only this stream', elsewhere: ['streams', 'topic'] },
     file: {
       kind: 'text',
@@ -38,13 +39,18 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
     withNodes(input, shell, async nodes => {
       const list = (name: string) => [input.options[name] ?? []].flat().map(String)
       const [prefixes, names] = [list('prefix').map(each => Buffer.from(each)), list('stream')]
-      const isAll = prefixes.length + names.length === 0
+      const databases = list('database').map(each => parseDatabase(each, '--database'))
+      const isAll = prefixes.length + names.length + databases.length === 0
+      const hasPrefix = (key: Uint8Array) => prefixes.some(each => each.equals(key.subarray(0, each.length)))
       const choice: DumpChoice = {
-        hasKey: key => isAll || prefixes.some(each => each.equals(key.subarray(0, each.length))),
+        hasKey: (key, database) =>
+          databases.length === 0
+            ? isAll || hasPrefix(key)
+            : databases.includes(database) && (prefixes.length === 0 || hasPrefix(key)),
         hasOthers: isAll,
       }
       const source = await sourceOf(nodes)
-      const subject = JSON.stringify([source.clusterId, list('prefix'), names])
+      const subject = JSON.stringify([source.clusterId, list('prefix'), names, ...databases])
       const file =
         input.options.file === undefined ? null : await ExportFile.open(String(input.options.file), subject)
       const output = file ?? shell.stdout

@@ -1,14 +1,17 @@
 /** `import redis://HOST`: copies the keys of a running Redis, with their types and expiry times. */
 
+import { databaseCount } from '../../api/databases.ts'
 import { jsonOf } from '../../api/json/bytes.ts'
 import type { RedisEndpoint } from '../../backup/redis-import/connection.ts'
 import { RedisImport } from '../../backup/redis-import/import.ts'
-import type { Nodes } from '../core/connection.ts'
+import { hasCode } from '../../errors.ts'
+import { type Nodes, parseDatabase } from '../core/connection.ts'
 import { countText, printResult, quoted, secondsText } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
+import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
-import { stagingOf, targetOf } from './restore.ts'
+import { targetOf } from './restore.ts'
 
 const scheme = /^(redis|valkey)(s?):\/\//i
 const portDefault = 6379
@@ -16,22 +19,93 @@ const portDefault = 6379
 export const isRedisUrl = (source: string | undefined): source is string =>
   source !== undefined && scheme.test(source)
 
-/** Returns the exit status, which is 1 if some keys could not be imported. */
+/** The import of one database of the source. */
+interface Imported {
+  readonly database: number
+  readonly source: RedisImport
+}
+
+/** An import of all databases skips one for these reasons, as earlier releases did, instead of failing. */
+const skippable: readonly string[] = ['LEVEL_TOO_LOW', 'DENIED']
+
+/**
+ * Returns the exit status, which is 1 if some keys could not be imported. A URL without a database imports every database into
+ * the one with the same number. The cursors of the databases after 0 have the form `DATABASE/CURSOR`.
+ */
 export async function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
-  const { overwrite, 'from-cursor': from } = input.options
+  const { database: into, 'from-cursor': given } = input.options
   const place = placeOf(url, input, shell)
-  const client = await nodes.connected()
+  const isAll = into === undefined && !/\d/.test(new URL(url).pathname)
+  const from = given === undefined ? null : String(given)
+  const resumed = isAll ? /^(\d+)\/(.+)$/.exec(from ?? '') : null
+  const copy = (database: number, cursor: string | null) =>
+    importDatabase(
+      { ...place, database },
+      database,
+      cursor === 'start' ? null : cursor,
+      `${database}/`,
+      nodes,
+      input,
+      shell,
+    )
+  const start = resumed === null ? place.database : parseDatabase(resumed[1]!, '--from-cursor')
+  const first =
+    resumed === null
+      ? await importDatabase(
+          place,
+          parseDatabase(String(into ?? 0), '--database'),
+          from,
+          '',
+          nodes,
+          input,
+          shell,
+        )
+      : await copy(start, resumed[2]!)
+  const more: Imported[] = []
+  const skipped = new Map<number, string>()
+  for (const database of isAll ? [...first.others.keys()].filter(each => each > start) : []) {
+    if (database >= databaseCount) {
+      skipped.set(database, `the last database is ${databaseCount - 1}; import this URL with --database`)
+      continue
+    }
+    try {
+      more.push({ database, source: await copy(database, null) })
+    } catch (error) {
+      const cause = shellError(error, shell.signal)
+      if (!hasCode(cause) || !skippable.includes(cause.code)) throw error
+      skipped.set(database, cause.message)
+    }
+  }
+  report(first, more, skipped, place, input, shell)
+  if (!isAll && into === undefined && place.database !== 0 && place.database < databaseCount)
+    shell.stderr.write(
+      `The keys are in database 0. To keep them in database ${place.database}, use --database ${place.database}.\n`,
+    )
+  const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
+  return isComplete ? exitCodes.done : exitCodes.failed
+}
+
+/** `cursorPrefix` precedes the cursor that is printed after an interruption. */
+async function importDatabase(
+  place: RedisEndpoint,
+  into: number,
+  from: string | null,
+  cursorPrefix: string,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+): Promise<RedisImport> {
+  const client = await (await nodes.inDatabase(into)).connected()
   const target = {
-    ...targetOf(nodes, client),
-    staging: stagingOf(client),
+    ...targetOf(nodes, client, true),
     countOf: async (names: readonly Buffer[]) => Number(await client.run('EXISTS', ...names)),
   }
   const progress = new Progress(shell.stderr, 'import', 'keys')
   const startedMs = performance.now()
   let first: number | null = null
   const source = new RedisImport(target, {
-    existing: overwrite === true ? 'replace' : 'new',
-    from: from === undefined ? null : String(from),
+    existing: input.options.overwrite === true ? 'replace' : 'new',
+    from,
     signal: shell.signal,
     onProgress: (done, total) => {
       first ??= done
@@ -45,41 +119,67 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
     await source.run(place)
   } catch (error) {
     progress.stop()
-    if (source.next !== null)
+    const cursor = cursorPrefix === '' ? source.next : cursorPrefix + (source.next ?? 'start')
+    if (cursor !== null)
       shell.stderr.write(
-        `Everything before cursor ${source.next} is written. Resume with --from-cursor ${source.next}\n`,
+        `Everything before cursor ${cursor} is written. Resume with --from-cursor ${cursor}\n`,
       )
     throw shell.signal.aborted ? interrupted(shell.signal) : error
   }
   progress.stop()
-  report(source, place, input, shell)
-  return source.leftOut.size === 0 ? exitCodes.done : exitCodes.failed
+  return source
 }
 
+/** The totals cover only the first database, as in earlier releases. Each further one has its own. */
 function report(
-  { counts, leftOut, others }: RedisImport,
+  first: RedisImport,
+  more: readonly Imported[],
+  skipped: ReadonlyMap<number, string>,
   place: RedisEndpoint,
   input: Input,
   shell: Shell,
 ): void {
-  const { keys, kept, expired } = counts
   const json = {
-    ...counts,
-    left_out: Array.from(leftOut, ([why, { keys, example }]) => ({ why, keys, example: jsonOf(example) })),
-    other_databases: Array.from(others, ([database, keys]) => ({ database, keys })),
+    ...jsonOfImport(first),
+    other_databases: Array.from(first.others, ([database, keys]) => ({ database, keys })),
+    ...(more.length === 0
+      ? {}
+      : { imported_databases: more.map(({ database, source }) => ({ database, ...jsonOfImport(source) })) }),
   }
-  const subcommands = kept === 1 ? 'already existed and was kept' : 'already existed and were kept'
-  const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${subcommands}` : ''
-  const over = expired > 0 ? `; ${expired} had expired` : ''
-  printResult(input, shell, json, `imported: ${countText(keys, 'key')}${stayed}${over}`)
-  for (const [why, { keys, example }] of leftOut)
-    shell.stderr.write(
-      `not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
-    )
-  for (const [database, keys] of others)
+  printResult(input, shell, json, `imported: ${countsText(first)}`)
+  shell.stderr.write(leftOutText(first, ''))
+  for (const [database, keys] of first.others) {
     shell.stderr.write(
       `database ${database} has ${countText(keys, 'key')}: redis://${place.host}:${place.port}/${database}\n`,
     )
+    const source = more.find(each => each.database === database)?.source
+    if (source !== undefined)
+      shell.stderr.write(
+        `  imported into database ${database}: ${countsText(source)}\n${leftOutText(source, '  ')}`,
+      )
+    if (skipped.has(database)) shell.stderr.write(`  not imported: ${skipped.get(database)}\n`)
+  }
+}
+
+function jsonOfImport({ counts, leftOut }: RedisImport) {
+  return {
+    ...counts,
+    left_out: Array.from(leftOut, ([why, { keys, example }]) => ({ why, keys, example: jsonOf(example) })),
+  }
+}
+
+function countsText({ counts: { keys, kept, expired } }: RedisImport): string {
+  const existed = kept === 1 ? 'already existed and was kept' : 'already existed and were kept'
+  const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${existed}` : ''
+  return `${countText(keys, 'key')}${stayed}${expired > 0 ? `; ${expired} had expired` : ''}`
+}
+
+function leftOutText({ leftOut }: RedisImport, indent: string): string {
+  return Array.from(
+    leftOut,
+    ([why, { keys, example }]) =>
+      `${indent}not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
+  ).join('')
 }
 
 /** Throws UsageError. The message omits the URL, which may contain a password. */

@@ -6,13 +6,20 @@ import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { textLinesOf } from '../../lib/saved-text.ts'
-import { connectionOptions, type Nodes, outputOption, timeoutOption, withNodes } from '../core/connection.ts'
+import {
+  connectionOptions,
+  type Nodes,
+  outputOption,
+  parseDatabase,
+  timeoutOption,
+  withNodes,
+} from '../core/connection.ts'
 import { countText, printResult } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
 import { importRedis, isRedisUrl } from './import-redis.ts'
-import { stagingOf, targetOf } from './restore.ts'
+import { targetOf } from './restore.ts'
 
 const stepMs = 60_000
 /** Fits the largest value even if JSON needs six characters for each byte. */
@@ -38,6 +45,11 @@ export const importSubcommand: Subcommand = {
       describe: 'Replace existing keys, geo objects and streams',
       elsewhere: ['force', 'replace'],
     },
+    database: {
+      kind: 'text',
+      describe: 'Write the keys of one Redis database, or lines without a database, to this one',
+      elsewhere: ['db'],
+    },
     'from-line': {
       kind: 'text',
       describe: 'Resume at this line number, as printed by an interrupted import',
@@ -54,7 +66,11 @@ export const importSubcommand: Subcommand = {
   },
   examples: [
     ['import users.jsonl', 'keeps existing keys'],
-    ['import redis://10.0.0.5:6379', 'copies all keys with types and expiry times; rediss:// uses TLS'],
+    ['import redis://10.0.0.5:6379', 'copies all databases with types and expiry times; rediss:// uses TLS'],
+    [
+      'import redis://10.0.0.5:6379/3 --database 3',
+      'copies one database; without --database, into database 0',
+    ],
     [
       'import < new.jsonl',
       '{"key": "a", "value": "1", "ttl": 60} or {"stream": "orders", "value": "…"} per line',
@@ -76,8 +92,8 @@ export const importSubcommand: Subcommand = {
 async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<void> {
   const overwrite = input.options.overwrite === true
   const fromLine = integerOf(input.options['from-line'] ?? '1', '--from-line', 1, Number.MAX_SAFE_INTEGER)
-  const client = await nodes.connected()
-  const target = { ...targetOf(nodes, client), staging: stagingOf(client) }
+  const database = parseDatabase(String(input.options.database ?? 0), '--database')
+  const target = targetOf(nodes, await (await nodes.inDatabase(database)).connected(), true)
   const there = await target.streams()
   const made = new Map<string, number>()
   const selection: Selection = {

@@ -12,7 +12,14 @@ import { Record } from '../../gen/log/v1/log.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { CreateStreamRequest, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { formatDuration } from '../../lib/units.ts'
-import { connectionOptions, Nodes, outputOption, timeoutOption, withNodes } from '../core/connection.ts'
+import {
+  connectionOptions,
+  Nodes,
+  outputOption,
+  parseDatabase,
+  timeoutOption,
+  withNodes,
+} from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
@@ -30,6 +37,7 @@ export const restoreSubcommand: Subcommand = {
   ],
   options: {
     prefix: { kind: 'list', describe: 'Only keys with this prefix' },
+    database: { kind: 'text', describe: 'Only keys in this database', elsewhere: ['db'] },
     stream: { kind: 'list', describe: 'Only this stream', elsewhere: ['streams', 'topic'] },
     as: { kind: 'text', describe: 'New prefix or stream name for the restored data' },
     overwrite: {
@@ -62,7 +70,11 @@ export const restoreSubcommand: Subcommand = {
     const list = (name: string) => [input.options[name] ?? []].flat().map(String)
     const [prefixes, streams] = [list('prefix'), list('stream')]
     const as = input.options.as === undefined ? null : String(input.options.as)
-    if (as !== null && prefixes.length + streams.length !== 1)
+    const database =
+      input.options.database === undefined
+        ? undefined
+        : parseDatabase(String(input.options.database), '--database')
+    if (as !== null && Math.max(prefixes.length, database === undefined ? 0 : 1) + streams.length !== 1)
       throw new UsageError(['--as requires exactly one --prefix or --stream'])
     if (input.options['give-up'] === true)
       return await withNodes(input, shell, async nodes => {
@@ -70,14 +82,14 @@ export const restoreSubcommand: Subcommand = {
         shell.stdout.write('no restore is in progress now\n')
       })
     return await withBackup(input.positionals[0]!, shell, directory =>
-      restoreFrom(directory, { prefixes, streams, as }, input, shell),
+      restoreFrom(directory, { database, prefixes, streams, as }, input, shell),
     )
   },
 }
 
 async function restoreFrom(
   directory: string,
-  { prefixes, streams, as }: Pick<RestoreOptions, 'prefixes' | 'streams' | 'as'>,
+  { database, prefixes, streams, as }: Pick<RestoreOptions, 'database' | 'prefixes' | 'streams' | 'as'>,
   input: Input,
   shell: Shell,
 ): Promise<number> {
@@ -101,10 +113,10 @@ async function restoreFrom(
       shell.stderr.write(`skipped: ${why}\n`)
     }
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }
-    const isChosen = prefixes.length + streams.length > 0
-    const target = { ...targetOf(nodes, client), ...(isChosen ? { staging: stagingOf(client) } : {}) }
+    const isChosen = prefixes.length + streams.length > 0 || database !== undefined
+    const target = targetOf(nodes, client, isChosen)
     const counts = await restore(directory, whole, target, {
-      ...{ prefixes, streams, as, overwrite: input.options.overwrite === true },
+      ...{ database, prefixes, streams, as, overwrite: input.options.overwrite === true },
       ...{ signal: shell.signal, onProgress: done => show(done, '') },
     })
     progress.stop()
@@ -151,7 +163,10 @@ const question = { holdsClients: false, replacedStreams: [] }
 /** The letters in the reply of KEY.LOAD. */
 const outcomes = { w: 'keys', k: 'kept', e: 'expired' } as const
 
-export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
+/** With `isStaged`, clients never see a part of a large key. */
+export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false): RestoreTarget {
+  const clientOf = async (database: number) =>
+    database === 0 ? client : (await nodes.inDatabase(database)).connected()
   const rangeOf = async (stream: string, partition: number) => {
     const { parts } = await client.streams.describe(stream)
     const { start, end, error } = parts[partition]!
@@ -159,6 +174,8 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
     return { start, end }
   }
   return {
+    ...(isStaged ? { staging: stagingOf(client) } : {}),
+    inDatabase: async database => targetOf(nodes, await clientOf(database), isStaged),
     run: (command, args) => client.run(command, ...args),
     load: async keys => {
       const letters = (await client.run('KEY.LOAD', ...keys.flat())) as Buffer
@@ -175,10 +192,21 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
       return Number(stream!.id)
     },
     deleteStream: name => client.streams.delete(name),
-    keyCount: async () => Number(await client.run('DBSIZE')),
+    keyCount: async () => {
+      const others = await client.run('DATABASE.SIZES').catch((error: unknown) => {
+        // A cluster with a node of an earlier release has only database 0.
+        if (error instanceof CallError && error.code === 'UNKNOWN_COMMAND') return []
+        throw error
+      })
+      const counts = (others as [Buffer, Buffer][]).map(([, keys]) => Number(String(keys)))
+      return counts.reduce((sum, keys) => sum + keys, Number(await client.run('DBSIZE')))
+    },
     hasGeoObjects: async () => ((await client.run('GEO.LIST')) as unknown[]).length > 0,
-    hasKeysWith: async prefix => {
-      for await (const _ of client.scan({ match: `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*` })) return true
+    hasKeysWith: async (prefix, database) => {
+      for await (const _ of (await clientOf(database)).scan({
+        match: `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*`,
+      }))
+        return true
       return false
     },
     readNote: async () => (await nodes.ask('read', AdminClient, admin => admin.restore, question)).note,
@@ -213,7 +241,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
 }
 
 /** Staging is for keys that clients may read while they are being written. */
-export function stagingOf(client: Client<Buffer>): Staging {
+function stagingOf(client: Client<Buffer>): Staging {
   return {
     has: async key => Number(await client.run('EXISTS', key)) === 1,
     publish: async (staged, key, expiresAtMs, existing) => {

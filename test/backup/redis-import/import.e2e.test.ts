@@ -189,6 +189,35 @@ describe('an import from Redis', () => {
   )
 
   it(
+    'copies every database into the one with the same number, or one database into a chosen one',
+    withRedis(async () => {
+      const fill = 'SET a 0; SELECT 2; SET a 2; SELECT 5; SET a 5; SELECT 0'
+      await all(fill.split('; ').map(line => line.split(' ')))
+      const values = async () => {
+        const found: unknown[] = []
+        for (const database of ['7', '5', '2', '0']) {
+          await target.call(['SELECT', database])
+          found.unshift(await target.call(['GET', 'a']))
+        }
+        await target.call(['FLUSHALL'])
+        return found
+      }
+      const imported = JSON.parse(await run('-o', 'json')).imported_databases as { database: number }[]
+      assert.deepEqual(
+        imported.map(({ database }) => database),
+        [2, 5],
+      )
+      assert.deepEqual(await values(), ['0', '2', '5', null])
+      await run('--from-cursor', '5/start')
+      assert.deepEqual(await values(), [null, null, '5', null])
+      await attempt([`${url()}/2`, '--database', '7'])
+      assert.deepEqual(await values(), [null, null, null, '2'])
+      await attempt([`${url()}/0`])
+      assert.deepEqual(await values(), ['0', null, null, null])
+    }),
+  )
+
+  it(
     'reports keys that cannot be stored and keys in other databases',
     withRedis(async () => {
       await all([

@@ -4,12 +4,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
+import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { getSubcommand } from '../../../src/cli/keys/get.ts'
 import { runSubcommand } from '../../../src/cli/keys/run.ts'
 import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { connect } from '../../../src/client/entry.ts'
+import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
@@ -223,6 +225,22 @@ describe('databases on two nodes', () => {
         1,
       )
     }
+  })
+
+  it('denies a backup to a user who may not read a database in it', async () => {
+    await first('SELECT 1; SET a 1')
+    const backUp = async (name: string, env: Record<string, string>) => {
+      const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]!, ...env })
+      const subcommand = backupSubcommand(
+        async directory => new LmdbStateStore({ directory, isTemporary: true }),
+      )
+      await runCli(['backup', join(home, name), '--full-speed'], shell, [subcommand])
+      return shell.stderr.text()
+    }
+    assert.match(
+      await backUp('denied', { ROUNDHOUSE_USER: 'zero', ROUNDHOUSE_PASSWORD: password }),
+      /key@\d+:\*/,
+    )
   })
 
   it('applies access rules per database', async () => {

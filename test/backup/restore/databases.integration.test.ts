@@ -1,0 +1,128 @@
+import assert from 'node:assert/strict'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, beforeEach, describe, it } from 'node:test'
+import { finishedManifest } from '../../../src/backup/format/manifest.ts'
+import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
+import { exportSubcommand } from '../../../src/cli/backup/export.ts'
+import { importSubcommand } from '../../../src/cli/backup/import.ts'
+import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
+import { verifySubcommand } from '../../../src/cli/cluster/verify.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
+import { RedisConnection } from '../../commands/redis/real-redis.ts'
+
+const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
+const subcommands = [
+  backupSubcommand(openState),
+  restoreSubcommand,
+  exportSubcommand(openState),
+  importSubcommand,
+  verifySubcommand,
+]
+const long = Array.from({ length: 2_500 }, (_, i) => `${i}`).join(' ')
+
+async function attempt(cluster: Cluster, ...args: string[]) {
+  const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
+  const exit = await runCli(args, shell, subcommands)
+  return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
+}
+
+async function run(cluster: Cluster, ...args: string[]): Promise<string> {
+  const { exit, out, err } = await attempt(cluster, ...args)
+  assert.equal(exit, 0, err)
+  return out
+}
+
+/** Sends commands that are separated by semicolons, and returns the replies other than OK. */
+async function send(cluster: Cluster, lines: string): Promise<unknown[]> {
+  const connection = await RedisConnection.open(Number(cluster.addresses[0]!.split(':')[1]))
+  const replies = await Promise.all(lines.split('; ').map(line => connection.call(line.split(' '))))
+  connection.close()
+  return replies.filter(reply => reply !== 'OK')
+}
+
+const exported = async (cluster: Cluster, ...args: string[]) =>
+  (await run(cluster, 'export', ...args))
+    .split('\n')
+    .filter(line => line !== '')
+    .sort()
+
+describe('a backup of databases', () => {
+  let from: Cluster
+  let to: Cluster
+  let home: string
+  const path = (name: string) => join(home, name)
+  before(async () => {
+    home = await mkdtemp(join(tmpdir(), 'roundhouse-databases-'))
+    from = await startCluster({ nodes: 1, shardCount: 2 })
+    to = await startCluster({ nodes: 1, shardCount: 4 })
+    await send(from, 'SET a zero')
+    await run(from, 'backup', path('plain'), '--full-speed')
+    await send(
+      from,
+      `SELECT 1; SET a one PXAT 4000000000000; RPUSH long ${long}; SELECT 3; HSET a f three; XADD s 1-1 f v`,
+    )
+    await run(from, 'backup', path('full'), '--full-speed')
+  })
+  beforeEach(() => send(to, 'FLUSHALL'))
+  after(async () => {
+    await Promise.all([from?.stop(), to?.stop()])
+    await rm(home, { recursive: true, force: true })
+  })
+
+  it('has a format that earlier releases reject only if it needs one', async () => {
+    await run(from, 'backup', path('later'), '--since', path('full'), '--full-speed')
+    const formats = await Promise.all(
+      ['plain', 'full', 'later'].map(async name => (await finishedManifest(path(name))).format),
+    )
+    assert.deepEqual(formats, [2, 3, 3])
+  })
+
+  it('is restored into another shard count, but not over keys of any database', async () => {
+    await send(to, 'SELECT 9; SET x 1')
+    assert.match((await attempt(to, 'restore', path('full'))).err, /the cluster has 1 keys/)
+    await send(to, 'FLUSHALL')
+    assert.equal(await run(to, 'restore', path('full')), 'restored: 5 keys, 0 records\n')
+    assert.deepEqual(await exported(to), await exported(from))
+    assert.deepEqual(await send(to, 'GET a; SELECT 1; GET a; LLEN long; SELECT 3; HGET a f; XLEN s'), [
+      'zero',
+      'one',
+      2_500,
+      'three',
+      1,
+    ])
+    await run(to, 'verify')
+  })
+
+  it('is restored in part, by prefix or by database', async () => {
+    await run(to, 'restore', path('full'), '--prefix', 'a', '--as', 'b')
+    assert.deepEqual(await send(to, 'KEYS *; SELECT 1; KEYS *; SELECT 3; KEYS *; SELECT 0; FLUSHDB'), [
+      ['b'],
+      ['b'],
+      ['b'],
+    ])
+    assert.match(
+      (await attempt(to, 'restore', path('full'), '--prefix', 'a', '--as', 'b')).err,
+      /exist in database 1/,
+    )
+    await send(to, 'FLUSHALL; SET a live')
+    await run(to, 'restore', path('full'), '--database', '1')
+    assert.deepEqual(await send(to, 'GET a; SELECT 1; DBSIZE; SELECT 3; DBSIZE'), ['live', 2, 0])
+  })
+
+  it('is exported in lines without the field `key`, which earlier releases reject, and imported again', async () => {
+    const lines = await exported(from, '--database', '1', '--prefix', 'a')
+    assert.deepEqual(lines, [
+      '{"database":1,"database_key":"a","type":"string","value":"one","expires_at_ms":4000000000000}',
+    ])
+    await writeFile(path('lines'), `${lines[0]}\n{"key":"b","value":"2"}\n`)
+    await run(to, 'import', path('lines'), '--database', '2')
+    assert.deepEqual(await send(to, 'KEYS *; SELECT 1; KEYS *; SELECT 2; KEYS *'), [[], ['a'], ['b']])
+    await writeFile(path('lines'), '{"database":16,"database_key":"a","value":"1"}\n')
+    assert.match((await attempt(to, 'import', path('lines'))).err, /line 1, field "database"/)
+  })
+})
