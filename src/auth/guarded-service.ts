@@ -217,7 +217,7 @@ function rejectPeer(guard: Guard, what: string): never {
 /** A peer service that rejects every call, for callers that are not nodes. */
 export function noPeerService(guard: Guard): PeerService {
   const deny = (): never => rejectPeer(guard, 'speak as a peer')
-  return { admit: deny, receive: deny, ask: async () => deny() }
+  return { admit: deny, receive: deny, receiveRound: deny, ask: async () => deny() }
 }
 
 function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: number, rights: Rights): Reply {

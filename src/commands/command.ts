@@ -74,6 +74,8 @@ export interface Command {
    * and such a read cannot be in an entry at all.
    */
   readonly mayBeAtomic?: false
+  /** Whether a read on one shard uses state that is only in the leader's memory, so that no follower may serve it. */
+  readonly needsLeader?: (args: readonly Bytes[]) => boolean
   /** For a command that contains other commands: returns the operations of its entry. `run` is not called. */
   readonly operations?: (args: readonly Bytes[]) => readonly { command: string; args: readonly Bytes[] }[]
   /** With `operations`: each one succeeds or fails without affecting the others (server/exec.ts). */

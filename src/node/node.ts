@@ -10,7 +10,7 @@ import { rejectWhileRestoring } from '../metadata/backups.ts'
 import { metaCommands } from '../metadata/commands.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
 import { Host } from '../shard/host.ts'
-import type { PeerMessage } from '../shard/ports.ts'
+import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import { Administration } from './cluster/administration.ts'
 import { ClusterClock } from './cluster/cluster-clock.ts'
@@ -159,6 +159,7 @@ export class Node implements Service, PeerService {
       schedule: options.schedule,
       tableOf: group => (group === metaGroup ? metaCommands : commands),
       clusterMs: voters => this.clusterClock.nowMs(voters),
+      level: () => this.controller.metadata?.level ?? 1,
       fetch: (node, request) => this.fetch(node, request),
       fetchBytesPerSecond: options.rebalanceBytesPerSecond,
       reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
@@ -555,6 +556,10 @@ export class Node implements Service, PeerService {
 
   receive(from: string, messages: readonly PeerMessage[]): void {
     this.host.receive(from, messages)
+  }
+
+  receiveRound(from: string, frame: RoundFrame): void {
+    this.host.receiveRound(from, frame)
   }
 
   ask(from: Identity, method: string, body: string): Promise<string> {

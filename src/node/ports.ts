@@ -5,7 +5,14 @@ import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { RestoreRequest } from '../metadata/backups.ts'
 import type { StreamRecord } from '../metadata/metadata.ts'
-import type { Outbox, PeerMessage, ReplicaState, RowsDigest, SnapshotManifest } from '../shard/ports.ts'
+import type {
+  Outbox,
+  PeerMessage,
+  ReplicaState,
+  RoundFrame,
+  RowsDigest,
+  SnapshotManifest,
+} from '../shard/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { TrackingService } from './tracking/ports.ts'
@@ -508,6 +515,7 @@ export interface PeerService {
   /** Throws WRONG_CLUSTER, STORE_MISMATCH or NOT_MEMBER when `from` may not send Raft messages. */
   admit(from: Identity): void
   receive(from: string, messages: readonly PeerMessage[]): void
+  receiveRound(from: string, frame: RoundFrame): void
   /** Handles a request from another node. `body` and the response are JSON. Throws a RoundhouseError to reject it. */
   ask(from: Identity, method: string, body: string): Promise<string>
 }

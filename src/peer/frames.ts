@@ -3,7 +3,7 @@
  * later frame is a list of messages of at most `frameBytesMax` bytes, so that the entries of different groups
  * interleave on the connection. A larger message gets a frame of its own.
  *
- *   Frame { 1 handshake · 2 messages repeated GroupMessage }
+ *   Frame { 1 handshake · 2 messages repeated GroupMessage · 3 round, in a frame of its own (round-codec.ts) }
  */
 import { Frame, type Handshake } from '../gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -88,7 +88,7 @@ function encodeFrame(
 }
 
 export function encodeHandshake(identity: Identity, lane: Lane): Buffer {
-  return encodeMessage(Frame, { handshake: { ...identity, lane }, messages: [] })
+  return encodeMessage(Frame, { handshake: { ...identity, lane }, messages: [], round: undefined })
 }
 
 /** Reads the first frame of a stream. Throws INVALID_ARGUMENT if it is not a handshake. */

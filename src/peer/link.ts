@@ -21,9 +21,10 @@ import { errorCodes } from '../net/http2/frame.ts'
 import { requestBlock, statusIn } from '../net/http2/grpc-call.ts'
 import type { Stream } from '../net/http2/stream.ts'
 import type { Identity } from '../node/ports.ts'
-import type { PeerMessage } from '../shard/ports.ts'
+import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { Channels } from './channel.ts'
 import { type EncodedFrame, encodeFrames, encodeHandshake, type Lane, lanes } from './frames.ts'
+import { encodeRound } from './round-codec.ts'
 
 export const linkLimits = {
   /** Limit on encoded bytes that the connection has not yet written, across both lanes. */
@@ -118,17 +119,23 @@ export class Link {
       counters.messagesDropped += messages.length
       return
     }
-    const reserve = lane === 'control' ? 0 : linkLimits.controlReserveBytes
     const { frames, tooLarge } = encodeFrames(messages)
     counters.messagesDropped += tooLarge
-    for (const frame of frames) {
-      if (
-        this.queuedBytes + frame.bytes >
-        (this.options.queuedBytesMax ?? linkLimits.queuedBytesMax) - reserve
-      )
-        counters.messagesDropped += frame.messages
-      else this.write(lane, frame)
-    }
+    for (const frame of frames) this.offer(lane, frame)
+  }
+
+  sendRound(round: RoundFrame): void {
+    const bytes = encodeRound(round)
+    if (this.open === null && this.early === null) this.options.counters.messagesDropped++
+    else this.offer('control', { parts: [bytes], bytes: bytes.length, messages: 1 })
+  }
+
+  /** Writes the frame, or drops it if the queue is full. */
+  private offer(lane: Lane, frame: EncodedFrame): void {
+    const { counters, queuedBytesMax = linkLimits.queuedBytesMax } = this.options
+    const reserve = lane === 'control' ? 0 : linkLimits.controlReserveBytes
+    if (this.queuedBytes + frame.bytes > queuedBytesMax - reserve) counters.messagesDropped += frame.messages
+    else this.write(lane, frame)
   }
 
   close(): void {

@@ -12,6 +12,7 @@ import type { Respond, ServerCall, ServerMethod } from '../net/grpc/server-call.
 import type { GrpcStatus } from '../net/grpc/status.ts'
 import { malformedFrame } from './byte-source.ts'
 import { decodeFrame, identityOf, readHandshake } from './frames.ts'
+import { decodeRound, isRoundFrame } from './round-codec.ts'
 
 /** Leaves messages undecoded, so that the handler can report what is wrong with a malformed one. */
 function rawMethod({
@@ -138,7 +139,8 @@ export class PeerHandlers {
           this.remember(from, end)
           // Early response headers tell the sender that it was admitted.
           stream.sendHeaders()
-        } else service.receive(from, decodeFrame(bytes))
+        } else if (isRoundFrame(bytes)) service.receiveRound(from, decodeRound(bytes))
+        else service.receive(from, decodeFrame(bytes))
       } catch (error) {
         end(error)
       }

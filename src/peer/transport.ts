@@ -16,7 +16,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { Random } from '../lib/prng.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../net/grpc/proto-io.ts'
 import type { Call, CallResult, Heartbeat, Identity, Peers, Transfer } from '../node/ports.ts'
-import type { PeerMessage } from '../shard/ports.ts'
+import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import { BulkStream } from './bulk.ts'
 import { readResponse, writeRequest } from './call-codec.ts'
 import { CallStream } from './call-stream.ts'
@@ -81,6 +81,13 @@ export class GrpcPeers implements Peers {
     const link = this.linkTo(node)
     if (link === null) this.counters.messagesDropped += frame.length
     else link.send(lane, frame)
+  }
+
+  sendRound(node: string, frame: RoundFrame): void {
+    if (this.isClosed) return
+    const link = this.linkTo(node)
+    if (link === null) this.counters.messagesDropped++
+    else link.sendRound(frame)
   }
 
   async ask(address: string, method: string, body: string, timeoutMs: number): Promise<string> {

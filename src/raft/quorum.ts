@@ -3,6 +3,8 @@
  * vote (§5.2). A joint configuration needs both voter lists (§6): its index is the smaller of the two, and a vote is
  * lost as soon as either half loses it.
  */
+import type { ConfState } from './types.ts'
+
 export type VoteResult = 'won' | 'lost' | 'pending'
 
 /** The index that each voter has acknowledged, or undefined if it has not responded yet. */
@@ -36,6 +38,17 @@ export function jointIndex(
   acked: AckedIndexes,
 ): number {
   return Math.min(majorityIndex(voters, acked), majorityIndex(outgoing, acked))
+}
+
+/** Whether `ids` include a majority of both voter lists. */
+export function isJointQuorum({ voters, votersOutgoing }: ConfState, ids: readonly number[]): boolean {
+  return isMajority(voters, ids) && (votersOutgoing.length === 0 || isMajority(votersOutgoing, ids))
+}
+
+function isMajority(voters: readonly number[], ids: readonly number[]): boolean {
+  let count = 0
+  for (const id of voters) if (ids.includes(id)) count++
+  return count >= quorumOf(voters)
 }
 
 /** An empty voter list wins every vote, so that an empty joint half has no effect. */

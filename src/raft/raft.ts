@@ -1047,7 +1047,7 @@ export class Raft {
   }
 
   /** The group's commit index, or 0 until this leader has committed an entry in its own term. */
-  private knownCommit(): number {
+  knownCommit(): number {
     return this.hasCommittedInTerm() ? this.log.committed : 0
   }
 

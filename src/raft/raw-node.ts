@@ -83,6 +83,15 @@ export class RawNode {
     return this.raft.role === 'leader'
   }
 
+  get isSoleVoter(): boolean {
+    return this.raft.tracker.isSoleVoter(this.id)
+  }
+
+  /** On a leader that has committed in its term, the commit index, which covers all earlier terms. Otherwise 0. */
+  get completeCommit(): number {
+    return this.isLeader ? this.raft.knownCommit() : 0
+  }
+
   get firstIndex(): number {
     return this.raft.log.firstIndex()
   }

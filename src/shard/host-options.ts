@@ -26,6 +26,8 @@ export interface HostOptions {
   readonly schedule: (run: () => void) => void
   readonly tableOf: (group: number) => CommandTable
   readonly clusterMs: (voters: readonly string[]) => number
+  /** The cluster's feature level as far as this node knows it. */
+  readonly level: () => number
   readonly fetch: SnapshotFetch
   /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
@@ -55,6 +57,11 @@ export interface HostLimits {
   readonly entriesKept: number
   /** The most messages that may wait for a turn. Further ones are dropped, and Raft resends them. */
   readonly inboxMax: number
+  /** The pace of read rounds (pace.ts). */
+  readonly readFlightsMax: number
+  readonly readHoldMsMax: number
+  /** The most undecided read rounds. Beyond this, reads use Raft's heartbeats or are forwarded. */
+  readonly readRoundsMax: number
 }
 
 export const hostLimits: HostLimits = {
@@ -65,6 +72,9 @@ export const hostLimits: HostLimits = {
   nodeSharesMax: 32,
   entriesKept: 4_000,
   inboxMax: 100_000,
+  readFlightsMax: 1,
+  readHoldMsMax: 2,
+  readRoundsMax: 256,
 }
 
 /** The delay before retrying a checkpoint or install that ran out of space. */

@@ -9,7 +9,8 @@ import { Elections } from './elections.ts'
 import { storesData } from './full-disk.ts'
 import { type HostLimits, type HostOptions, hostLimits, type Loop } from './host-options.ts'
 import { JournalWriter } from './journal-writer.ts'
-import type { PeerMessage, ReplicaRecovery } from './ports.ts'
+import type { PeerMessage, ReplicaRecovery, RoundFrame } from './ports.ts'
+import { ReadRounds } from './read-rounds.ts'
 import { ReadyHandler } from './ready.ts'
 import { Recovery } from './recovery.ts'
 import type { Replica } from './replica.ts'
@@ -44,6 +45,7 @@ export class Host implements Loop {
   private readonly elections: Elections
   private readonly sweeps: SweepScheduler
   private readonly ready: ReadyHandler
+  private readonly rounds: ReadRounds
   private progressed = new Set<Replica>()
   private inbox: { readonly from: string; readonly message: Message }[] = []
   private completions: (() => void)[] = []
@@ -96,6 +98,7 @@ export class Host implements Loop {
     this.sweeps = new SweepScheduler(options.clock, this)
     this.applier = new Applier(options, this, this.background, onProgress)
     this.elections = new Elections(options, this, replicas, journal)
+    this.rounds = new ReadRounds(options, this.limits, this, replicas)
     this.checkpointer = new Checkpointer(options, this.limits, this, replicas, snapshotter)
     this.ready = new ReadyHandler({
       host: options,
@@ -135,6 +138,11 @@ export class Host implements Loop {
     const replica = this.group(group)
     if (replica !== undefined) this.applier.catchUp(replica)
     return replica?.halted === null ? replica : null
+  }
+
+  /** Whether this node's follower of the group can serve linearizable reads now. */
+  readsAtFollower(group: number): boolean {
+    return this.group(group)?.reads.mayFollow === true && this.rounds.isAvailable
   }
 
   all(): Iterable<Replica> {
@@ -216,6 +224,11 @@ export class Host implements Loop {
       this.inbox.push({ from, message })
     }
     this.wake()
+  }
+
+  receiveRound(from: string, frame: RoundFrame): void {
+    if (this.rounds.receive(from, frame)) this.wake()
+    else this.counters.messagesDropped++
   }
 
   /** Schedules a tick. Ticks missed during a stall are dropped, because a burst would trigger elections. */
@@ -305,6 +318,7 @@ export class Host implements Loop {
     this.counters.turns++
     this.background.beginTurn()
     this.stepInbox()
+    this.rounds.stepInbox()
     const completions = this.completions
     this.completions = []
     for (const work of completions) work()
@@ -326,9 +340,10 @@ export class Host implements Loop {
       if (isHeld && replica.hasQueued && freeSpace?.isOfUsers(replica.group) !== false) this.held.add(replica)
       else {
         replica.proposeQueued(this.uncommitted)
-        replica.reads.ask()
+        this.rounds.add(replica)
       }
     }
+    this.rounds.start()
     for (const replica of dirty) {
       this.ready.take(replica)
       this.noticeLeadership(replica)
@@ -387,14 +402,15 @@ export class Host implements Loop {
     this.ticks++
     this.elections.tick()
     this.sweeps.tick()
+    this.rounds.tick()
     const now = this.options.clock.now()
     const { mayCampaign } = this.elections
     for (const replica of this.all()) {
       if (replica.halted !== null) continue
       if (mayCampaign || replica.isLeader) replica.raft.tick()
+      if (replica.waitsForDeadlines) replica.expire(now)
       // A leader that loses its quorum steps down without producing a Ready.
       if (replica.raft.hasReady() || replica.isRoleNew) this.dirty.add(replica)
-      if (replica.waitsForDeadlines) replica.expire(now)
       if (!this.isTickOf(replica)) continue
       this.ready.writeCommit(replica)
       if (replica.hasCommitted) this.dirty.add(replica)

@@ -175,6 +175,33 @@ export interface PeerMessage {
   readonly message: Message
 }
 
+/** The frames of a read round (read-rounds.ts). Their `cells` are rows of numbers, one after another. */
+export type RoundFrame = RoundRequest | RoundResponse
+
+/** A question is the replica that is asked, the replica that asks, and the term. */
+export const questionCells = 3
+/** A grant is the position of its question, and the leader's commit index, configuration index and clock. */
+export const grantCells = 4
+
+export interface RoundRequest {
+  readonly kind: 'request'
+  /** Together, these two never repeat. The response echoes them. */
+  readonly epoch: number
+  readonly number: number
+  /** The questions. */
+  readonly cells: readonly number[]
+}
+
+export interface RoundResponse {
+  readonly kind: 'response'
+  readonly epoch: number
+  readonly number: number
+  /** One bit per question, lowest bit first: whether the replica is in that term. */
+  readonly agreed: Bytes
+  /** The grants. */
+  readonly cells: readonly number[]
+}
+
 /** Sends frames to other nodes without blocking. Frames that do not fit in the queue are dropped and counted. */
 export interface Outbox {
   /**
@@ -182,4 +209,6 @@ export interface Outbox {
    * that a vote never waits behind a megabyte of entries.
    */
   send(node: string, lane: 'appends' | 'control', frame: readonly PeerMessage[]): void
+  /** Uses the `control` lane. */
+  sendRound(node: string, frame: RoundFrame): void
 }

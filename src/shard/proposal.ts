@@ -32,6 +32,8 @@ export interface Read {
   readonly command: Command
   readonly args: readonly Bytes[]
   readonly database?: number | undefined
+  /** A follower may serve the read. If it cannot, it rejects the read with NOT_LEADER. */
+  readonly mayFollow?: boolean
   readonly deadline: number
   settle(result: Settled): void
 }

@@ -1,45 +1,56 @@
-import type { StateMachine } from '../commands/machine/machine.ts'
+import type { ReadResult, StateMachine } from '../commands/machine/machine.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
+import type { Clock } from '../lib/clock.ts'
 import type { Read } from './proposal.ts'
 import type { Replica } from './replica.ts'
+
+/** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
+const leaderTicksMax = 2
+/** A follower that has not served a read after this many ticks gives it up, so that it is forwarded. */
+const followerTicksMax = 3
+/** How long a follower then accepts no reads. */
+const followerPauseMs = 1_000
 
 /** The private parts of a replica that its reads need. */
 export interface ReadsOptions {
   readonly machine: StateMachine
-  /** The timestamp that a new entry would get, or null while the cluster time is unknown. */
-  readonly stampMs: () => number | null
+  readonly clock: Clock
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
   readonly proposeClock: (stampMs: number) => number | null
 }
 
-/** Reads that share one confirmation of leadership. */
-interface Asked {
+/** The reads of one turn. */
+interface Batch {
   readonly number: number
   reads: readonly Read[]
-}
-
-/** Reads that may be served once `index` is applied. */
-interface Confirmed {
-  readonly index: number
-  reads: readonly Read[]
+  ticks: number
+  /** Once the batch is confirmed, it may be served when this index is applied. */
+  index: number
+  /** If a follower serves the batch, the leader's clock at a moment after the reads arrived. */
+  leaderMs: number | null
 }
 
 /**
  * The linearizable reads of one replica (thesis §6.4). A read moves from queued → asked (a quorum is confirming the
- * leader) → confirmed → served, in order of arrival, and is settled exactly once.
+ * leader) → confirmed → served, in order of arrival, and is settled exactly once. Usually a round of the whole node
+ * confirms it (read-rounds.ts). A follower returns only successful replies, and leaves all other cases to the leader.
  */
 export class Reads {
   private readonly replica: Replica
   private readonly options: ReadsOptions
   private queued: Read[] = []
-  private asked: Asked[] = []
-  private confirmed: Confirmed[] = []
+  private asked: Batch[] = []
+  private confirmed: Batch[] = []
   /** Reads of a key that has expired by the wall clock but not by the log clock. They rerun after a clock entry. */
   private awaitingClock: Read[] = []
   /** The index of the clock entry in flight, or 0. */
   private clockEntryIndex = 0
-  private lastNumber = 0
+  /** The number of the latest batch. */
+  lastBatch = 0
+  /** The latest batch that Raft was asked to confirm. */
+  private lastRaftBatch = 0
+  private pausedUntilMs: number | null = null
 
   constructor(replica: Replica, options: ReadsOptions) {
     this.replica = replica
@@ -55,23 +66,55 @@ export class Reads {
     return this.asked.length + this.confirmed.length + this.awaitingClock.length > 0
   }
 
+  /** Whether this is a follower that can expect to serve a read sooner than forwarding would. */
+  get mayFollow(): boolean {
+    const { raft, halted, isDiverged, isInstalling } = this.replica
+    if (raft.isLeader || raft.lead === 0 || halted !== null || isDiverged || isInstalling) return false
+    if (this.pausedUntilMs !== null && this.options.clock.now() >= this.pausedUntilMs)
+      this.pausedUntilMs = null
+    return this.pausedUntilMs === null
+  }
+
+  /** Whether a batch up to `number` waits for its confirmation. */
+  isUnconfirmed(number = this.lastBatch): boolean {
+    return this.asked.length > 0 && this.asked[0]!.number <= number
+  }
+
   enqueue(read: Read): void {
     this.queued.push(read)
   }
 
-  /** Starts one ReadIndex for all queued reads. */
-  ask(): void {
-    if (this.queued.length === 0) return
-    const number = ++this.lastNumber
-    this.asked.push({ number, reads: this.queued })
+  /** Turns the queued reads into a batch. Returns false if there are none. */
+  closeBatch(): boolean {
+    if (this.queued.length === 0) return false
+    this.asked.push({ number: ++this.lastBatch, reads: this.queued, ticks: 0, index: 0, leaderMs: null })
     this.queued = []
-    if (this.replica.raft.readIndex(fromLatin1(String(number))) === 'dropped') this.failAll()
+    return true
   }
 
-  /** Records that the reads up to `number` may be served once `index` is applied. */
-  confirm(number: number, index: number): void {
-    while (this.asked.length > 0 && this.asked[0]!.number <= number)
-      this.confirmed.push({ index, reads: this.asked.shift()!.reads })
+  /**
+   * Confirms the batches without a round. A leader uses Raft's ReadIndex, which waits for the first commit of a term,
+   * repeats lost heartbeats and reveals a newer term. A follower has its reads forwarded.
+   */
+  fallBack(): void {
+    const { raft } = this.replica
+    if (!raft.isLeader) {
+      this.pausedUntilMs = this.options.clock.now() + followerPauseMs
+      this.failAll()
+    } else if (this.lastRaftBatch < this.lastBatch) {
+      this.lastRaftBatch = this.lastBatch
+      if (raft.readIndex(fromLatin1(String(this.lastBatch))) === 'dropped') this.failAll()
+    }
+  }
+
+  /** Records that the batches up to `number` may be served once `index` is applied. */
+  confirm(number: number, index: number, leaderMs: number | null = null): void {
+    while (this.isUnconfirmed(number)) {
+      const batch = this.asked.shift()!
+      batch.index = index
+      batch.leaderMs = leaderMs
+      this.confirmed.push(batch)
+    }
   }
 
   /** Serves the reads whose index is applied. */
@@ -79,20 +122,46 @@ export class Reads {
     const { appliedIndex } = this.replica
     if (appliedIndex >= this.clockEntryIndex) {
       this.clockEntryIndex = 0
-      if (this.awaitingClock.length > 0) for (const read of this.awaitingClock.splice(0)) this.serve(read)
+      if (this.awaitingClock.length > 0) this.serveAsLeader(this.awaitingClock.splice(0))
     }
-    while (this.confirmed.length > 0 && this.confirmed[0]!.index <= appliedIndex)
-      for (const read of this.confirmed.shift()!.reads) this.serve(read)
+    while (this.confirmed.length > 0 && this.confirmed[0]!.index <= appliedIndex) {
+      const batch = this.confirmed.shift()!
+      if (batch.leaderMs === null) this.serveAsLeader(batch.reads)
+      else this.serveAsFollower(batch, batch.leaderMs)
+    }
   }
 
-  private serve(read: Read): void {
-    const { machine, stampMs, proposeClock } = this.options
-    const wallNowMs = stampMs()
+  private serveAsFollower(batch: Batch, leaderMs: number): void {
+    const { machine } = this.options
+    // Expiry follows the leader's clock, so that a key and its TTL look the same through every node.
+    const wallNowMs = Math.max(leaderMs, machine.logClockMs)
+    for (let i = 0; i < batch.reads.length; i++) {
+      const read = batch.reads[i]!
+      const result = this.run(read, wallNowMs)
+      if (result.kind === 'reply') {
+        read.settle({ ok: true, replies: [result.reply], index: result.revision })
+        continue
+      }
+      // Only the leader can commit an expiry or wait for a lock. The later reads go there too, so that none overtakes this one.
+      this.confirmed.unshift({ ...batch, reads: batch.reads.slice(i) })
+      this.failAll()
+      if (result.kind === 'refused' && result.error.code === 'CORRUPT')
+        this.replica.halt(result.error.message)
+      return
+    }
+  }
+
+  private serveAsLeader(reads: readonly Read[]): void {
+    const wallNowMs = this.replica.stampMs()
+    for (const read of reads) this.serve(read, wallNowMs)
+  }
+
+  private serve(read: Read, wallNowMs: number | null): void {
     if (wallNowMs === null) {
       read.settle({ ok: false, error: this.replica.clockUnknown(), isDefinite: true })
       return
     }
-    const result = machine.read(read.command, read.args, { wallNowMs, database: read.database })
+    const result = this.run(read, wallNowMs)
     if (result.kind === 'reply') {
       read.settle({ ok: true, replies: [result.reply], index: result.revision })
     } else if (result.kind === 'refused') {
@@ -102,9 +171,13 @@ export class Reads {
       // The key has expired by the wall clock but not by the log clock. The expiry must be committed before it is
       // reported, or a new leader with a slower clock could bring the key back.
       this.awaitingClock.push(read)
-      this.clockEntryIndex ||= proposeClock(wallNowMs) ?? 0
+      this.clockEntryIndex ||= this.options.proposeClock(wallNowMs) ?? 0
       if (this.clockEntryIndex === 0) this.failAll()
     }
+  }
+
+  private run({ command, args, database }: Read, wallNowMs: number): ReadResult {
+    return this.options.machine.read(command, args, { wallNowMs, database })
   }
 
   /** Rejects all pending reads with NOT_LEADER, so that their callers try the leader. */
@@ -122,17 +195,24 @@ export class Reads {
     for (const read of reads) read.settle({ ok: false, error, isDefinite: true })
   }
 
-  /** Fails the reads whose deadline has passed. */
-  expire(nowMs: number): void {
+  /** Fails the reads whose deadline has passed, and falls back if the others have waited too long. */
+  tick(nowMs: number): void {
     const isInTime = (read: Read) => {
       if (read.deadline > nowMs) return true
       const error = new RoundhouseError('NO_LEADER', { shard: this.replica.group, waitedMs: 0 })
       read.settle({ ok: false, error, isDefinite: true })
       return false
     }
-    for (const batch of [...this.confirmed, ...this.asked]) batch.reads = batch.reads.filter(isInTime)
+    for (const batch of [...this.confirmed, ...this.asked]) {
+      batch.reads = batch.reads.filter(isInTime)
+      batch.ticks++
+    }
     this.asked = this.asked.filter(batch => batch.reads.length > 0)
     this.confirmed = this.confirmed.filter(batch => batch.reads.length > 0)
     this.awaitingClock = this.awaitingClock.filter(isInTime)
+    const isLate = this.replica.raft.isLeader
+      ? this.asked.some(({ number, ticks }) => number > this.lastRaftBatch && ticks >= leaderTicksMax)
+      : ((this.confirmed[0] ?? this.asked[0])?.ticks ?? 0) >= followerTicksMax
+    if (isLate) this.fallBack()
   }
 }

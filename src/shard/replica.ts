@@ -195,7 +195,7 @@ export class Replica {
     this.writes = new Writes(this, { table, random, isNearlyFull, stampMs: () => this.stampMs() })
     this.reads = new Reads(this, {
       machine: this.machine,
-      stampMs: () => this.stampMs(),
+      clock: options.clock,
       proposeClock: stampMs => this.writes.proposeOwn(clockEnvelope(stampMs)),
     })
     const storage = new RaftStorage(
@@ -314,11 +314,16 @@ export class Replica {
   }
 
   enqueueRead(read: Read): void {
-    if (!this.reject(read, this.reads.queuedCount)) this.reads.enqueue(read)
+    const mayServe = this.isLeader || (read.mayFollow === true && this.reads.mayFollow)
+    if (!this.reject(read, this.reads.queuedCount, mayServe)) this.reads.enqueue(read)
   }
 
-  private reject(caller: { settle(result: Settled): void }, queued: number): boolean {
-    if (this.closed !== null || !this.isLeader) {
+  private reject(
+    caller: { settle(result: Settled): void },
+    queued: number,
+    mayServe = this.isLeader,
+  ): boolean {
+    if (this.closed !== null || !mayServe) {
       caller.settle({ ok: false, error: this.closed ?? this.notLeader(), isDefinite: true })
       return true
     }
@@ -436,7 +441,7 @@ export class Replica {
   }
 
   /** The timestamp for a new entry: the cluster time, but never before the log clock. Null if the time is unknown. */
-  private stampMs(): number | null {
+  stampMs(): number | null {
     const clusterMs = this.clusterMs()
     return Number.isNaN(clusterMs) ? null : Math.max(this.machine.logClockMs, Math.floor(clusterMs))
   }
@@ -663,7 +668,7 @@ export class Replica {
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
     this.writes.expire(nowMs)
-    this.reads.expire(nowMs)
+    this.reads.tick(nowMs)
   }
 
   /** Reloads the replica after a snapshot has replaced its rows. */

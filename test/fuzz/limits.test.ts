@@ -93,7 +93,11 @@ describe('input from a peer', () => {
     const bytes = elements(2, 1024 * 1024)
     assert.throws(() => readHandshake(bytes), isInvalid)
     const identity = { clusterId: 'c'.repeat(frameLimits.handshakeBytesMax), nodeId: 'n', storeId: 's' }
-    const long = encodeMessage(Frame, { handshake: { ...identity, lane: 'control' }, messages: [] })
+    const long = encodeMessage(Frame, {
+      handshake: { ...identity, lane: 'control' },
+      messages: [],
+      round: undefined,
+    })
     assert.throws(() => readHandshake(long), isInvalid)
   })
 

@@ -36,6 +36,7 @@ import {
 import type { Channel } from '../../src/peer/channel.ts'
 import { decodeFrame, encodeFrames, encodeHandshake, readHandshake } from '../../src/peer/frames.ts'
 import { readMembers, writeMember } from '../../src/peer/member-codec.ts'
+import { decodeRound, encodeRound } from '../../src/peer/round-codec.ts'
 import { draft, type Message } from '../../src/raft/types.ts'
 import type { PeerMessage } from '../../src/shard/ports.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
@@ -131,6 +132,31 @@ const peerFrames: Family = {
   },
 }
 
+function rounds(random: Prng): Buffer[] {
+  const head = { epoch: random.below(2 ** 52), number: 300 }
+  return [
+    encodeRound({ kind: 'request', ...head, cells: [1, 2, 3, 400, 500, 6] }),
+    encodeRound({ kind: 'response', ...head, agreed: random.bytes(2), cells: [1, 90_000, 7, 2 ** 40] }),
+  ]
+}
+
+const readRounds: Family = {
+  name: 'read-rounds',
+  refuses: 'INVALID_ARGUMENT',
+  share: 1,
+  open: async random => {
+    const mutator = new Mutator(rounds(random))
+    return {
+      run: each =>
+        decodes(['INVALID_ARGUMENT'], () => {
+          const { kind, epoch, number, cells } = decodeRound(mutator.next(each))
+          if (![epoch, number, ...cells].every(Number.isSafeInteger))
+            throw new Error(`a ${kind} with ${epoch}, ${number} and ${cells}`)
+        }),
+    }
+  },
+}
+
 const handshakes: Family = {
   name: 'handshake',
   refuses: 'INVALID_ARGUMENT',
@@ -154,7 +180,7 @@ const peerStreams: Family = {
   share: 0.5,
   open: async random => {
     const identity = { clusterId: 'c1', nodeId: 'n2', storeId: 's2' }
-    const corpus = [encodeHandshake(identity, 'control'), ...frames(random)]
+    const corpus = [encodeHandshake(identity, 'control'), ...frames(random), ...rounds(random)]
     const mutator = new Mutator(corpus)
     const service = new FakePeerService()
     const handlers = peerHandlers(service, expectedStatus)
@@ -677,6 +703,7 @@ const shardMaps: Family = {
 
 export const wireFamilies: readonly Family[] = [
   peerFrames,
+  readRounds,
   handshakes,
   peerStreams,
   questions,

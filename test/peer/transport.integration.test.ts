@@ -95,6 +95,13 @@ describe('frames between nodes', () => {
 
   const received = () => h.peerService.received.flatMap(each => each.messages)
 
+  it('include the frames of read rounds', async () => {
+    const frame = { kind: 'request', epoch: 7, number: 1, cells: [1, 2, 3] } as const
+    peers.sendRound('n1', frame)
+    await until('it arrives', () => h.peerService.rounds.length > 0)
+    assert.deepEqual(h.peerService.rounds, [{ from: 'n2', frame }])
+  })
+
   it('arrive in order, attributed to the sender in the handshake', async () => {
     for (let term = 1; term <= 100; term++) peers.send('n1', 'control', [heartbeat(term), heartbeat(term, 2)])
     await until('all arrive', () => received().length === 200)

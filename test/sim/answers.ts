@@ -3,54 +3,53 @@
  *
  * - A linearizable read reflects every commit that preceded it (Raft thesis §6.4). No replica serves older rows than it
  *   has served before, even across restarts.
- * - A read is confirmed by a quorum that responded to heartbeats sent after it arrived. Earlier heartbeats do not prove
- *   current leadership.
+ * - A read is confirmed by a quorum of the leader's configuration that was in the leader's term after the read arrived.
+ *   Earlier responses do not prove current leadership.
  * - A write that was reported as rejected is never committed, whichever replica leads next.
  */
 import { toLatin1 } from '../../src/lib/bytes.ts'
-import type { Message } from '../../src/raft/types.ts'
-import type { Write } from '../../src/shard/proposal.ts'
+import type { Node } from '../../src/node/node.ts'
+import type { ConfState, Message } from '../../src/raft/types.ts'
+import { grantCells, questionCells, type RoundFrame } from '../../src/shard/ports.ts'
+import type { Read, Write } from '../../src/shard/proposal.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import type { Books } from './books.ts'
 import { isQuorum } from './ledger.ts'
 
-/** The heartbeat rounds that confirm a leader's reads, in event order. */
-class Rounds {
+/** What a replica has received that can confirm its reads. Times are positions in the order of events. */
+class Evidence {
   private term = 0
-  private order = 0
-  /** When each read was requested, by its context. */
-  private readonly asked = new Map<string, number>()
-  /** When the first heartbeat of each round was sent, by round number. */
+  /** When the first heartbeat with each context was sent. */
   private readonly begun = new Map<string, number>()
-  /** For each voter, the start of the latest round that it has responded to. */
-  private readonly answered = new Map<number, number>()
+  /** For each voter, the start of the latest heartbeat that it has responded to. */
+  readonly byHeartbeat = new Map<number, number>()
+  /** For each voter, when it last agreed to a question of a round. */
+  readonly byRound = new Map<number, number>()
+  /** When a leader last sent a grant, for each configuration that it had. */
+  readonly grants = new Map<ConfState, number>()
 
-  ask(context: string): void {
-    this.asked.set(context, ++this.order)
-  }
-
-  begin({ term, context }: Message): void {
+  begin({ term, context }: Message, order: number): void {
     if (term !== this.term) {
       this.begun.clear()
-      this.answered.clear()
+      this.byHeartbeat.clear()
     }
     this.term = term
     const round = toLatin1(context)
-    if (!this.begun.has(round)) this.begun.set(round, ++this.order)
+    if (!this.begun.has(round)) this.begun.set(round, order)
   }
 
   answer({ from, term, context }: Message): void {
     const begun = this.begun.get(toLatin1(context))
-    if (term === this.term && begun !== undefined)
-      this.answered.set(from, Math.max(begun, this.answered.get(from) ?? 0))
+    if (term === this.term && begun !== undefined) raise(this.byHeartbeat, from, begun)
   }
+}
 
-  /** Tests whether a voter has responded to a round that started after the read was requested. */
-  confirm(context: string): (voter: number) => boolean {
-    const asked = this.asked.get(context) ?? Number.POSITIVE_INFINITY
-    this.asked.delete(context)
-    return voter => (this.answered.get(voter) ?? 0) > asked
-  }
+function raise<Key>(times: Map<Key, number>, key: Key, order: number): void {
+  times.set(key, Math.max(order, times.get(key) ?? 0))
+}
+
+interface ReadsInside {
+  readonly asked: readonly { readonly number: number; readonly reads: readonly Read[] }[]
 }
 
 /** The private fields of a replica's writes. */
@@ -60,8 +59,15 @@ interface WritesInside {
 
 export class Answers {
   private readonly books: Books
-  /** The rounds of each replica in its current process. */
-  private readonly rounds = new Map<number, Rounds>()
+  /** The evidence of each replica in its current process. */
+  private readonly evidence = new Map<number, Evidence>()
+  private order = 0
+  private readonly arrivals = new WeakMap<Read, number>()
+  private readonly nodes = new WeakSet<Node>()
+  /** The questions of each request that was received, by route and round. */
+  private readonly questions = new Map<string, readonly number[]>()
+  /** What each response proves to its receiver. */
+  private readonly proofs = new WeakMap<RoundFrame, (() => void)[]>()
 
   constructor(books: Books) {
     this.books = books
@@ -76,7 +82,51 @@ export class Answers {
 
   /** Called when a leader sends a heartbeat. */
   beating(message: Message): void {
-    if (message.context.byteLength > 0) this.rounds.get(message.from)?.begin(message)
+    if (message.context.byteLength > 0) this.evidence.get(message.from)?.begin(message, ++this.order)
+  }
+
+  /** Intercepts the rounds that a node receives. */
+  watchNode(node: Node): void {
+    if (this.nodes.has(node)) return
+    this.nodes.add(node)
+    const receive = node.receiveRound.bind(node)
+    node.receiveRound = (from, frame) => {
+      if (frame.kind === 'request')
+        this.questions.set(`${from}>${node.nodeId} ${frame.epoch} ${frame.number}`, frame.cells)
+      for (const prove of this.proofs.get(frame) ?? []) prove()
+      receive(from, frame)
+    }
+  }
+
+  /** Checks a response against the replicas that it speaks for. */
+  sentRound({ nodeId, host }: Node, to: string, frame: RoundFrame): void {
+    if (frame.kind === 'request') return
+    const cells = this.questions.get(`${to}>${nodeId} ${frame.epoch} ${frame.number}`) ?? []
+    const order = ++this.order
+    const proofs: (() => void)[] = []
+    for (let position = 0; position * questionCells < cells.length; position++) {
+      if (((frame.agreed[position >> 3]! >> (position & 7)) & 1) === 0) continue
+      const [id = 0, asker = 0, term] = cells.slice(position * questionCells)
+      const replica = host.replica(id)
+      if (replica?.halted !== null || replica.raft.term !== term) {
+        this.books.violated(`${nodeId}: replica ${id} confirms term ${term}, and does not run in that term`)
+        continue
+      }
+      const { log, tracker } = replica.raft.raft
+      const { config } = tracker
+      const isGrant = frame.cells.some((cell, at) => at % grantCells === 0 && cell === position)
+      if (isGrant && (!replica.isLeader || log.term(log.committed) !== term))
+        this.books.violated(
+          `${nodeId}: replica ${id} grants a read, and has not committed as leader of ${term}`,
+        )
+      proofs.push(() => {
+        const evidence = this.evidence.get(asker)
+        if (evidence === undefined) return
+        raise(evidence.byRound, id, order)
+        if (isGrant) raise(evidence.grants, config, order)
+      })
+    }
+    this.proofs.set(frame, proofs)
   }
 
   private watchReads(node: string, replica: Replica): void {
@@ -89,11 +139,15 @@ export class Answers {
       const { log, term } = replica.raft.raft
       if (replica.isLeader && log.term(log.committed) !== term)
         this.books.sightings.see('readBeforeFirstCommit')
+      const isAtFollower = read.mayFollow === true && replica.reads.mayFollow
       const settle: typeof read.settle = result => {
         if (result.ok) this.showed(node, replica, due)
+        if (isAtFollower) this.books.sightings.see(result.ok ? 'readAtFollower' : 'followerGaveUp')
         read.settle(result)
       }
-      enqueue({ ...read, settle })
+      const watched = { ...read, settle }
+      this.arrivals.set(watched, ++this.order)
+      enqueue(watched)
     }
     replica.readStale = (command, args) => {
       const answer = stale(command, args)
@@ -119,28 +173,35 @@ export class Answers {
   }
 
   private watchRounds(node: string, replica: Replica): void {
-    const { id, group, raft } = replica
-    const rounds = new Rounds()
-    this.rounds.set(id, rounds)
-    const readIndex = raft.readIndex.bind(raft)
+    const { id, group, raft, reads } = replica
+    const evidence = new Evidence()
+    this.evidence.set(id, evidence)
     const step = replica.step.bind(replica)
-    const confirm = replica.reads.confirm.bind(replica.reads)
-    raft.readIndex = context => {
-      rounds.ask(toLatin1(context))
-      return readIndex(context)
-    }
+    const confirm = reads.confirm.bind(reads)
     replica.step = message => {
-      if (message.kind === 'MsgHeartbeatResp' && message.context.byteLength > 0) rounds.answer(message)
+      if (message.kind === 'MsgHeartbeatResp' && message.context.byteLength > 0) evidence.answer(message)
       step(message)
     }
-    replica.reads.confirm = (number, index) => {
-      const hasResponded = rounds.confirm(String(number))
-      const { config } = raft.raft.tracker
-      if (!isQuorum({ ...config, members: [] }, voter => voter === id || hasResponded(voter)))
-        this.books.violated(
-          `${node}: replica ${id} confirms a read of group ${group}, and no quorum of ${config.voters} ${config.votersOutgoing} has answered it since it was asked`,
-        )
-      confirm(number, index)
+    reads.confirm = (number, index, leaderMs = null) => {
+      const last = (reads as unknown as ReadsInside).asked
+        .findLast(batch => batch.number <= number)
+        ?.reads.at(-1)
+      const arrival = last && this.arrivals.get(last)
+      if (arrival !== undefined) {
+        const granted = [...evidence.grants].flatMap(([config, order]) => (order > arrival ? [config] : []))
+        const configs = leaderMs === null ? [raft.raft.tracker.config] : granted
+        const isProof = (times: Map<number, number>) =>
+          configs.some(config =>
+            isQuorum({ ...config, members: [] }, voter => voter === id || (times.get(voter) ?? 0) > arrival),
+          )
+        if (isProof(evidence.byHeartbeat)) this.books.sightings.see('readByHeartbeat')
+        else if (isProof(evidence.byRound)) this.books.sightings.see('readByRound')
+        else
+          this.books.violated(
+            `${node}: replica ${id} confirms a read of group ${group}, and no quorum of its leader's configuration has responded since it arrived`,
+          )
+      }
+      confirm(number, index, leaderMs)
     }
   }
 

@@ -37,7 +37,7 @@ export class Invariants extends Books {
   elections = 0
   readonly journal: JournalRules
   readonly bounds: Bounds
-  private readonly answers: Answers
+  readonly answers: Answers
   /** The node and group of every replica ID that has appeared in a configuration. */
   private readonly owners = new Map<number, string>()
   /** Whether no process runs on a node that is still a member. */
@@ -120,6 +120,7 @@ export class Invariants extends Books {
   // --- After an event -----------------------------------------------------------------------------------------------
 
   look(node: Node): void {
+    this.answers.watchNode(node)
     for (const [id, { why }] of node.host.quarantined) {
       const ledger = this.ledgers.get(id)
       if (ledger === undefined || ledger.isQuarantined) continue

@@ -10,7 +10,7 @@ import type {
   Service,
   Transfer,
 } from '../../src/node/ports.ts'
-import type { PeerMessage } from '../../src/shard/ports.ts'
+import type { PeerMessage, RoundFrame } from '../../src/shard/ports.ts'
 import type { World } from './world.ts'
 
 /** A process as the network sees it. */
@@ -35,7 +35,7 @@ export interface NetworkFaults {
   isReordering: boolean
   /** The maximum number of frames in flight per lane between two nodes. Further frames are dropped. */
   queueMax: number
-  /** The loss probability by message kind: Raft's kinds, `ask`, `heartbeat`, `execute` and `fetchChunk`. */
+  /** The loss probability by message kind: Raft's kinds, `round`, `ask`, `heartbeat`, `execute` and `fetchChunk`. */
   lossByKind: ReadonlyMap<string, number>
 }
 
@@ -50,6 +50,7 @@ export const goodNetwork: Readonly<NetworkFaults> = {
 }
 
 const copyMsMax = 4_000
+const oldRoundsMax = 200
 
 type Lane = 'appends' | 'control'
 /** A lane from one address to another: the frames in flight, and when the last of them arrives. */
@@ -67,6 +68,9 @@ export class SimNetwork {
   readonly world: World
   /** Observes every Raft message before any fault applies to it. */
   onSend: ((from: string, messages: readonly PeerMessage[]) => void) | null = null
+  onSendRound: ((from: string, to: string, frame: RoundFrame) => void) | null = null
+  /** The responses to the first rounds of each process, by route and number, as deliveries that can be repeated. */
+  readonly oldResponses = new Map<string, () => void>()
   private readonly endpoints = new Map<string, Endpoint>()
   /** The `from>to` pairs that are partitioned, and when the clog of others ends. */
   private readonly cuts = new Set<string>()
@@ -224,6 +228,33 @@ class SimPeers implements Peers {
     if (target === undefined) return
     const frame = sent.filter(({ message }) => !network.isKindLost(message.kind))
     if (frame.length === 0) return
+    this.deliver(node, target, lane, (service, from) => service.receive(from, frame))
+  }
+
+  sendRound(node: string, frame: RoundFrame): void {
+    const { network, self } = this
+    const { nodeId } = self.identity()
+    network.onSendRound?.(nodeId, node, frame)
+    // The worst moment for a very late copy of a response: a new process uses the same round number.
+    if (frame.kind === 'request') network.oldResponses.get(`${node}>${nodeId} ${frame.number}`)?.()
+    const to = this.addressOf(node)
+    if (to === null || network.isLost(self.address, to) || network.isKindLost('round')) return
+    const target = network.at(to)
+    if (target === undefined) return
+    if (frame.kind === 'response' && frame.number <= oldRoundsMax)
+      network.oldResponses.set(`${nodeId}>${node} ${frame.number}`, () =>
+        target.soon(0, () => target.service?.receiveRound(nodeId, frame)),
+      )
+    this.deliver(node, target, 'control', (service, from) => service.receiveRound(from, frame))
+  }
+
+  private deliver(
+    node: string,
+    target: Endpoint,
+    lane: Lane,
+    receive: (service: PeerService, from: string) => void,
+  ): void {
+    const { network, self } = this
     const identity = self.identity()
     const copies = network.world.random.next() < network.faults.duplication ? 2 : 1
     if (copies === 2) network.counters.duplicated++
@@ -235,12 +266,12 @@ class SimPeers implements Peers {
       } catch {
         return
       }
-      service.receive(identity.nodeId, frame)
+      receive(service, identity.nodeId)
     }
     network.carry(self.address, target, lane, arrive)
     if (copies === 2) network.carry(self.address, target, lane, arrive, true)
     if (target.service === null)
-      self.soon(network.delay(to, self.address), () => {
+      self.soon(network.delay(target.address, self.address), () => {
         for (const listener of this.listeners) listener(node)
       })
   }

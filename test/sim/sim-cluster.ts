@@ -554,6 +554,10 @@ export class SimCluster {
     if (invariants === null) return
     this.network.onSend = (from, messages) =>
       invariants.sent(this.machines.find(machine => machine.address === from)?.node ?? null, messages)
+    this.network.onSendRound = (from, to, frame) => {
+      const node = this.machines.find(machine => machine.nodeId === from && machine.node !== null)?.node
+      if (node != null) invariants.answers.sentRound(node, to, frame)
+    }
     this.world.onCrash = (owner, error) => {
       if (!(owner instanceof SimMachine)) throw error
       if (!isFromTheDisk(error)) this.violations.push(`${owner.nodeId}: ${error.stack}`)

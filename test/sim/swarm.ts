@@ -214,7 +214,9 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
     lullMs: chance(0.4) ? 3_000 : 0,
   }
   const cleanupIntervalMs = oneOf(1_000, 10_000)
-  const all = { ...swarm, settings: { ...swarm.settings, cleanupIntervalMs } }
+  // Without rounds, reads take the path of feature levels below 4.
+  const hostLimits = { ...settings.hostLimits, ...(chance(0.25) ? { readRoundsMax: oneOf(0, 0, 1) } : {}) }
+  const all = { ...swarm, settings: { ...swarm.settings, cleanupIntervalMs, hostLimits } }
   return { ...all, faults: [...faults, ...drawLogFaults(random, lengthMs, only, faults.length)] }
 }
 

@@ -26,7 +26,7 @@ const supervisorMs = 1_000
 /** The Raft messages whose selective loss does the most harm. */
 const lossKinds = [
   ['MsgAppResp'],
-  ['MsgHeartbeat', 'MsgHeartbeatResp'],
+  ['MsgHeartbeat', 'MsgHeartbeatResp', 'round'],
   ['MsgVote', 'MsgVoteResp', 'MsgPreVote', 'MsgPreVoteResp'],
   ['MsgApp'],
   ['MsgSnap'],

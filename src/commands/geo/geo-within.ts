@@ -31,6 +31,8 @@ export const geoWithin = read({
   keys: 'shard-by-shard',
   since: 3,
   mayBeAtomic: false,
+  // The next page may be requested through any node, and must find the view. `plan` puts the cursor last.
+  needsLeader: args => readAreaCursor(args.at(-1)!).view !== null,
   check([namespace, ...words]) {
     checkNamespace(namespace!)
     readAreaQuery(words)

@@ -8,7 +8,8 @@ import type { LocatedCall } from './located-call.ts'
  * A call starts once its predecessors on the shard have settled, with two exceptions:
  * - Writes to a locally led shard are pipelined. The replica's queue and the Raft log preserve their order, and a
  *   leader change that rejects one also rejects all later ones.
- * - Consecutive reads run concurrently, because this stream changes nothing between them.
+ * - Consecutive reads run concurrently, because this stream changes nothing between them. They must go to the same
+ *   replica, which serves them in order.
  *
  * A write never overtakes a read, which must not observe it, and no call overtakes one that is being retried.
  */
@@ -16,11 +17,12 @@ export class CallOrder {
   private readonly lines = new BusyMap<number, Line>()
 
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
-  enter(shard: number, term: number | null, isRead = false): Turn {
+  enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Turn {
     let line = this.lines.get(shard)
     if (line === undefined) {
       line = {
         term,
+        isAtFollower,
         last: null,
         blocking: 0,
         others: 0,
@@ -32,7 +34,11 @@ export class CallOrder {
     // A proposal from an earlier term may still be lost, and its retry would then land after this write.
     const isBlocking = term === null || term !== line.term || line.blocking > 0
     line.term = term
-    return new Turn(line, isBlocking, isRead)
+    const isSameReplica = isAtFollower === line.isAtFollower
+    line.isAtFollower = isAtFollower
+    // A read that changes the replica waits like a write. After a write, it waits anyway.
+    const isAfterWrite = line.others > 0 && line.lastOther === line.last
+    return new Turn(line, isBlocking, isRead && (isSameReplica || isAfterWrite))
   }
 }
 
@@ -40,6 +46,8 @@ export class CallOrder {
 interface Line {
   /** The term of the last call. */
   term: number | null
+  /** Whether the last call was a read at the local follower. */
+  isAtFollower: boolean
   last: Turn | null
   /** In-flight calls that no write may overtake. */
   blocking: number

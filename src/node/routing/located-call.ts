@@ -9,6 +9,8 @@ export interface LocatedCall extends Part {
   readonly timeoutMs: number
   /** On the node's monotonic clock. */
   readonly deadline: number
+  /** The next attempt is a read at the local follower. */
+  isAtFollower: boolean
   /** The outcome of an attempt that was made early, as part of a batch. */
   outcome: Outcome | null
   /** The error of the first attempt that may have been applied. */
@@ -28,6 +30,7 @@ export function locate(
     call,
     timeoutMs,
     deadline: clock.now() + timeoutMs,
+    isAtFollower: false,
     outcome: null,
     unknown: null,
   }

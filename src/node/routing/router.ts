@@ -281,7 +281,10 @@ export class Router {
   /** Reads of shards led by the same remote node are sent in one request (parts.ts). */
   private sendParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
     const { clock, candidates } = this.options
-    const isTogether = (part: Part) => part.command.access === 'read' && !this.shards.leadsHere(part.shard)
+    const isTogether = (part: Part) =>
+      part.command.access === 'read' &&
+      !this.shards.leadsHere(part.shard) &&
+      !this.shards.readsAtFollower(part, call)
     const byNode = new Map<string, Part[]>()
     if (call.read === 'linearizable' && call.forward && call.order === undefined)
       for (const part of parts.filter(isTogether)) {

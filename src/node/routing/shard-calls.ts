@@ -15,7 +15,7 @@ import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
-import { LockGate } from '../transactions/lock-gate.ts'
+import { LockGate, needsGate } from '../transactions/lock-gate.ts'
 import type { Turn } from './call-order.ts'
 import type { ShardContext } from './context.ts'
 import { isRejectedEarly, isUnknown, isWithoutLeader, mayResend } from './failed-calls.ts'
@@ -33,7 +33,8 @@ import {
 } from './write-batch.ts'
 
 /**
- * Delivers a call to a shard's leader: the local replica, or another node in at most one hop. A definite rejection
+ * Delivers a call to a shard's leader: the local replica, or another node in at most one hop. A linearizable
+ * read tries the local follower first. A definite rejection
  * (nothing was appended) is retried until the call's deadline. An unknown outcome is retried only for a read, or if a
  * session makes the retry safe.
  */
@@ -92,10 +93,14 @@ export class ShardCalls {
     const replica = this.options.host.group(part.shard)
     const isLeader = replica?.isLeader === true
     const isRead = part.command.access === 'read'
-    const turn = call.order?.enter(part.shard, isLeader && !isRead ? replica.raft.term : null, isRead) ?? null
-    if (!isLeader || turn?.previous != null || (isRead && call.read === 'stale'))
+    const isAtFollower = !isLeader && this.readsAtFollower(part, call)
+    located.isAtFollower = isAtFollower
+    const term = isLeader && !isRead ? replica.raft.term : null
+    const turn = call.order?.enter(part.shard, term, isRead, isAtFollower) ?? null
+    const isHere = replica !== undefined && (isLeader || isAtFollower)
+    if (!isHere || turn?.previous != null || (isRead && call.read === 'stale'))
       return this.runInTurn(located, turn)
-    // Fast path with a single promise: the leader is local and there is nothing to wait for.
+    // Fast path with a single promise: the replica is local and there is nothing to wait for.
     return new Promise(resolve => {
       this.begin(replica, located, outcome => {
         if (outcome instanceof Error) {
@@ -107,6 +112,15 @@ export class ShardCalls {
         }
       })
     })
+  }
+
+  /** Whether the local follower can serve the call. A caller that routes by itself is sent to the leader instead. */
+  readsAtFollower({ shard, command, args }: Part, call: Call): boolean {
+    if (command.access !== 'read' || call.read !== 'linearizable' || !call.forward || call.hops > 0)
+      return false
+    return (
+      this.options.host.readsAtFollower(shard) && !needsGate(command) && command.needsLeader?.(args) !== true
+    )
   }
 
   /** Waits for the call's predecessors, then runs it with retries. */
@@ -135,6 +149,12 @@ export class ShardCalls {
           return outcome ?? (await this.attempt(located, turn, search))
         } catch (error) {
           if (!(error instanceof Error)) throw error
+          if (located.isAtFollower) {
+            located.isAtFollower = false
+            await turn?.retry()
+            if (this.isOver(located)) throw this.outOfTime(shard, error, timeoutMs)
+            continue
+          }
           if (!isRead && isUnknown(error)) located.unknown ??= error
           const { unknown } = located
           // An earlier attempt may have been applied. An early rejection of this attempt does not change that.
@@ -211,7 +231,9 @@ export class ShardCalls {
       turn !== null && this.level >= largeLimitsLevel
         ? batchOf(located, turn, each => this.isOver(each))
         : [located]
-    if (replica?.isLeader) return this.beginAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
+    if (replica !== null && (replica.isLeader || located.isAtFollower))
+      return this.beginAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
+    located.isAtFollower = false
     const leader = this.findLeader(located, search)
     if (batch.length === 1) return this.forward(leader, located, command.name, args)
     this.counters.forwarded += batch.length - 1
@@ -320,7 +342,7 @@ export class ShardCalls {
 
   private submit(
     replica: Replica,
-    { command, args, call, deadline }: LocatedCall,
+    { command, args, call, deadline, isAtFollower }: LocatedCall,
     done: (outcome: Outcome) => void,
     isWithdrawn?: () => boolean,
   ): void {
@@ -329,7 +351,8 @@ export class ShardCalls {
       done(result.ok ? resultOf(command, result) : result.error)
     }
     const { database = 0 } = call
-    if (command.access === 'read') replica.enqueueRead({ command, args, database, deadline, settle })
+    if (command.access === 'read')
+      replica.enqueueRead({ command, args, database, mayFollow: isAtFollower, deadline, settle })
     else {
       const operations = command.operations?.(args) ?? [{ command: command.name, args }]
       try {

@@ -86,7 +86,12 @@ class Bench {
   constructor() {
     const group = (shard: number) => this.replicas.get(shard)
     const readable = (shard: number) => (group(shard)?.halted === null ? group(shard) : null)
-    const host = { group, readable, touch: () => {} }
+    const host = {
+      group,
+      readable,
+      readsAtFollower: () => false,
+      touch: () => {},
+    }
     const peers: Pick<Peers, 'execute'> = {
       execute: (address, call) => {
         this.there.push({ address, call })

@@ -19,7 +19,7 @@ import type {
 import { Channels } from '../../../src/node/pubsub/channels.ts'
 import type { KeyNotificationService, PopService } from '../../../src/node/pubsub/ports.ts'
 import type { GeoWatchService } from '../../../src/node/watch/ports.ts'
-import type { PeerMessage } from '../../../src/shard/ports.ts'
+import type { PeerMessage, RoundFrame } from '../../../src/shard/ports.ts'
 import { FakeStreams } from './fake-streams.ts'
 import { FakeWatches } from './fake-watches.ts'
 
@@ -180,6 +180,7 @@ export class FakeService implements Service {
 export class FakePeerService implements PeerService {
   readonly received: { from: string; messages: readonly PeerMessage[] }[] = []
   readonly admitted: Identity[] = []
+  readonly rounds: { from: string; frame: RoundFrame }[] = []
   onAdmit: (from: Identity) => void = () => {}
   onReceive: (from: string, messages: readonly PeerMessage[]) => void = () => {}
   onAsk: (from: Identity, method: string, body: string) => Promise<string> = async (_from, _method, body) =>
@@ -193,6 +194,10 @@ export class FakePeerService implements PeerService {
   receive(from: string, messages: readonly PeerMessage[]): void {
     this.received.push({ from, messages })
     this.onReceive(from, messages)
+  }
+
+  receiveRound(from: string, frame: RoundFrame): void {
+    this.rounds.push({ from, frame })
   }
 
   ask(from: Identity, method: string, body: string): Promise<string> {

@@ -39,6 +39,17 @@ export interface Handshake {
 export interface Frame {
   handshake: Handshake | undefined;
   messages: GroupMessage[];
+  /** Alone in its frame, and sent only from feature level 4 on. */
+  round: Round | undefined;
+}
+
+/** A request or a response of a read round. The rows are described in src/shard/ports.ts. */
+export interface Round {
+  epoch: bigint;
+  number: bigint;
+  cells: bigint[];
+  /** Present only in a response. */
+  agreed?: Buffer | undefined;
 }
 
 export interface FramesEnd {
@@ -247,7 +258,7 @@ export const Handshake: MessageFns<Handshake> = {
 };
 
 function createBaseFrame(): Frame {
-  return { handshake: undefined, messages: [] };
+  return { handshake: undefined, messages: [], round: undefined };
 }
 
 export const Frame: MessageFns<Frame> = {
@@ -257,6 +268,9 @@ export const Frame: MessageFns<Frame> = {
     }
     for (const v of message.messages) {
       GroupMessage.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.round !== undefined) {
+      Round.encode(message.round, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -290,6 +304,14 @@ export const Frame: MessageFns<Frame> = {
             message.messages.push(GroupMessage.decode(reader, reader.uint32()));
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.round = Round.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -311,6 +333,121 @@ export const Frame: MessageFns<Frame> = {
       ? Handshake.fromPartial(object.handshake)
       : undefined;
     message.messages = object.messages?.map((e) => GroupMessage.fromPartial(e)) || [];
+    message.round = (object.round !== undefined && object.round !== null) ? Round.fromPartial(object.round) : undefined;
+    return message;
+  },
+};
+
+function createBaseRound(): Round {
+  return { epoch: 0n, number: 0n, cells: [], agreed: undefined };
+}
+
+export const Round: MessageFns<Round> = {
+  encode(message: Round, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.epoch !== 0n) {
+      if (BigInt.asUintN(64, message.epoch) !== message.epoch) {
+        throw new globalThis.Error("value provided for field message.epoch of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.epoch);
+    }
+    if (message.number !== 0n) {
+      if (BigInt.asUintN(64, message.number) !== message.number) {
+        throw new globalThis.Error("value provided for field message.number of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.number);
+    }
+    if (message.cells.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.cells) {
+        if (BigInt.asUintN(64, v) !== v) {
+          throw new globalThis.Error("a value provided in array field cells of type uint64 is too large");
+        }
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.agreed !== undefined) {
+      writer.uint32(34).bytes(message.agreed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Round {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRound();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.epoch = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.number = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.cells.push(reader.uint64() as bigint);
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.cells.push(reader.uint64() as bigint);
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.agreed = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Round>): Round {
+    return Round.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Round>): Round {
+    const message = createBaseRound();
+    message.epoch = (object.epoch !== undefined && object.epoch !== null) ? BigInt(object.epoch) : 0n;
+    message.number = (object.number !== undefined && object.number !== null) ? BigInt(object.number) : 0n;
+    message.cells = object.cells?.map((e) => BigInt(e)) || [];
+    message.agreed = object.agreed ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,228 @@
+/**
+ * Confirms the waiting reads of all groups with one frame per peer, without stepping Raft and without clocks. It is
+ * ReadIndex (thesis §6.4) for a whole node, and it serves followers as well as leaders.
+ *
+ * A request lists (replica, term) for each group, and the response has a bit for each replica that is still in that
+ * term. If a quorum was in term T after a read arrived, no later leader had been elected when it arrived. The commit
+ * index of the leader of T then covers every write that was acknowledged before the read. A leader knows that index. A
+ * follower gets it as a *grant* in the leader's response, so with three voters it needs only that one response.
+ *
+ * Rounds are not retransmitted. Reads that a round fails to confirm fall back to Raft or to forwarding (reads.ts).
+ */
+import { isJointQuorum } from '../raft/quorum.ts'
+import type { HostLimits, HostOptions, Loop } from './host-options.ts'
+import { type Flight, Pace } from './pace.ts'
+import { grantCells, questionCells, type RoundFrame, type RoundRequest, type RoundResponse } from './ports.ts'
+import type { Replica } from './replica.ts'
+import type { Replicas } from './replicas.ts'
+
+/** Nodes below this feature level close a stream that carries a round. */
+const roundsLevel = 4
+/** A round is forgotten after this many ticks. Its reads have fallen back by then. */
+const roundTicksMax = 4
+/** A follower that lacks more committed entries than this gets no grant, because forwarding is faster. */
+const lagEntriesMax = 1_000
+
+/** One group's part of a round. */
+interface Question {
+  readonly replica: Replica
+  /** The last batch of reads that had arrived when the round started. */
+  readonly batch: number
+  /** The replicas that were in the term after the round had started. */
+  readonly agreed: number[]
+  /** The leader's commit index, or 0 until its grant arrives. */
+  index: number
+  /** On a follower, the leader's clock and configuration index from the grant. */
+  grant: { readonly stampMs: number; readonly configurationIndex: number } | null
+  /** The number of outstanding responses, or 0 once the question is decided. */
+  awaited: number
+}
+
+class Round implements Flight {
+  /** The requests without a response, by node. */
+  readonly requests = new Map<string, { readonly questions: Question[]; readonly cells: number[] }>()
+  undecided = 0
+  ticks = 0
+
+  isDone(): boolean {
+    return this.undecided === 0
+  }
+}
+
+export class ReadRounds {
+  private readonly options: HostOptions
+  private readonly limits: HostLimits
+  private readonly loop: Loop
+  private readonly replicas: Replicas
+  private readonly pace: Pace
+  /** Identifies this process, so that a response to an earlier one cannot match a round with the same number. */
+  private epoch: number | null = null
+  private lastNumber = 0
+  private readonly rounds = new Map<number, Round>()
+  /** Replicas with reads for the next round. */
+  private waiting = new Set<Replica>()
+  private inbox: { readonly from: string; readonly frame: RoundFrame }[] = []
+  private inboxCells = 0
+
+  constructor(options: HostOptions, limits: HostLimits, loop: Loop, replicas: Replicas) {
+    this.options = options
+    this.limits = limits
+    this.loop = loop
+    this.replicas = replicas
+    this.pace = new Pace(options.clock, () => loop.wake(), limits.readFlightsMax, limits.readHoldMsMax)
+  }
+
+  get isAvailable(): boolean {
+    return this.rounds.size < this.limits.readRoundsMax && this.options.level() >= roundsLevel
+  }
+
+  /** Takes the replica's queued reads. They join the next round, never one that has already started. */
+  add(replica: Replica): void {
+    if (!replica.reads.closeBatch()) return
+    if (this.isAvailable && !replica.raft.isSoleVoter) this.waiting.add(replica)
+    else replica.reads.fallBack()
+  }
+
+  /** Starts a round if reads are waiting and the pace allows it. */
+  start(): void {
+    if (this.waiting.size === 0) return
+    if (!this.pace.mayStart()) {
+      this.pace.wakeLater()
+      return
+    }
+    const round = new Round()
+    const { waiting } = this
+    this.waiting = new Set()
+    for (const replica of waiting) if (replica.reads.isUnconfirmed()) this.ask(round, replica)
+    if (round.isDone()) return
+    this.epoch ??= this.options.random.bytes(7).reduce((sum, byte) => (sum % 2 ** 44) * 256 + byte, 0)
+    const number = ++this.lastNumber
+    this.rounds.set(number, round)
+    this.pace.started(round)
+    for (const [node, { cells }] of round.requests)
+      this.options.outbox.sendRound(node, { kind: 'request', epoch: this.epoch, number, cells })
+  }
+
+  private ask(round: Round, replica: Replica): void {
+    const { id, raft, reads, configuration } = replica
+    const { confState } = configuration
+    const { voters, votersOutgoing } = confState
+    const index = raft.completeCommit
+    const question: Question = {
+      replica,
+      batch: reads.lastBatch,
+      agreed: [id],
+      index,
+      grant: null,
+      awaited: 0,
+    }
+    if (replica.isLeader ? index > 0 : reads.mayFollow) {
+      const isLeaderEnough = !replica.isLeader && isJointQuorum(confState, [id, raft.lead])
+      for (const { replica: to, node } of configuration.members) {
+        const isVoter = voters.includes(to) || votersOutgoing.includes(to)
+        if (to === id || (isLeaderEnough ? to !== raft.lead : !isVoter)) continue
+        let request = round.requests.get(node)
+        if (request === undefined) {
+          request = { questions: [], cells: [] }
+          round.requests.set(node, request)
+        }
+        request.questions.push(question)
+        request.cells.push(to, id, raft.term)
+        question.awaited++
+      }
+    }
+    if (question.awaited > 0) round.undecided++
+    else this.fallBack(question)
+  }
+
+  /** Queues a frame for the next turn. Returns false if it ends within a row or the queue is full. */
+  receive(from: string, frame: RoundFrame): boolean {
+    if (frame.cells.length % (frame.kind === 'request' ? questionCells : grantCells) !== 0) return false
+    if (this.inboxCells >= questionCells * this.limits.inboxMax) return false
+    this.inboxCells += questionCells + frame.cells.length
+    if (frame.kind === 'response') this.inboxCells += frame.agreed.length
+    this.inbox.push({ from, frame })
+    return true
+  }
+
+  stepInbox(): void {
+    if (this.inbox.length === 0) return
+    const { inbox } = this
+    this.inbox = []
+    this.inboxCells = 0
+    for (const { from, frame } of inbox) {
+      if (frame.kind === 'request') this.options.outbox.sendRound(from, this.respond(frame))
+      else this.count(from, frame)
+    }
+  }
+
+  private respond({ epoch, number, cells: questions }: RoundRequest): RoundResponse {
+    const count = questions.length / questionCells
+    const agreed = new Uint8Array(Math.ceil(count / 8))
+    const cells: number[] = []
+    for (let position = 0; position < count; position++) {
+      const at = position * questionCells
+      const replica = this.replicas.get(questions[at]!)
+      if (replica === undefined || replica.halted !== null || replica.isDiverged) continue
+      const { raft } = replica
+      // A replica that has not heard from the leader since it started may have lost its state without knowing it yet.
+      if (raft.term !== questions[at + 2] || raft.lead === 0) continue
+      agreed[position >> 3]! |= 1 << (position & 7)
+      // A new leader's commit index may be behind its predecessor's (Raft §8).
+      const commit = raft.completeCommit
+      if (commit === 0) continue
+      // In this state, the follower's log has been compared with the leader's, and it needs no snapshot.
+      const progress = raft.progressOf(questions[at + 1]!)
+      if (progress?.state !== 'replicate' || progress.match + lagEntriesMax < commit) continue
+      const stampMs = replica.stampMs()
+      if (stampMs !== null) cells.push(position, commit, replica.configuration.index, stampMs)
+    }
+    return { kind: 'response', epoch, number, agreed, cells }
+  }
+
+  private count(from: string, { epoch, number, agreed, cells: grants }: RoundResponse): void {
+    const round = epoch === this.epoch ? this.rounds.get(number) : undefined
+    const request = round?.requests.get(from)
+    if (round === undefined || request === undefined) return
+    round.requests.delete(from)
+    const { questions, cells } = request
+    for (let at = 0; at < grants.length; at += grantCells) {
+      const question = questions[grants[at]!]
+      if (question === undefined || question.index > 0) continue
+      question.index = grants[at + 1]!
+      question.grant = { configurationIndex: grants[at + 2]!, stampMs: grants[at + 3]! }
+    }
+    for (let position = 0; position < questions.length; position++) {
+      const question = questions[position]!
+      if (question.awaited === 0) continue
+      question.awaited--
+      const isAgreed = ((agreed[position >> 3] ?? 0) & (1 << (position & 7))) !== 0
+      if (isAgreed) question.agreed.push(cells[position * questionCells]!)
+      if (isConfirmed(question)) {
+        const { replica, batch, index, grant } = question
+        question.awaited = 0
+        replica.reads.confirm(batch, index, grant?.stampMs ?? null)
+        this.loop.dirty.add(replica)
+      } else if (question.awaited === 0) this.fallBack(question)
+      if (question.awaited === 0) round.undecided--
+    }
+    if (round.isDone()) this.rounds.delete(number)
+  }
+
+  private fallBack({ replica, batch }: Question): void {
+    if (!replica.reads.isUnconfirmed(batch)) return
+    replica.reads.fallBack()
+    this.loop.touch(replica)
+  }
+
+  tick(): void {
+    for (const [number, round] of this.rounds) if (++round.ticks >= roundTicksMax) this.rounds.delete(number)
+  }
+}
+
+function isConfirmed({ replica, agreed, index, grant }: Question): boolean {
+  const { configuration } = replica
+  // Only the leader's configuration is certain to intersect that of any later leader (Raft §6).
+  if (grant !== null && grant.configurationIndex !== configuration.index) return false
+  return index > 0 && isJointQuorum(configuration.confState, agreed)
+}
