@@ -1,5 +1,5 @@
 /**
- * `run --atomic FILE` applies a file of commands as one log entry. Each line is a command, quoted as in a shell.
+ * `run --atomic FILE` applies a file of commands as one transaction. Each line is a command, quoted as in a shell.
  * PRODUCE appends a record to the named partition of a stream, or else to the partition that `produce` would choose for
  * the key.
  */

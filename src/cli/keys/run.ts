@@ -33,10 +33,7 @@ export const runSubcommand: Subcommand = {
     ['run HSET user name Ada', 'prints (integer) 1'],
     ['run HGETALL user', 'prints one line per field'],
     ['run INCRBY counter -- -5', 'put arguments that start with a dash after --'],
-    [
-      'run --atomic order.txt',
-      'all keys share a hash tag: SET {u1}order 7 NX, PRODUCE orders{u1} "7 is new"',
-    ],
+    ['run --atomic order.txt', 'one command per line: SET order:7 new NX, PRODUCE orders "7 is new"'],
   ],
   async run(input, shell) {
     const [command = '', ...args] = input.positionals

@@ -123,7 +123,7 @@ const persist = write({
 /** Takes constant time for a collection of any size, because element rows do not contain the key (keyspace/rows). */
 const rename = write({
   name: 'RENAME',
-  summary: 'Renames a key within its slot, overwriting a key that has the new name',
+  summary: 'Renames a key, overwriting a key that has the new name',
   usage: 'key newkey',
   events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
   keys: 'pair',
@@ -136,7 +136,7 @@ const rename = write({
 
 const copy = write({
   name: 'COPY',
-  summary: 'Copies a value and its expiry to another key in the same slot; returns 1 if it was copied',
+  summary: 'Copies a value and its expiry to another key; returns 1 if it was copied',
   usage: 'source destination [DB 0] [REPLACE]',
   returns: 'boolean',
   rights: readFirstWriteOthers,
@@ -215,7 +215,7 @@ const touch: Command = {
 
 const renamenx = write({
   name: 'RENAMENX',
-  summary: 'Renames a key within its slot only if the new name is free; returns 1 if it was renamed',
+  summary: 'Renames a key only if the new name is free; returns 1 if it was renamed',
   usage: 'key newkey',
   returns: 'boolean',
   events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),

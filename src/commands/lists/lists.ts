@@ -140,7 +140,7 @@ function sideOf([, side]: readonly Bytes[]): 'before' | 'after' {
 
 const lmove = write({
   name: 'LMOVE',
-  summary: 'Moves an element from one end of a list to one end of another list in the same slot',
+  summary: 'Moves an element from one end of a list to one end of another list',
   usage: 'source destination LEFT | RIGHT LEFT | RIGHT',
   events: (args, isGone, row) => moveEvents(args, isGone, row, endOf(args[2]!), endOf(args[3]!)),
   keys: 'pair',
@@ -171,7 +171,7 @@ function moveEvents(args: readonly Bytes[], isGone: boolean, row: string, from: 
 
 const rpoplpush = write({
   name: 'RPOPLPUSH',
-  summary: 'Moves the last element of a list to the head of another list in the same slot',
+  summary: 'Moves the last element of a list to the head of another list',
   usage: 'source destination',
   events: (args, isGone, row) => moveEvents(args, isGone, row, 'tail', 'head'),
   keys: 'pair',

@@ -9,16 +9,17 @@ import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 
 /**
- * Runs several commands on keys in one slot as one entry: all are applied, or none. A command that fails, or whose
+ * Runs several commands as one transaction: all are applied, or none. A command that fails, or whose
  * condition is not met (such as SET with NX, XX or IFEQ), prevents all others from being applied.
  *
- * ATOMIC itself never appears in the log: the leader builds an entry from the commands in it (envelope.ts). Its
- * arguments are a key that selects the shard and then, for each command, its name, its number of arguments and the
+ * ATOMIC itself never appears in the log: the leader builds an entry from the commands in it (envelope.ts), or the
+ * router one piece per shard (transactions/split.ts). Its
+ * arguments are one of the keys and then, for each command, its name, its number of arguments and the
  * arguments. The reply is a list of encoded replies (reply-codec.ts), which each protocol converts to its own form.
  */
 export const atomic = write({
   name: 'ATOMIC',
-  summary: 'Runs commands on keys with one hash tag as one entry: all are applied, or none',
+  summary: 'Runs commands as one transaction: all are applied, or none',
   usage: 'key command count [argument …] [command count [argument …] …]',
   check: args => void operationsOf(args),
   operations: operationsOf,

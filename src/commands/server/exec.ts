@@ -5,7 +5,7 @@ import type { Command, Reply } from '../command.ts'
 import { atomic } from './atomic.ts'
 
 /**
- * Implements Redis's EXEC. The commands of a transaction on keys in one slot run as one entry, so no client sees a
+ * Implements Redis's EXEC. The commands run as one transaction, so no client sees a
  * state between them, but each succeeds or fails independently. KEY.GUARD implements WATCH: if it fails, nothing is
  * applied and the call fails with CONDITION_NOT_MET.
  *
@@ -15,7 +15,7 @@ import { atomic } from './atomic.ts'
 export const exec: Command = {
   ...atomic,
   name: 'KEY.EXEC',
-  summary: 'Runs commands on keys with one hash tag as one entry: each succeeds or fails independently',
+  summary: 'Runs commands as one transaction: each succeeds or fails independently',
   since: 3,
   isIndependent: true,
 }

@@ -75,7 +75,7 @@ const smismember = read({
 
 const smove = write({
   name: 'SMOVE',
-  summary: 'Moves a member to another set in the same slot; returns 1 if it existed',
+  summary: 'Moves a member to another set; returns 1 if it existed',
   usage: 'source destination member',
   returns: 'boolean',
   events: ([source], isGone, row) => (isRowOf(row, source!) ? removal('srem', isGone) : 'sadd'),

@@ -6,9 +6,8 @@ import type { Command, GatherPart, ListItem, Reply } from '../command.ts'
 import { count, ReplyBudget } from './replies.ts'
 
 /**
- * A call whose keys are in several shards is split into one part per shard, and the replies are combined. The parts run
- * concurrently and are not a transaction, so a reader can see part of a scattered MSET. Keys with the same hash tag are
- * always in the same part.
+ * A call whose keys are in several shards is split into one part per shard, and the replies are combined. The parts are
+ * atomic together only inside a transaction (transactions/split.ts).
  */
 
 /** Returns the keys of a call, in order. */

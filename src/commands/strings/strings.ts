@@ -61,7 +61,7 @@ const getdel = write({
 
 const mset = write({
   name: 'MSET',
-  summary: 'Sets several keys; atomic only if they share a hash tag',
+  summary: 'Sets several keys',
   usage: 'key value [key value …]',
   rights: writeOnly,
   events: 'set',
@@ -305,7 +305,7 @@ const incrbyfloat = write({
 
 const msetnx = write({
   name: 'MSETNX',
-  summary: 'Sets keys in one slot only if none of them exists; returns 1 if they were set',
+  summary: 'Sets keys only if none of them exists; returns 1 if they were set',
   usage: 'key value [key value …]',
   returns: 'boolean',
   rights: writeOnly,

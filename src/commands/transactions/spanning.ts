@@ -3,7 +3,7 @@
  * transaction makes the sequence atomic. Each sequence checks everything that can fail before its first write.
  */
 import { RoundhouseError } from '../../errors.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { GatherPart, Plan, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { operationsOf } from '../server/atomic.ts'
@@ -29,6 +29,7 @@ export function sequenceOf(step: Step, shardCount: number): Sequence {
   const { command, args } = step
   const [source, destination] = args as [Bytes, Bytes]
   if (command.gather !== undefined) return scatter(step, command.name, shardCount)
+  if (command.name === 'SORT') return sortAndStore(args, command.destination!(args)!)
   if (command.across !== undefined) return follow(planAcross(command, args, shardCount), command.name)
   switch (command.name) {
     case 'MSETNX':
@@ -132,6 +133,28 @@ function* moveMember(source: Bytes, destination: Bytes, member: Bytes): Sequence
   if (isZero(yield* call('SREM', source, member))) return count(0)
   yield* call('SADD', destination, member)
   return count(1)
+}
+
+const sortOptionArguments: Readonly<Record<string, number>> = { BY: 1, GET: 1, STORE: 1, LIMIT: 2 }
+
+/** Sorts in the shard of the source, which also has the keys that its patterns name. */
+function* sortAndStore(args: readonly Bytes[], destination: Bytes): Sequence {
+  const unstored = [args[0]!]
+  for (let at = 1, end = 1; at < args.length; at = end) {
+    const option = toLatin1(args[at]!).toUpperCase()
+    end = at + 1 + (sortOptionArguments[option] ?? 0)
+    if (option !== 'STORE') unstored.push(...args.slice(at, end))
+  }
+  const hasPattern = unstored.slice(1).some(arg => arg.includes(0x2a))
+  const sorted = yield* send({
+    command: 'SORT_RO',
+    args: unstored,
+    ...(hasPattern ? {} : { mayBeLong: true }),
+  })
+  const values = sorted.kind === 'list' ? sorted.items.map(({ value }) => value ?? emptyBytes) : []
+  yield* call('DEL', destination)
+  if (values.length > 0) yield* store([{ command: 'RPUSH', args: [destination, ...values] }])
+  return count(values.length)
 }
 
 /** An even number, so that no pair of score and member is divided. */

@@ -2003,9 +2003,9 @@ export const ClusterNodeService = {
     responseDeserialize: (value: Buffer): CommandResponse => CommandResponse.decode(value),
   },
   /**
-   * Applies commands and appends whose keys share a hash tag as one log entry: all or none. If an operation is rejected
-   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. A stream is placed by its
-   * name and partition, so a stream with a hash tag in its name is in the same shard as the keys with that tag.
+   * Applies commands and appends on any keys and streams as one transaction: all or none. If an operation is rejected
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. Below feature level 4, all
+   * keys and stream names must share a hash tag.
    */
   atomic: {
     path: "/clusterpb.ClusterNode/Atomic" as const,
@@ -2029,9 +2029,9 @@ export interface ClusterNodeServer extends UntypedServiceImplementation {
    */
   streamCommand: handleBidiStreamingCall<CommandRequest, CommandResponse>;
   /**
-   * Applies commands and appends whose keys share a hash tag as one log entry: all or none. If an operation is rejected
-   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. A stream is placed by its
-   * name and partition, so a stream with a hash tag in its name is in the same shard as the keys with that tag.
+   * Applies commands and appends on any keys and streams as one transaction: all or none. If an operation is rejected
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. Below feature level 4, all
+   * keys and stream names must share a hash tag.
    */
   atomic: handleUnaryCall<AtomicRequest, AtomicResponse>;
 }
@@ -2080,9 +2080,9 @@ export interface ClusterNodeClient extends Client {
     options?: Partial<CallOptions>,
   ): ClientDuplexStream<CommandRequest, CommandResponse>;
   /**
-   * Applies commands and appends whose keys share a hash tag as one log entry: all or none. If an operation is rejected
-   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. A stream is placed by its
-   * name and partition, so a stream with a hash tag in its name is in the same shard as the keys with that tag.
+   * Applies commands and appends on any keys and streams as one transaction: all or none. If an operation is rejected
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. Below feature level 4, all
+   * keys and stream names must share a hash tag.
    */
   atomic(
     request: AtomicRequest,

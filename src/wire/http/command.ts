@@ -13,7 +13,7 @@ import { idempotency, type Run } from './run.ts'
 import type { Route } from './service.ts'
 
 /** A command is limited to 8 MiB, and JSON may escape each byte as six. */
-const bodyBytesMax = 48 * 1024 * 1024
+export const commandBodyBytesMax = 48 * 1024 * 1024
 const accepted =
   '{"command": ["SET", "key", "value"]} or {"command": "SET key value"}; bytes are {"base64": "…"}'
 
@@ -28,7 +28,7 @@ export function commandRoute(run: Run): Route {
     gives: ['application/json'],
     need: 'client',
     async serve(request) {
-      const { command, read } = parse(await request.body(bodyBytesMax))
+      const { command, read } = parse(await request.body(commandBodyBytesMax))
       const [name, ...args] = wordsOf(command)
       if (name === undefined) throw invalidArgument('command')
       const result = await run(request, Buffer.from(name).toString(), args, read)
@@ -58,7 +58,8 @@ function parse(body: Buffer): { readonly command: unknown; readonly read: 'linea
   return { command, read }
 }
 
-function wordsOf(command: unknown): Bytes[] {
+/** Converts a command that is given as a line or as a list of words. */
+export function wordsOf(command: unknown, invalid = () => invalidArgument('command')): Bytes[] {
   try {
     if (typeof command === 'string') return splitWords(command).map(word => Buffer.from(word))
   } catch (error) {
@@ -69,10 +70,10 @@ function wordsOf(command: unknown): Bytes[] {
       })
     throw error
   }
-  if (!Array.isArray(command)) throw invalidArgument('command')
+  if (!Array.isArray(command)) throw invalid()
   return command.map(word => {
     const bytes = bytesOfJson(typeof word === 'number' ? String(word) : word)
-    if (bytes === null) throw invalidArgument('command')
+    if (bytes === null) throw invalid()
     return bytes
   })
 }

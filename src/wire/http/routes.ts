@@ -4,6 +4,7 @@ import type { Service } from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { adminDataRoute } from './admin-data.ts'
+import { atomicRoute } from './atomic.ts'
 import { checkRoutes } from './checks.ts'
 import { clusterRoutes } from './cluster.ts'
 import { commandRoute } from './command.ts'
@@ -36,6 +37,7 @@ export function httpRoutes(
   const routes = [
     ...kvRoutes(run),
     commandRoute(run),
+    atomicRoute(run),
     ...streamRoutes(),
     produceRoute(options),
     consumeRoute(options),

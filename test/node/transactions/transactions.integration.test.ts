@@ -171,6 +171,48 @@ describe('transactions across shards', () => {
     }
   })
 
+  it('stores what the patterns of SORT select in another shard', async () => {
+    const send = await open()
+    await send('RPUSH {a}ids 1 2; MSET {a}weight:1 9 {a}weight:2 3 {a}name:2 two')
+    for (const key of keysInAll())
+      assert.deepEqual(
+        await send(`SORT {a}ids BY {a}weight:* STORE ${key} GET {a}name:*; LRANGE ${key} 0 -1`),
+        [2, ['two', '']],
+      )
+  })
+
+  it('takes commands and appends over HTTP, once per idempotency key', async () => {
+    const [a, b] = keysInAll()
+    const key = `${Date.now().toString(16).padStart(12, '0')}7${'0'.repeat(19)}`
+    const post = async (node: number, operations: unknown, headers = {}) => {
+      const body = JSON.stringify({ operations })
+      const response = await fetch(`http://${cluster.addresses[node]}/atomic`, {
+        method: 'POST',
+        body,
+        headers,
+      })
+      return (await response.json()) as { replies?: { reply: unknown }[] }
+    }
+    await fetch(`http://${cluster.addresses[0]}/streams/events?partitions=2`, { method: 'PUT' })
+    const operations = [`INCR ${a}`, ['incrby', b, 2], { stream: 'events', key: 'k', value: 'v' }]
+    for (const node of [0, 1]) {
+      const { replies } = await post(node, operations, { 'Idempotency-Key': key })
+      assert.deepEqual(
+        replies?.map(({ reply }) => reply),
+        [1, 2, 0],
+      )
+    }
+    for (const wrong of [
+      { stream: 'events', value: 'v' },
+      { stream: 'events', key: 'k' },
+      { value: 'v' },
+      7,
+      [],
+    ])
+      assert.match(JSON.stringify(await post(0, [`INCR ${a}`, wrong])), /invalid (stream in )?operation 2/)
+    assert.deepEqual(await atomic(0, `GET ${a}`), ['1'])
+  })
+
   it('moves an element to another shard for a client that waits', async () => {
     const [source, destination] = keysInAll()
     const [waiter, send] = [await open(0), await open(1)]

@@ -82,15 +82,15 @@ export const generatedMethods = {
   pttl: method('PTTL', 'integer', (key: Input) => [key]),
   /** Removes the expiry of a key; returns 1 if it had one. */
   persist: method('PERSIST', 'boolean', (key: Input) => [key]),
-  /** Renames a key within its slot, overwriting a key that has the new name. */
+  /** Renames a key, overwriting a key that has the new name. */
   rename: method('RENAME', 'done', (key: Input, newkey: Input) => [key, newkey]),
-  /** Copies a value and its expiry to another key in the same slot; returns 1 if it was copied. */
+  /** Copies a value and its expiry to another key; returns 1 if it was copied. */
   copy: method('COPY', 'boolean', (source: Input, destination: Input, ...options: [options?: types.CopyOptions]) => [source, destination, ...wordsOf(options, copyOptions, 'COPY')]),
   /** Deletes keys of any type and returns how many existed. */
   unlink: method('UNLINK', 'integer', (...keys: Input[]) => [...keys]),
   /** Returns how many of the keys exist; a key named twice counts twice. */
   touch: method('TOUCH', 'integer', (...keys: Input[]) => [...keys]),
-  /** Renames a key within its slot only if the new name is free; returns 1 if it was renamed. */
+  /** Renames a key only if the new name is free; returns 1 if it was renamed. */
   renamenx: method('RENAMENX', 'boolean', (key: Input, newkey: Input) => [key, newkey]),
   /** Returns the expiry as Unix time in seconds; -1 if the key has none, -2 if it is missing. */
   expiretime: method('EXPIRETIME', 'integer', (key: Input) => [key]),
@@ -116,7 +116,7 @@ export const generatedMethods = {
   getrev: method('GETREV', 'versioned', (key: Input) => [key]),
   /** Returns the value of a key and deletes the key. */
   getdel: method('GETDEL', 'value', (key: Input) => [key]),
-  /** Sets several keys; atomic only if they share a hash tag. */
+  /** Sets several keys. */
   mset: method('MSET', 'done', (values: Fields) => [...pairs('MSET', values)]),
   /** Returns the values of keys in order, with nil for a key that is missing or not a string. */
   mget: method('MGET', 'values', (...keys: Input[]) => [...keys]),
@@ -150,7 +150,7 @@ export const generatedMethods = {
   setrange: method('SETRANGE', 'integer', (key: Input, offset: number, value: Input) => [key, offset, value]),
   /** Increments a decimal number, starting from 0 if the key is missing, and returns the result. */
   incrbyfloat: method('INCRBYFLOAT', 'float', (key: Input, increment: number | string) => [key, increment]),
-  /** Sets keys in one slot only if none of them exists; returns 1 if they were set. */
+  /** Sets keys only if none of them exists; returns 1 if they were set. */
   msetnx: method('MSETNX', 'boolean', (values: Fields) => [...pairs('MSETNX', values)]),
   /** Returns the longest common subsequence of two strings; LEN returns its length, IDX its positions. */
   lcs: method('LCS', 'data', (key1: Input, key2: Input, ...options: [options?: types.LcsOptions]) => [key1, key2, ...wordsOf(options, lcsOptions, 'LCS')]),
@@ -236,9 +236,9 @@ export const generatedMethods = {
   lpos: method('LPOS', 'maybeInteger', (key: Input, element: Input, ...options: [options?: types.LposOptions]) => [key, element, ...wordsOf(options, lposOptions, 'LPOS')]),
   /** `lpos` with COUNT. */
   lposCount: method('LPOS', 'integers', (key: Input, element: Input, count: number, ...options: [options?: types.LposOptions]) => [key, element, ...wordsOf(options, lposOptions, 'LPOS'), 'COUNT', count]),
-  /** Moves an element from one end of a list to one end of another list in the same slot. */
+  /** Moves an element from one end of a list to one end of another list. */
   lmove: method('LMOVE', 'value', (source: Input, destination: Input, from: 'LEFT' | 'RIGHT', to: 'LEFT' | 'RIGHT') => [source, destination, from, to]),
-  /** Moves the last element of a list to the head of another list in the same slot. */
+  /** Moves the last element of a list to the head of another list. */
   rpoplpush: method('RPOPLPUSH', 'value', (source: Input, destination: Input) => [source, destination]),
   /** Removes and returns elements from one end of the first list that is not empty. */
   lmpop: method('LMPOP', 'popped', (keys: readonly Input[], side: 'LEFT' | 'RIGHT', ...options: [options?: types.LmpopOptions]) => [...counted('LMPOP', keys), side, ...wordsOf(options, lmpopOptions, 'LMPOP')]),
@@ -254,7 +254,7 @@ export const generatedMethods = {
   scard: method('SCARD', 'integer', (key: Input) => [key]),
   /** Returns 1 or 0 for each member, depending on whether the set has it. */
   smismember: method('SMISMEMBER', 'booleans', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** Moves a member to another set in the same slot; returns 1 if it existed. */
+  /** Moves a member to another set; returns 1 if it existed. */
   smove: method('SMOVE', 'boolean', (source: Input, destination: Input, member: Input) => [source, destination, member]),
   /** Removes and returns one random member, or count members. */
   spop: withCount(method('SPOP', 'value', (key: Input) => [key]), method('SPOP', 'list', (key: Input, count: number) => [key, count])),

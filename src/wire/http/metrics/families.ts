@@ -247,6 +247,41 @@ export const families: readonly Family[] = [
     'calls_waited',
   ),
 
+  counter(
+    'transactions_committed_total',
+    'Commits of transactions across shards that this node coordinated. A batch counts once.',
+    'transactions_committed',
+  ),
+  counter(
+    'transactions_retried_total',
+    'Attempts of transactions across shards that were repeated after a conflict.',
+    'transactions_retried',
+  ),
+  counter(
+    'transactions_locking_reads_total',
+    'Reads of several shards that took locks because their keys kept changing.',
+    'transactions_locking_reads',
+  ),
+  counter(
+    'transactions_resolved_total',
+    'Prepared transactions that this node ended because their locks had become old.',
+    'transactions_resolved',
+  ),
+  gauge(
+    'transactions_queued',
+    'Transactions waiting for others on this node that share a key.',
+    'transactions_queued',
+  ),
+  gauge(
+    'transactions_prepared',
+    'Transactions that hold locks in the shards that this node leads, counted once per shard.',
+    'transactions_prepared',
+  ),
+  counter('lock_waits_total', 'Calls that waited for a transaction at this node.', 'lock_waits'),
+  gauge('lock_age_seconds', 'Age of the oldest lock in the replicas on this node.', ({ stats }) =>
+    stats.lock_age_ms === undefined ? null : stats.lock_age_ms / 1_000,
+  ),
+
   counter('stream_batches_total', 'Batches appended to streams.', 'stream_batches'),
   counter('stream_records_total', 'Records appended to streams.', 'stream_records'),
   counter('stream_reads_total', 'Stream reads.', 'stream_reads'),

@@ -1,0 +1,108 @@
+/** `POST /atomic` applies commands and stream appends together or not at all. The response matches `run --atomic -o json`. */
+
+import xxhash from 'xxhash-wasm'
+import { NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
+import { replyJson } from '../../api/json/reply.ts'
+import type { Operation } from '../../commands/machine/envelope.ts'
+import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
+import { keysOf } from '../../commands/shared/scatter.ts'
+import { commands, parseSpanningCall } from '../../commands/table.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { toUtf8 } from '../../lib/bytes.ts'
+import type { StreamService } from '../../node/ports.ts'
+import { partitionOfKey } from '../../node/streams/batch.ts'
+import { encodeResponse } from '../../peer/call-codec.ts'
+import { commandBodyBytesMax, wordsOf } from './command.ts'
+import { json } from './exchange.ts'
+import { databaseOf, databaseQuery } from './query.ts'
+import { idempotency, type Run } from './run.ts'
+import type { Route } from './service.ts'
+
+export function atomicRoute(run: Run): Route {
+  return {
+    method: 'POST',
+    path: '/atomic',
+    summary: 'Applies commands and stream appends on any keys, all or none',
+    query: databaseQuery,
+    headers: idempotency,
+    takes: ['application/json'],
+    gives: ['application/json'],
+    need: 'client',
+    async serve(request) {
+      const operations: Operation[] = []
+      for (const [i, given] of parse(await request.body(commandBodyBytesMax)).entries()) {
+        const where = `operation ${i + 1}`
+        const isAppend = typeof given === 'object' && given !== null && !Array.isArray(given)
+        const { streams } = request.principal.service
+        operations.push(isAppend ? await appendOf(given, where, streams) : commandOf(given, where))
+      }
+      const { command, args } = operations[0]!
+      const first = parseSpanningCall(command, args, commands, false, databaseOf(request.query))
+      const [key] = keysOf(first.command, args)
+      if (key === undefined) throw invalid(`${command} in operation 1`, 'a command on keys')
+      const result = await run(request, 'ATOMIC', atomicArgs(key, operations))
+      const replies = repliesOf(result.reply).map(reply =>
+        replyJson(CommandResponse.decode(encodeResponse({ ...result, reply }, 0n))),
+      )
+      return json({ outcome: 'applied', revision: result.revision, replies })
+    },
+  }
+}
+
+function parse(body: Buffer): readonly unknown[] {
+  const accepted = `{"operations": […]} with 1 to ${limits.operationsMax} commands and appends, and no other field`
+  let given: { readonly operations?: unknown } | null
+  try {
+    given = JSON.parse(body.toString())
+  } catch {
+    throw invalid('body', accepted)
+  }
+  const { operations, ...others } = given ?? {}
+  const count = Array.isArray(operations) ? operations.length : 0
+  if (count === 0 || count > limits.operationsMax || Object.keys(others).length > 0)
+    throw invalid('body', accepted)
+  return operations as readonly unknown[]
+}
+
+function commandOf(given: unknown, where: string): Operation {
+  const accepted = '["SET", "key", "value"], "SET key value" or {"stream": "name", "value": "text"}'
+  const [name, ...args] = wordsOf(given, () => invalid(where, accepted))
+  if (name === undefined) throw invalid(where, accepted)
+  return { command: toUtf8(name), args }
+}
+
+async function appendOf(given: object, where: string, streams: StreamService): Promise<Operation> {
+  const { stream, partition, ...fields } = given as Readonly<Record<string, unknown>>
+  if (typeof stream !== 'string' || stream === '') throw invalid(`stream in ${where}`, 'a name')
+  if (partition !== undefined && !(Number.isSafeInteger(partition) && (partition as number) >= 0))
+    throw invalid(`partition in ${where}`, 'an integer of at least 0')
+  try {
+    const { key = null, ...record } = recordOf(fields)
+    const chosen = (partition as number | undefined) ?? (await partitionOf(streams, stream, key, where))
+    return await streams.operationOf(stream, chosen, [{ ...record, key }])
+  } catch (error) {
+    throw error instanceof NoRecord ? invalid(`${where} (${error.why})`, recordForm) : error
+  }
+}
+
+/** A retry must choose the same partition, so there is no round-robin. */
+async function partitionOf(
+  streams: StreamService,
+  stream: string,
+  key: Uint8Array | null,
+  where: string,
+): Promise<number> {
+  // If this node does not know the stream yet, `find` queries the meta shard.
+  await streams.find(stream, 0)
+  const count = streams.list().find(({ name }) => name === stream)?.partitions ?? 1
+  if (count === 1) return 0
+  if (key === null)
+    throw invalid(where, `a "key" or a "partition", because the stream has ${count} partitions`)
+  return partitionOfKey((await xxhash()).h64, key, count)
+}
+
+function invalid(what: string, accepted: string): RoundhouseError {
+  return new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
+}
