@@ -136,6 +136,11 @@ export class Session {
   }
 }
 
+const databaseMark = '@'
+
+/** Returns the name under which a client sends the command to a database other than 0. */
+export const inDatabase = (database: number, command: string) => command + databaseMark + database
+
 /**
  * Sends calls sequentially, each through a random node, and retries through other nodes with the same sequence number.
  */
@@ -256,8 +261,10 @@ export class Client {
     const machine = this.through === null ? any : (machines.find(each => each.nodeId === this.through) ?? any)
     const { node } = machine
     if (node === null || machine.clock.isPaused) return null
+    const [name, database = 0] = command.split(databaseMark)
     const call: Call = {
-      command,
+      command: name!,
+      database: Number(database),
       args,
       session,
       read,

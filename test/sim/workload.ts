@@ -16,6 +16,7 @@ import { randomCall } from '../commands/redis/random-calls.ts'
 import { Backups } from './backups.ts'
 import { type CallCounters, Client, History, itemsOf, type Outcome, Session } from './client.ts'
 import { CompactedStream } from './compacted.ts'
+import { Databases } from './databases.ts'
 import { ConsumerGroups } from './groups.ts'
 import { Pipelines } from './pipelines.ts'
 import { StreamKey } from './redis-streams.ts'
@@ -85,6 +86,7 @@ export class Workload {
   private readonly groups: ConsumerGroups
   private readonly things: Things
   private readonly watchers: Watchers
+  private readonly databases = new Databases(text => this.violated(text))
   private readonly streamKey = new StreamKey(text => this.violated(text))
   private isRunning = true
   private active = 0
@@ -121,6 +123,7 @@ export class Workload {
       client => this.backups.act(client),
       client => pipelines.act(client),
       client => this.streamKey.act(client),
+      client => this.databases.act(client),
     ]
     // Each run has its own mix and omits some families. Registers and counters are always included.
     this.families = all.map(
@@ -652,6 +655,7 @@ export class Workload {
       const set = await this.run(client, 'SMEMBERS', ['s'], true)
       await this.streams.finish(client)
       await this.streamKey.finish(client)
+      await this.databases.finish(client)
       await this.compacted.finish(client)
       await this.things.finish(client)
       await this.groups.finish(client)

@@ -146,7 +146,7 @@ const copy = write({
   redis: { since: '6.2.0', group: 'generic', flags: 'denyoom', reply: 'integer' },
   check([source, destination, ...options], database) {
     if ((parseCopy(options).database ?? database) !== database)
-      rejectOptions('COPY to another database is not supported')
+      rejectOptions('COPY to another database is not supported, because databases are in different shards')
     if (equalBytes(source!, destination!)) rejectSameKey(source!)
   },
   // The entry omits DB, which is the database of the entry.

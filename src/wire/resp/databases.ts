@@ -13,6 +13,14 @@ import { ok, RespError } from './values.ts'
 
 export const databaseCommands: readonly OwnCommand[] = [
   plain(
+    describe('move 3 1 1 1 write fast', 'generic', 'Fails, because databases are in different shards'),
+    () => {
+      throw new RespError(
+        'ERR MOVE is not supported, because databases are in different shards: write the key in the other database, then delete it here',
+      )
+    },
+  ),
+  plain(
     describe('select 2 0 0 0 loading stale fast', 'connection', 'Selects a database from 0 to 15'),
     (conversation, [index]) => {
       conversation.database = selectable(conversation, index!)

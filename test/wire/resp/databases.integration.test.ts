@@ -109,6 +109,24 @@ describe('databases on two nodes', () => {
     }
   })
 
+  it('rejects commands and transactions across databases, and changes nothing', async () => {
+    await first('SELECT 1; SET a 1')
+    for (const line of ['MOVE a 2', 'COPY a b DB 0', 'SWAPDB 1 2'])
+      assert.match(String(await first(line)), /^-ERR .* is not supported/)
+    assert.match(
+      String((await first('MULTI; DEL a; SELECT 2; SET a 2; EXEC')).at(-1)),
+      /^-ERR the transaction has keys in databases 1 and 2/,
+    )
+    assert.deepEqual(await first('COPY a b DB 1; DBSIZE; SELECT 2; DBSIZE'), [1, 2, 'OK', 0])
+    assert.match(String(await second('INFO keyspace')), /^db1:keys=2,expires=0/m)
+  })
+
+  it('reads and waits for stream keys in its own database', async () => {
+    const waiting = second('SELECT 4; XREAD BLOCK 20000 STREAMS s 0')
+    await first('XADD s 1-1 f zero; SELECT 4; XADD s 2-1 f four')
+    assert.deepEqual((await waiting)[1], [['s', [['2-1', ['f', 'four']]]]])
+  })
+
   it('watches a key in its own database only', async () => {
     const attempt = async (change: string) => {
       await first('SELECT 1; WATCH a')
