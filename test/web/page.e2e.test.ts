@@ -78,6 +78,13 @@ describe('the web UI in a browser', { skip }, () => {
       const json = page.locator('pre.stored')
       assert.equal(await json.textContent(), JSON.stringify(numbers, null, 2))
       assert.ok((await json.boundingBox())!.height > 1_500, 'a long value is not cut off')
+
+      await fetch(`http://${address}/kv/job?database=2`, { method: 'PUT', body: 'queued' })
+      await page.getByRole('combobox', { name: 'Database' }).selectOption('2')
+      await page.getByRole('link', { name: 'job', exact: true }).click()
+      await page.getByText('database 2, shard').waitFor()
+      assert.equal(await value.inputValue(), 'queued')
+      assert.equal(await page.getByRole('link', { name: 'json', exact: true }).count(), 0)
       await end(page)
     }),
   )
