@@ -3,8 +3,11 @@ import { describe, it } from 'node:test'
 import { decodeEntry, encodeEnvelope, sessionlessCommandOf } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
+import { isError } from '../../src/errors.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { ChangeRing, type Target } from '../../src/keyspace/watch/changes.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import { randomCall } from './redis/random-calls.ts'
 import { refusal, Shard, sessionId } from './shard.ts'
 
 function run(shard: Shard, database: number, line: string) {
@@ -31,6 +34,37 @@ describe('the databases of a shard', () => {
       ['1', '1'],
       ['15', '1'],
     ])
+  })
+
+  it('give the same replies and rows as database 0 for random commands', () => {
+    const random = new Prng(7)
+    const [plain, other] = [new Shard(), new Shard()]
+    other.database = 5
+    const attempt = (shard: Shard, [name, ...args]: string[]) => {
+      try {
+        return shard.call(name!, ...args)
+      } catch (error) {
+        if (!isError(error)) throw error
+        return error.code
+      }
+    }
+    // The limits and some commands depend on the entry's level, which is 4 in any other database.
+    plain.applyOperations = operations =>
+      plain.apply(encodeEnvelope({ timestampMs: plain.nowMs, session: null, operations, level: 4 }))
+    const isKnown = (name: string) => commands.get(name)?.redis !== undefined && !/^(SORT|EVAL)/.test(name)
+    for (let step = 0; step < 1_500; step++) {
+      const call = randomCall(random, isKnown)
+      assert.deepEqual(attempt(other, call), attempt(plain, call), call.join(' '))
+      for (const shard of [plain, other]) {
+        shard.nowMs += 200
+        if (step % 50 === 0) shard.sweep()
+      }
+    }
+    const rowsOf = (shard: Shard, prefix: string) =>
+      Object.entries(shard.dump()).flatMap(([row, value]) =>
+        row.startsWith(prefix) && row !== 'cclock' ? [[row.slice(prefix.length), value]] : [],
+      )
+    assert.deepEqual(rowsOf(other, 'd\x05'), rowsOf(plain, ''))
   })
 
   it('accept keys of different slots in one command, except in database 0', () => {
