@@ -2,10 +2,12 @@ import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
+import { promptSubcommand } from '../../../src/cli/core/prompt.ts'
 import { getSubcommand } from '../../../src/cli/keys/get.ts'
 import { runSubcommand } from '../../../src/cli/keys/run.ts'
 import { setSubcommand } from '../../../src/cli/keys/set.ts'
@@ -225,6 +227,17 @@ describe('databases on two nodes', () => {
     assert.deepEqual(await first('GET a; SELECT 8; GET a'), [null, 'OK', 'eight'])
     assert.equal((await cli('get', 'a', '--database', '8')).out, 'eight\n')
     assert.match((await cli('run', 'DBSIZE', '--database', '16')).err, /expected a database from 0 to 15/)
+  })
+
+  it('is selected at the prompt, also for subcommands', async () => {
+    const lines = ['SET a zero', 'select 8', 'SET a eight', 'get a --raw', 'SELECT 0', 'GET a']
+    const shell = fakeShell(
+      { ROUNDHOUSE_NODE: cluster.addresses[0]! },
+      false,
+      Readable.from([Buffer.from(lines.join('\n'))]),
+    )
+    assert.equal(await runCli(['prompt'], shell, [promptSubcommand(() => [getSubcommand])]), 0)
+    assert.equal(shell.stdout.text(), 'OK\nOK\nOK\neightOK\nzero\n')
   })
 
   it('is reached over HTTP, at every node', async () => {
