@@ -85,6 +85,11 @@ export interface Command {
   /** Combines the replies of the shards that a call was scattered to, in the order of the call's keys. */
   readonly gather?: (parts: readonly GatherPart[], args: readonly Bytes[]) => Reply
   /**
+   * For a write with `gather` whose part in one shard can fail on its own: reads that fail in the same cases. Across
+   * shards they run first, so that the command takes effect in all shards or in none.
+   */
+  readonly preconditions?: (args: readonly Bytes[]) => readonly { command: string; args: readonly Bytes[] }[]
+  /**
    * How the command runs if its keys are in several shards (shared/across.ts). `read` only reads them, `stored`
    * replaces the destination, `updated` also reads the destination, and `pop` runs on the first key that is not empty.
    */

@@ -79,6 +79,16 @@ describe('the web UI in a browser', { skip }, () => {
       assert.equal(await json.textContent(), JSON.stringify(numbers, null, 2))
       assert.ok((await json.boundingBox())!.height > 1_500, 'a long value is not cut off')
 
+      const command = ['XADD', 'events', '5-1', 'kind', '<b>login</b>', 'user', 'ada']
+      const headers = { 'content-type': 'application/json' }
+      await fetch(`http://${address}/command`, { method: 'POST', headers, body: JSON.stringify({ command }) })
+      await page.goto(`http://${address}/#/keys/events`)
+      await page.getByRole('cell', { name: '5-1' }).waitFor()
+      assert.deepEqual(await page.locator('table.wide td.user-text').allTextContents(), [
+        '5-1',
+        'kind: <b>login</b>\nuser: ada',
+      ])
+
       await fetch(`http://${address}/kv/job?database=2`, { method: 'PUT', body: 'queued' })
       await page.getByRole('combobox', { name: 'Database' }).selectOption('2')
       await page.getByRole('link', { name: 'job', exact: true }).click()

@@ -14,7 +14,7 @@ import { TrimOptions } from './trim.ts'
 import { xadd } from './xadd.ts'
 import { xgroup } from './xgroup.ts'
 import { xinfo } from './xinfo.ts'
-import { tail, xread, xreadgroup } from './xread.ts'
+import { hasGroup, tail, xread, xreadgroup } from './xread.ts'
 
 const xlen = read({
   name: 'XLEN',
@@ -167,4 +167,5 @@ export const redisStreamCommands = [
   xclaim,
   xautoclaim,
   tail,
+  hasGroup,
 ]

@@ -13,7 +13,7 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type GatherPart, type Reply, read, write } from '../command.ts'
 import type { RedisValue } from '../redis/reply.ts'
 import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
-import { nested, nil } from '../shared/replies.ts'
+import { done, nested, nil } from '../shared/replies.ts'
 import { readId, readInteger, readName, shown, wordOf } from './arguments.ts'
 import { attend } from './members.ts'
 import { array, bulk, entryValue, idValue, noArray, ReplySpace, rejectNoGroup } from './replies.ts'
@@ -53,6 +53,10 @@ export const xreadgroup = write({
   takes: true,
   check: args => void parseRead(args, true),
   gather,
+  preconditions(args) {
+    const { split, group } = parseRead(args, true)
+    return split.keys.map(key => ({ command: hasGroup.name, args: [key, group!] }))
+  },
   run({ keys }, args) {
     const query = parseRead(args, true)
     const space = ReplySpace.ofPage()
@@ -67,6 +71,18 @@ export const xreadgroup = write({
       group.save(events)
       return entries
     })
+  },
+})
+
+export const hasGroup = read({
+  name: 'KEY.HASGROUP',
+  summary: 'Fails unless XREADGROUP can read a key with this group',
+  usage: 'key group',
+  since: 4,
+  isInternal: true,
+  run({ keys }, [key, name]) {
+    groupToRead(keys, key!, name!)
+    return done
   },
 })
 

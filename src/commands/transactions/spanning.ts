@@ -81,6 +81,7 @@ function* exists(key: Bytes, wanted?: string): Sequence<boolean> {
 
 function* scatter(step: Step, name: string, shardCount: number): Sequence {
   const { command, args } = step
+  for (const precondition of command.preconditions?.(args) ?? []) yield* send(precondition)
   const parts: GatherPart[] = []
   for (const positions of keysByShard(step, shardCount).values())
     parts.push({

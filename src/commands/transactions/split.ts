@@ -45,7 +45,8 @@ export class Split {
     this.parts = steps.map((step, position) => {
       const { command } = step
       const byShard = keysByShard(step, shardCount)
-      const isDivided = byShard.size > 1 && command.gather !== undefined
+      const isDivided =
+        byShard.size > 1 && command.gather !== undefined && command.preconditions === undefined
       hasDataFlow ||= byShard.size > 1 && !isDivided
       return [...byShard].map(([shard, positions]) => {
         const operations = pieces.get(shard) ?? []

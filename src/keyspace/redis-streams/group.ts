@@ -12,7 +12,7 @@ import type { Stream } from './stream.ts'
  * Names are latin1 strings. Numbers in values are varints, and one that may be null is stored plus one.
  *
  * ```
- *  'z' generation(12) 0(8) group                          sized part, sized last ID, entries read, consumers, pending
+ *  'z' generation(12) 0(8) group                          part, sized last ID, entries read, consumers, pending
  *  'z' generation(12) part(8) 'c' consumer                seen ms, active ms, pending
  *  'z' generation(12) part(8) 'p' id(16)                  sized consumer, delivered ms, deliveries
  *  'z' generation(12) part(8) 'q' length(8) consumer id   –   the same pending entry, by consumer
@@ -46,21 +46,21 @@ export class StreamGroup {
   pendingCount = 0
   private readonly stream: Stream
   private readonly rows: RowStore
-  private readonly part: string
+  private readonly part: number
   private readonly prefix: string
   private readonly loaded = new Map<string, Consumer>()
 
-  private constructor(stream: Stream, name: string, part: string) {
+  private constructor(stream: Stream, name: string, part: number) {
     this.stream = stream
     this.rows = stream.keys.rows
     this.name = name
     this.part = part
-    this.prefix = prefixes.streamGroup + part
+    this.prefix = prefixes.streamGroup + stream.partOf(part)
   }
 
   static create(stream: Stream, name: string): StreamGroup {
     stream.header.groups++
-    return new StreamGroup(stream, name, stream.newPart())
+    return new StreamGroup(stream, name, stream.header.nextPart++)
   }
 
   static find(stream: Stream, name: string): StreamGroup | undefined {
@@ -78,7 +78,7 @@ export class StreamGroup {
 
   private static decode(stream: Stream, name: string, bytes: Bytes): StreamGroup {
     const reader = new ByteReader(bytes)
-    const group = new StreamGroup(stream, name, toLatin1(reader.sized()))
+    const group = new StreamGroup(stream, name, reader.varint())
     group.lastId = toLatin1(reader.sized())
     group.entriesRead = readNullable(reader)
     group.consumerCount = reader.varint()
@@ -88,7 +88,7 @@ export class StreamGroup {
 
   flush(): void {
     const writer = new ByteWriter()
-    writer.sizedLatin1(this.part)
+    writer.varint(this.part)
     writer.sizedLatin1(this.lastId)
     writeNullable(writer, this.entriesRead)
     writer.varint(this.consumerCount)
@@ -112,7 +112,7 @@ export class StreamGroup {
   /** O(1) for a group of any size. */
   destroy(): void {
     this.rows.delete(listOf(this.stream) + this.name)
-    this.stream.dropPart(this.part)
+    this.stream.dropPart(this.stream.partOf(this.part))
     this.stream.header.groups--
   }
 
@@ -221,8 +221,8 @@ export class StreamGroup {
   }
 }
 
-function listOf({ header }: Stream): string {
-  return prefixes.streamGroup + header.generation + numberKey(0)
+function listOf(stream: Stream): string {
+  return prefixes.streamGroup + stream.partOf(0)
 }
 
 function decodeConsumer(name: string, bytes: Bytes): Consumer {

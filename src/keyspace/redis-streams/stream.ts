@@ -17,7 +17,8 @@ import { type EntryId, maxId, minId } from './ids.ts'
  *  'z' generation(12) part(8) …         consumer groups, see group.ts
  * ```
  * The entries form one *part* of the stream's generation, and each group forms another. A part of any size is deleted
- * with one garbage row, like a whole collection.
+ * with one garbage row, like a whole collection. No row's value contains the generation, so the rows can be moved to
+ * another one (commands/transactions/transfer.ts).
  *
  * A large trim only raises `trimmed`, which hides that many IDs at the front of the tree until the sweep removes them.
  * Invariant: `trimmed` is 0 in an empty stream. Hidden IDs are therefore always below a visible one, which XSETID cannot
@@ -75,9 +76,9 @@ export class Stream {
     this.tree.flush()
   }
 
-  /** Allocates a part, and returns the prefix of its rows without the namespace. */
-  newPart(): string {
-    return this.header.generation + numberKey(this.header.nextPart++)
+  /** Returns the prefix of a part's rows, without the namespace. */
+  partOf(number: number): string {
+    return this.header.generation + numberKey(number)
   }
 
   /** Leaves the rows of a part to the sweep. */
@@ -193,7 +194,7 @@ export class Stream {
   private dropEntries(): void {
     const { header } = this
     this.dropPart(header.entries.generation)
-    header.entries = { generation: this.newPart(), root: 0, nextNode: 1 }
+    header.entries = { generation: this.partOf(header.nextPart++), root: 0, nextNode: 1 }
     header.length = header.trimmed = 0
     this.tree = this.openTree()
   }

@@ -1,5 +1,6 @@
 /** Sends the steps of transactions to shard leaders, and serves those that other nodes send. */
 import type { Command } from '../../commands/command.ts'
+import { hasGroup } from '../../commands/redis-streams/xread.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
 import {
   commit,
@@ -110,6 +111,7 @@ export class Steps {
   }
 
   private check(name: string, args: readonly Bytes[]): void {
+    if (name === hasGroup.name && args.length === 2) return
     if ((name === dumpKey.name && args.length === 1) || (name === putKey.name && args.length >= 2)) return
     const { command } = parseSpanningCall(name, args, this.options.commands)
     if (command.name !== name || command.operations !== undefined || command.mayBeAtomic === false)

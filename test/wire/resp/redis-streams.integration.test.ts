@@ -70,12 +70,35 @@ describe('stream keys on three nodes', () => {
     assert.deepEqual([await write(deliver), await write(deliver)], [found, null])
   })
 
+  it('deliver nothing if one of the keys in several shards lacks the group', async () => {
+    const [first, second] = spread('n')
+    await write(`XGROUP CREATE ${first} g 0 MKSTREAM`, `XADD ${first} 1 f v`)
+    const read = `XREADGROUP GROUP g c STREAMS ${first} ${second} > >`
+    assert.match(String(await write(read)), /^-NOGROUP/)
+    assert.match(String(await write('MULTI', read, 'EXEC')), /^-NOGROUP/)
+    assert.deepEqual(await write(`XPENDING ${first} g`), [0, null, null, null])
+  })
+
+  it('keep their groups when they are copied and renamed to other shards', async () => {
+    const [first, second, third] = spread('m')
+    await write(
+      `XGROUP CREATE ${first} g 0 MKSTREAM`,
+      `XADD ${first} 1 f v`,
+      `XREADGROUP GROUP g c STREAMS ${first} >`,
+    )
+    const saved = await write(`XINFO STREAM ${first} FULL`)
+    assert.equal(await write(`COPY ${first} ${second}`), 1)
+    assert.equal(await write(`RENAME ${second} ${third}`), 'OK')
+    assert.deepEqual(await write(`XINFO STREAM ${third} FULL`), saved)
+    assert.deepEqual([await write(`XACK ${third} g 1`), await write(`XACK ${first} g 1`)], [1, 1])
+  })
+
   it('wake each blocked XREAD once an entry passes its ID', async () => {
     const [first, second] = spread('b')
     await write(`XADD ${second} 1 f v`)
     const near = await block(`XREAD BLOCK 0 STREAMS ${first} ${second} $ $`)
     const far = await block(`XREAD BLOCK 0 STREAMS ${second} 3`)
-    await write('MULTI', `XADD ${second} 2 f v`, `XADD ${second} 3 f v`, 'EXEC')
+    await write('MULTI', 'SET x 1', 'SET y 1', `XADD ${second} 2 f v`, `XADD ${second} 3 f v`, 'EXEC')
     assert.deepEqual(await near.reply, [[second, [entry('2-0'), entry('3-0')]]])
     await write(`XADD ${second} 4 f v`)
     assert.deepEqual(await far.reply, [[second, [entry('4-0')]]])
