@@ -404,6 +404,7 @@ export class Node implements Service, PeerService {
     // Stop this only after the protocols have ended their own waits in the way that their clients expect.
     this.pops.stop()
     await Promise.all([drained, this.host.checkpointer.checkpointAll(startedMs + stopMsMax)])
+    await this.router.transactions.steps.drain(startedMs + stopMsMax)
     this.isStopping = true
     this.intervals.stop()
     await this.host.stop()

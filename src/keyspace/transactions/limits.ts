@@ -4,6 +4,8 @@ export const transactionLimits = {
   preparedMax: 20_000,
   /** Locked keys per shard. */
   lockedKeysMax: 250_000,
+  /** The declared keys of the transactions that one node runs at a time. This bounds the memory of locks. */
+  runningKeysMax: 100_000,
   /** The commands of an interactive transaction. MULTI and ATOMIC have `limits.operationsMax`. */
   operationsMax: 10_000,
   /** One shard's commands, with the replies that they must repeat: one maximum-size call and its framing. */

@@ -9,14 +9,17 @@ import {
   parseBlockingPop,
 } from '../../api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
+import { slotOf } from '../../api/slot.ts'
+import { checkOneSlot } from '../../commands/shared/one-slot.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall, type Service } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
 import { lengthCommands } from './waiting-pops.ts'
 
-type Ports = Pick<Service, 'execute' | 'channels' | 'pops'>
+type Ports = Pick<Service, 'execute' | 'channels' | 'pops' | 'status'>
 
 const subscribeCommands = /^[PS]?SUBSCRIBE$/
 
@@ -38,6 +41,14 @@ export function checkedPop(name: string, args: readonly Bytes[], database = 0): 
   const pop = splitPop(name, args)
   parseSpanningCall(pop.plain.command, pop.plain.args, commands, false, database)
   return pop
+}
+
+/** Below the feature level of transactions, a move to another slot is rejected at once. Throws CROSS_SHARD. */
+export function checkMove(service: Pick<Service, 'status'>, plain: BlockingPop['plain'], database = 0): void {
+  if (database !== 0 || commands.get(plain.command)?.keys !== 'pair') return
+  const [source, destination] = plain.args as readonly [Bytes, Bytes]
+  if (slotOf(source) !== slotOf(destination) && service.status().level < transactionLevel)
+    checkOneSlot(source, destination)
 }
 
 /** Throws WRONG_ARITY, and SYNTAX for an invalid timeout. */
@@ -85,6 +96,7 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
   const { database } = call
   const { type, keys, waitMs, plain } = checkedPop(name, call.args, database)
+  checkMove(service, plain, database)
   const step = stepOf(call)
   const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
   const pop = async () => {

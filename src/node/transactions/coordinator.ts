@@ -228,23 +228,34 @@ export class Coordinator {
     const pieces = tried.sort(byShard)
     const isRepeated = (replies: ReadonlyMap<number, Bytes>) =>
       [...replies].every(([shard, bytes]) => equalBytes(bytes, trial.pieces.get(shard)!.expected))
+    const isSnapshotRepeated = async (read: readonly ShardPiece[], mayWait: boolean) => {
+      const replies = await readSnapshot(this.steps, progress, read, mayWait).catch(definite)
+      if (replies === null) throw conflict('what it read keeps changing')
+      return isRepeated(replies)
+    }
     const isReadOnly = isDry || [...trial.pieces.values()].every(({ writes }) => writes.length === 0)
     if (isReadOnly && retried === null && !isLocked) {
-      const replies = await readSnapshot(this.steps, progress, pieces)
-      if (replies === null) throw conflict('what it read keeps changing')
-      if (!isRepeated(replies)) return null
+      if (!(await isSnapshotRepeated(pieces, true))) return null
       if (isDry) throw result
       return { reply: result, revision: Math.max(0, ...progress.revisions.values()), lagMs: 0 }
     }
-    const attempt = begin(trial.pieces.keys())
-    const others = pieces.filter(({ shard }) => shard !== attempt.home)
+    const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writes.length > 0)
+    const attempt = begin((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
+    const reading = pieces.filter(each => each.shard !== attempt.home && !writing.includes(each))
+    // Checking pieces by reading saves two entries each, and costs one at home and a round of reads.
+    const checked = isLocked || isDry || reading.length < 2 ? [] : reading
+    const others = pieces.filter(each => each.shard !== attempt.home && !checked.includes(each))
+    const prepared = checked.length === 0 ? others : pieces.filter(each => !checked.includes(each))
     const frees = isDry || this.frees(pieces)
-    const replies = await attempt.prepare(others, { step: 1, mayWait: false, isDry, frees }).catch(definite)
+    const replies = await attempt.prepare(prepared, { step: 1, mayWait: false, isDry, frees }).catch(definite)
     if (!isRepeated(replies)) return null
+    // All other keys, also those at home, are locked from before this snapshot until the transaction ends. It can
+    // therefore take effect at the instant of the snapshot, whatever happens to these keys afterward (as in Silo).
+    if (checked.length > 0 && !(await isSnapshotRepeated(checked, false))) return null
     const own = trial.pieces.get(attempt.home)
     const request = {
       piece: own?.pieceOf(own.operations) ?? emptyPiece,
-      mayWait: !isLocked && others.every(({ shard }) => shard < attempt.home),
+      mayWait: !isLocked && checked.length === 0 && others.every(({ shard }) => shard < attempt.home),
       isDry,
       frees,
       takes: true,

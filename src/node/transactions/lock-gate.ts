@@ -106,7 +106,7 @@ class ShardQueue {
   private readonly claimed = new KeyClaims<Waiter>()
   /** For each line, the write that the others wait behind and the number of those others. */
   private readonly lines = new Map<object, { head: Waiter | null; behind: number }>()
-  /** Transactions whose FINISH is in flight. A write that is proposed now follows it in the log. */
+  /** Transactions whose FINISH is in flight. */
   private readonly finishing = new Set<string>()
   private inFlight = 0
   /** PREPAREs in flight that may lock keys which they do not declare. */
@@ -143,7 +143,7 @@ class ShardQueue {
     const waiter: Waiter = {
       ...call,
       // Only database 0 has locks.
-      ...(database === 0 ? needsOf(command, args, this.table) : noNeeds),
+      ...(database === 0 ? needsOf(command, args, this.table) : noNeeds()),
       line: isRead ? undefined : call.line,
       arrival: ++this.arrivals,
       term: this.replica.raft.term,
@@ -155,7 +155,8 @@ class ShardQueue {
       line.behind++
       this.waiting.push(waiter)
     } else if (!this.isBlocked(waiter)) this.submit(waiter, false)
-    else if (waiter.mayWait) {
+    // A piece that is being finished waits for nothing, so waiting for it cannot deadlock.
+    else if (waiter.mayWait || !this.isBlocked(waiter, true)) {
       this.counters.waits++
       this.wait(waiter)
     } else waiter.done(conflict('a key is locked'))
@@ -174,7 +175,8 @@ class ShardQueue {
     this.advanceSoon()
   }
 
-  private isBlocked(waiter: Waiter): boolean {
+  /** A write does not wait for a FINISH in flight, because it follows that entry in the log. A read has to. */
+  private isBlocked(waiter: Waiter, ignoresFinishing = !waiter.isRead): boolean {
     const { locks } = this.replica
     const { id, isRead } = waiter
     const { command } = waiter.located
@@ -185,7 +187,7 @@ class ShardQueue {
       waiter.awaited = waiter.awaited.filter(each => locks.holders.has(each))
       return waiter.awaited.length > 0
     }
-    const isIgnored = (holder: string) => holder === id || (!isRead && this.finishing.has(holder))
+    const isIgnored = (holder: string) => holder === id || (ignoresFinishing && this.finishing.has(holder))
     if (locks.keys.excludesAny(waiter.locks, isIgnored)) return true
     // A holder must not queue behind requests that wait for its own locks.
     if (locks.holders.has(id)) return false
@@ -325,7 +327,7 @@ function isOnAllKeys({ keys, name }: Command): boolean {
   )
 }
 
-const noNeeds: Needs = { locks: new Map(), id: '', mayWait: true, touchesAnyKey: false }
+const noNeeds = (): Needs => ({ locks: new Map(), id: '', mayWait: true, touchesAnyKey: false })
 
 function needsOf(command: Command, args: readonly Bytes[], table: CommandTable): Needs {
   const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead

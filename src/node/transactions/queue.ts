@@ -1,3 +1,4 @@
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { KeyClaims } from '../../keyspace/transactions/locks.ts'
 import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
 
@@ -30,6 +31,8 @@ export class TransactionQueue<Job extends Queued> {
   private readonly running = new KeyClaims<Job>()
   private wanted = new KeyClaims<Job>()
   private waiting: Job[] = []
+  /** A transaction waits because too many keys are in use. Later ones wait behind it, or it could starve. */
+  private isFull = false
 
   /** `run` must not reject. */
   constructor(run: (jobs: readonly Job[]) => Promise<void>) {
@@ -53,8 +56,10 @@ export class TransactionQueue<Job extends Queued> {
     if (this.waiting.length < length) this.advance()
   }
 
-  private isBlocked({ locks }: Job): boolean {
-    return this.running.excludesAny(locks) || this.wanted.excludesAny(locks)
+  private isBlocked({ locks }: Job, startingKeys = 0): boolean {
+    const keys = this.running.size + startingKeys
+    this.isFull ||= keys > 0 && keys + locks.size > transactionLimits.runningKeysMax
+    return this.isFull || this.running.excludesAny(locks) || this.wanted.excludesAny(locks)
   }
 
   private wait(job: Job): void {
@@ -66,7 +71,7 @@ export class TransactionQueue<Job extends Queued> {
     for (const job of jobs) this.running.add(job, job.locks)
     void this.run(jobs).then(() => {
       for (const job of jobs) this.running.remove(job, job.locks)
-      if (jobs.some(({ locks }) => this.wanted.excludesAny(locks))) this.advance()
+      if (this.isFull || jobs.some(({ locks }) => this.wanted.excludesAny(locks))) this.advance()
     })
   }
 
@@ -74,10 +79,11 @@ export class TransactionQueue<Job extends Queued> {
     const { waiting } = this
     const batches = new Map<Job, Batch<Job>>()
     const starting = new KeyClaims<Job>()
+    this.isFull = false
     this.waiting = []
     this.wanted = new KeyClaims()
     for (const job of waiting) {
-      const batch = this.isBlocked(job) ? null : batchFor(job, starting, batches)
+      const batch = this.isBlocked(job, starting.size) ? null : batchFor(job, starting, batches)
       if (batch === null) {
         this.wait(job)
         continue

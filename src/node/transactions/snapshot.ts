@@ -14,11 +14,14 @@ const noId = '\0'.repeat(16)
  * Each round gives every leader a revision that was committed before the round started. The leader waits for exclusive
  * locks, reads, and reports whether a key has changed since that revision. If none has, every reply was also valid at
  * the start of the round. The first round uses the revisions of the local replicas, so it is usually the only one.
+ *
+ * A caller that holds locks must not wait for others, so it passes false for `mayWait`.
  */
 export async function readSnapshot(
   steps: Steps,
   progress: Progress,
   pieces: readonly ShardPiece[],
+  mayWait = true,
 ): Promise<Map<number, Bytes> | null> {
   const since = pieces.map(({ shard }) => {
     const replica = usableReplica(steps, shard)
@@ -31,7 +34,7 @@ export async function readSnapshot(
     const reads = pieces.map(async ({ shard, piece }, i) => {
       const request = {
         id: noId,
-        mayWait: true,
+        mayWait,
         isDry: false,
         frees: false,
         takes: false,

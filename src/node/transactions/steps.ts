@@ -24,6 +24,7 @@ import { dumpKey, putKey } from '../../commands/transactions/transfer.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { decodeOutcome, type Outcome } from '../../keyspace/transactions/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 
@@ -50,9 +51,12 @@ export interface Resolution extends Outcome {
   readonly revision: number
 }
 
+const drainPollMs = 10
+
 export class Steps {
   readonly options: TransactionOptions
   private readonly shards: ShardCalls
+  private inFlight = 0
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
     this.options = options
@@ -73,7 +77,15 @@ export class Steps {
     session: Session | null = null,
   ): Promise<CallResult> {
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
-    return this.shards.run({ shard, command, args }, { ...plainCall(command.name, args, timeoutMs), session })
+    this.inFlight++
+    const call = { ...plainCall(command.name, args, timeoutMs), session }
+    return this.shards.run({ shard, command, args }, call).finally(() => this.inFlight--)
+  }
+
+  /** Waits for the steps in flight, so that a node that stops leaves no locks for the resolver. */
+  async drain(untilMs: number): Promise<void> {
+    const { clock } = this.options
+    while (this.inFlight > 0 && clock.now() < untilMs) await sleep(clock, drainPollMs)
   }
 
   finish(shard: number, request: Finish, deadline?: number): Promise<CallResult> {

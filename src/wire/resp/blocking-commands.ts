@@ -3,7 +3,7 @@ import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { firstReady, splitPop } from '../../node/pubsub/commands.ts'
+import { checkMove, firstReady, splitPop } from '../../node/pubsub/commands.ts'
 import { lengthCommands } from '../../node/pubsub/waiting-pops.ts'
 import { describe, type OwnCommand, type Run } from './own-command.ts'
 import { array, RespError } from './values.ts'
@@ -44,6 +44,7 @@ const run =
     // Invalid arguments are reported now, not when an element arrives.
     dispatcher.find(plain.command, plain.args)
     parseSpanningCall(plain.command, plain.args, commands, false, database)
+    checkMove(dispatcher.options.node, plain, database)
     const lengthOf = async (key: Bytes) => {
       const length = await dispatcher.execute(conversation, lengthCommands[type], [key])
       return length.kind === 'integer' ? Number(length.value) : 0

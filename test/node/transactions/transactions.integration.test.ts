@@ -78,6 +78,9 @@ before(async () => {
   cluster = await startCluster({ nodes: 3, shardCount, settings: { message_timeout: '20s' } })
   started.push(...start.mock.calls.map(call => call.this as Node))
   start.mock.restore()
+  // The last node runs its trials at the leaders, like a node of a larger cluster that has no replica.
+  const { options } = nodeOf(2).router.transactions.steps
+  Object.assign(options, { host: Object.create(options.host, { readable: { value: () => null } }) })
   await until('level 4', () => nodes().every(node => node.status().level >= 4), 20_000)
 })
 afterEach(async () => {
@@ -279,6 +282,26 @@ describe('transactions across shards', () => {
     })
     await Promise.all(clients)
     assert.deepEqual(await send(`GET ${b}`), ['144'])
+  })
+
+  it('prevents write skew between bodies that read the keys that the others write', async () => {
+    const send = await open()
+    for (let round = 0; round < 12; round++) {
+      const keys = keysInAll()
+      const claims = keys.map((own, i) =>
+        nodeOf(i % 3).router.transactions.interact({
+          call: plainCall('TEST', [], 20_000),
+          keys: [],
+          home: i,
+          async body(trial) {
+            const taken = await trial.call('EXISTS', keys.filter(key => key !== own).map(fromUtf8))
+            return plain(taken) === 0 ? trial.call('INCR', [fromUtf8(own)]) : taken
+          },
+        }),
+      )
+      await Promise.all(claims)
+      assert.deepEqual(await send(`EXISTS ${keys.join(' ')}`), [1])
+    }
   })
 
   it('makes reads, scans and pipelined writes wait for a committed transaction, in order', async () => {
