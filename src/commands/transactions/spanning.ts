@@ -21,8 +21,8 @@ export interface Request extends Operation {
   readonly mayBeLong?: true
 }
 
-/** Yields requests and receives their replies. */
-export type Sequence<Result = Reply> = Generator<Request, Result, Reply>
+/** Yields requests and receives their replies. Requests that are yielded together are reads, and may run concurrently. */
+export type Sequence<Result = Reply> = Generator<readonly Request[], Result, readonly Reply[]>
 
 /** The sequence throws the command's rejection. */
 export function sequenceOf(step: Step, shardCount: number): Sequence {
@@ -59,11 +59,19 @@ function rejectSpan(keys: readonly Bytes[]): never {
 
 const isWord = (word: string) => (arg: Bytes) => toLatin1(arg).toUpperCase() === word
 
+const concurrentReadsMax = 512
+
+function* sendAll(requests: readonly Request[]): Sequence<Reply[]> {
+  const replies: Reply[] = []
+  for (let at = 0; at < requests.length; at += concurrentReadsMax)
+    replies.push(...(yield requests.slice(at, at + concurrentReadsMax)))
+  const rejected = replies.find(reply => rejectionIn(reply) !== undefined)
+  if (rejected !== undefined) throw rejectionIn(rejected)!
+  return replies
+}
+
 function* send(request: Request): Sequence {
-  const reply = yield request
-  const rejection = rejectionIn(reply)
-  if (rejection !== undefined) throw rejection
-  return reply
+  return (yield* sendAll([request]))[0]!
 }
 
 const call = (command: string, ...args: Bytes[]) => send({ command, args })
@@ -164,11 +172,14 @@ const elementArgumentsMax = 20_000
 function* follow(plan: Plan, name: string): Sequence {
   let step: Plan | Reply = plan
   while ('ask' in step) {
-    const replies: Reply[] = []
-    for (const { command = name, args } of step.ask) {
-      if (command === 'ATOMIC') replies.push(yield* store(operationsOf(args)))
-      else replies.push(yield* send({ command, args, ...(isValueRead(command) ? { mayBeLong: true } : {}) }))
-    }
+    const requests = step.ask.map(
+      ({ command = name, args }): Request =>
+        isValueRead(command) ? { command, args, mayBeLong: true } : { command, args },
+    )
+    // A plan's write is a step of its own.
+    const [first] = requests
+    const replies =
+      first?.command === 'ATOMIC' ? [yield* store(operationsOf(first.args))] : yield* sendAll(requests)
     step = step.next(replies)
   }
   return step

@@ -6,8 +6,8 @@ export const transactionLimits = {
   lockedKeysMax: 250_000,
   /** The declared keys of the transactions that one node runs at a time. This bounds the memory of locks. */
   runningKeysMax: 100_000,
-  /** The commands of an interactive transaction. MULTI and ATOMIC have `limits.operationsMax`. */
-  operationsMax: 10_000,
+  /** The reads and writes of an interactive transaction: enough for a command with the most keys. */
+  operationsMax: 200_000,
   /** One shard's commands, with the replies that they must repeat: one maximum-size call and its framing. */
   pieceBytesMax: 9 * 1024 * 1024,
   /** An attempt must commit within this time. Home retains its outcome for at least as long. */

@@ -8,7 +8,6 @@ import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
 import { readPiece } from '../../commands/transactions/commands.ts'
 import { encodeRead, readResponse } from '../../commands/transactions/messages.ts'
-import { conflict } from '../../commands/transactions/participant.ts'
 import {
   decodeReplies,
   encodeReplies,
@@ -68,8 +67,8 @@ export class TrialPiece {
   }
 }
 
-/** A longer reply is validated by the revision of its key, so that it need not be read and sent again. */
-const repeatedBytesMax = 16 * 1024
+/** Beyond this size of a piece, a value is validated by its revision, so that it need not be read and sent again. */
+const repeatedBytesMax = 64 * 1024
 const noId = '\0'.repeat(16)
 const empty = new Keyspace(new MemoryRows())
 
@@ -99,11 +98,6 @@ export class TrialRun implements Trial {
     this.nowMs = steps.timeMs
   }
 
-  /** The number of operations so far. */
-  get size(): number {
-    return this.positions
-  }
-
   call(name: string, args: readonly Bytes[]): Reply | Promise<Reply> {
     return this.drive(this.sequenceOf(name, args))
   }
@@ -115,19 +109,31 @@ export class TrialRun implements Trial {
       if (command.keys === 'none') return command.run(empty, args)
       checkAllowed(step)
       const isInOneShard = command.keys === 'first' || keysByShard(step, this.shardCount).size === 1
-      return isInOneShard ? yield { command: command.name, args } : yield* sequenceOf(step, this.shardCount)
+      return isInOneShard
+        ? (yield [{ command: command.name, args }])[0]!
+        : yield* sequenceOf(step, this.shardCount)
     } catch (error) {
       if (!isRejection(error)) throw error
       return refusedReply(error)
     }
   }
 
-  private drive(sequence: Sequence, received: Reply = done): Reply | Promise<Reply> {
+  private drive(sequence: Sequence, received: readonly Reply[] = []): Reply | Promise<Reply> {
     for (let next = sequence.next(received); ; ) {
       if (next.done === true) return next.value
-      const reply = this.request(next.value)
-      if (reply instanceof Promise) return reply.then(found => this.drive(sequence, found))
-      next = sequence.next(reply)
+      const replies = next.value.map(request => this.start(request))
+      if (!replies.some(reply => reply instanceof Promise)) next = sequence.next(replies as Reply[])
+      // Even after a failure, no request may still be running when the trial ends.
+      else
+        return Promise.allSettled(replies).then(async () => this.drive(sequence, await Promise.all(replies)))
+    }
+  }
+
+  private start(request: Request): Reply | Promise<Reply> {
+    try {
+      return this.request(request)
+    } catch (error) {
+      return Promise.reject(error)
     }
   }
 
@@ -136,9 +142,10 @@ export class TrialRun implements Trial {
     const keys = keysOf(command, args)
     const shard = shardOfSlot(slotOf(keys[0]!), this.shardCount)
     const piece = this.pieces.get(shard) ?? new TrialPiece(this.steps.options.random.below(2 ** 32))
+    this.pieces.set(shard, piece)
     const operation = { command: name, args, position: this.positions++ }
     const record = (each: PieceOperation, reply: Reply, encoded = encodeReplies([reply])) => {
-      this.record(shard, piece, each, encoded)
+      this.record(piece, each, encoded)
       if (isWriting(command)) {
         piece.writes.push(each)
         for (const key of keys) piece.writtenKeys.add(toLatin1(key))
@@ -154,8 +161,10 @@ export class TrialRun implements Trial {
     return then(this.run(shard, piece, check), revision =>
       then(this.run(shard, piece, operation), reply => {
         const encoded = encodeReplies([reply])
-        if (encoded.length <= repeatedBytesMax) return record(operation, reply, encoded)
-        if (revision.kind !== 'count' || revision.count === 0) this.fail(conflict('what it read has changed'))
+        // A missing key has no revision that could tell that it existed in between.
+        const isMissing = revision.kind !== 'count' || revision.count === 0
+        if (isMissing || piece.bytes + encoded.length <= repeatedBytesMax)
+          return record(operation, reply, encoded)
         record(check, revision)
         return reply
       }),
@@ -163,7 +172,7 @@ export class TrialRun implements Trial {
   }
 
   /** Throws INVALID_ARGUMENT or TOO_LARGE, which fail the whole transaction. */
-  private record(shard: number, piece: TrialPiece, operation: PieceOperation, reply: Bytes): void {
+  private record(piece: TrialPiece, operation: PieceOperation, reply: Bytes): void {
     const { operationsMax, pieceBytesMax: max } = transactionLimits
     if (this.positions > operationsMax)
       throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -175,7 +184,6 @@ export class TrialRun implements Trial {
       piece.bytes + reply.length + 24,
     )
     if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what: 'transaction in one shard', bytes, max })
-    this.pieces.set(shard, piece)
     piece.bytes = bytes
     piece.operations.push(operation)
     piece.replies.push(reply)

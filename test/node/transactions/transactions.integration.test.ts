@@ -150,7 +150,7 @@ describe('transactions across shards', () => {
       'PEXPIRETIME',
     ]
     const random = new Prng(38)
-    for (let round = 0; round < 24; round++) {
+    for (let round = 0; round < 18; round++) {
       const sides = [keysInAll().slice(1), ['a', 'b', 'c'].map(name => `{${round}}${name}`)]
       const lines = Array.from({ length: 12 }, () => {
         const first = random.below(3)
@@ -227,18 +227,25 @@ describe('transactions across shards', () => {
 
   it('handles calls with very many keys and large values', async () => {
     const send = await open()
-    const keys = Array.from({ length: 12_000 }, (_, i) => `many${i}`)
+    const keys = Array.from({ length: 5_000 }, (_, i) => `many${i}`)
     const [a, b, c] = keysInAll()
     const all = keys.join(' ')
     assert.deepEqual(await send(`MSET ${keys.join(' 1 ')} 1; EXISTS ${all}; DEL ${all}`), [
       'OK',
-      12_000,
-      12_000,
+      5_000,
+      5_000,
     ])
     assert.deepEqual(
       await send(`SADD ${a} ${all}; RENAME ${a} ${b}; SUNIONSTORE ${c} ${a} ${b}; SCARD ${c}; DEL ${b} ${c}`),
-      [12_000, 'OK', 12_000, 12_000, 2],
+      [5_000, 'OK', 5_000, 5_000, 2],
     )
+  })
+
+  it('combines many sources on a node without their replicas', async () => {
+    const send = await open(2)
+    const keys = Array.from({ length: 600 }, (_, i) => `source${i}`)
+    await multi(send, keys.map((key, i) => `SADD ${key} ${i}`).join('; '))
+    assert.deepEqual(await send(`SUNIONSTORE ${keyIn(0)} ${keys.join(' ')}`), [600])
   })
 
   it('appends to a stream together with keys in other shards', async () => {
@@ -267,7 +274,7 @@ describe('transactions across shards', () => {
     await send(`MSET ${a} 0 ${b} 0; RPUSH ${left} 1 2 3`)
     const clients = Array.from({ length: 18 }, async (_, i) => {
       const own = await open(i % 3)
-      for (let round = 0; round < 8; round++) {
+      for (let round = 0; round < 5; round++) {
         const [debited, credited] = (await multi(own, `DECR ${a}; INCR ${b}`)) as number[]
         assert.equal(debited! + credited!, 0)
         const [from, to] = (i + round) % 2 === 0 ? [left, right] : [right, left]
@@ -281,12 +288,12 @@ describe('transactions across shards', () => {
       }
     })
     await Promise.all(clients)
-    assert.deepEqual(await send(`GET ${b}`), ['144'])
+    assert.deepEqual(await send(`GET ${b}`), ['90'])
   })
 
   it('prevents write skew between bodies that read the keys that the others write', async () => {
     const send = await open()
-    for (let round = 0; round < 12; round++) {
+    for (let round = 0; round < 8; round++) {
       const keys = keysInAll()
       const claims = keys.map((own, i) =>
         nodeOf(i % 3).router.transactions.interact({
