@@ -234,6 +234,12 @@ describe('npm run bench', () => {
     assert.match(wrong.stderr, /--keys: "many" is not understood\nno suite is called speed/)
   })
 
+  it('rejects a floor that does not exist before it starts anything', () => {
+    const none = bench('floor', '--floor', 'no-such-floor.mjs')
+    assert.equal(none.status, 2)
+    assert.match(none.stderr, /^--floor: .*no-such-floor\.mjs does not exist$/m)
+  })
+
   it('rejects sizes that do not fit on disk before it starts anything', () => {
     const none = bench('idle', 'restart', '--restart-streams', '1000000GiB')
     assert.equal(none.status, 2, none.stderr)

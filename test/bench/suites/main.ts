@@ -4,7 +4,7 @@
  * with status 0 if every measurement succeeded.
  */
 
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { endAll } from '../../../src/bench/own-process.ts'
@@ -15,6 +15,7 @@ import { backup } from './backups.ts'
 import { etcd, failover } from './beside.ts'
 import { expiry } from './expiry.ts'
 import { factsNow } from './facts.ts'
+import { floor } from './floor.ts'
 import { keys, nodes, shards, values } from './growth.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
@@ -46,6 +47,7 @@ const suites: readonly Suite[] = [
     shrink,
     move,
     redis,
+    floor,
     areas,
     backup,
   ],
@@ -65,6 +67,8 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n'
   --duration 3s                 duration of each case, after --warm-up 1s
   --in-flight 1,64,256          concurrent requests in the quick and etcd suites
   --rounds 2                    alternating runs per system in the etcd suite; --kills 10 leaders per system
+  --floor PATH                  the minimal store for the floor suite (see floor.ts); --floor-rounds 3. The suite takes
+                                five minutes, or one with --floor-rounds 1 --duration 1s --warm-up 500ms --idle 2s
   --nodes 1,3,5                 cluster sizes; --shards 1,16,64,256,1024; --values 16,128,1KiB,16KiB,128KiB,1MiB
   --keys 10000,100000,1000000   key counts; add 10000000 if time and disk space allow
   --simulated 10,100,1000       node counts of simulated clusters
@@ -78,7 +82,8 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n'
   --limit 30m                   time limit for each suite
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-The areas and redis suites need redis-server in PATH, and redis also needs redis-benchmark. The etcd, failover and backup
+The areas, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
+The etcd, failover and backup
 suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
 Run benchmarks on an otherwise idle machine.
 `
@@ -95,6 +100,8 @@ const { values: flags, positionals } = parseArgs({
     simulated: { type: 'string', default: '10,100,1000' },
     ...{ things: { type: 'string', default: '1000000' }, 'area-shards': { type: 'string', default: '1,64' } },
     ...{ idle: { type: 'string', default: '10s' }, 'idle-shards': { type: 'string', default: '64,1024' } },
+    floor: { type: 'string', default: '' },
+    'floor-rounds': { type: 'string', default: '3' },
     'expiry-keys': { type: 'string', default: '1000000' },
     'expiry-nodes': { type: 'string', default: '1,3' },
     'memory-limits': { type: 'string', default: '256MiB,none' },
@@ -132,6 +139,8 @@ function optionsOf(): SuiteOptions {
     ...{ nodes: list('nodes'), shards: list('shards'), values: list('values', size), keys: list('keys') },
     ...{ simulated: list('simulated'), idleMs: one('idle', parseDuration), idleShards: list('idle-shards') },
     ...{ things: one('things'), areaShards: list('area-shards') },
+    floorPath: flags.floor === '' ? null : resolve(flags.floor),
+    floorRounds: one('floor-rounds'),
     expiryKeys: one('expiry-keys'),
     expiryNodes: list('expiry-nodes'),
     memoryLimits: flags['memory-limits'].split(','),
@@ -152,6 +161,8 @@ async function main(): Promise<number> {
     return 0
   }
   const options = optionsOf()
+  if (options.floorPath !== null && !existsSync(options.floorPath))
+    mistakes.push(`--floor: ${options.floorPath} does not exist`)
   const limitMs = one('limit', parseDuration)
   const named = positionals.length === 0 ? ['quick'] : positionals
   const chosen = suites.filter(suite =>

@@ -20,6 +20,9 @@ export interface SuiteOptions {
   /** Number of rounds in the suites that compare with etcd. */
   readonly rounds: number
   readonly kills: number
+  /** The program of the floor suite (floor.ts), or null. */
+  readonly floorPath: string | null
+  readonly floorRounds: number
   readonly inFlight: readonly number[]
   readonly nodes: readonly number[]
   readonly shards: readonly number[]
