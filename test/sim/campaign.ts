@@ -8,6 +8,7 @@ import { leaveBehind } from './behind.ts'
 import type { CallCounters } from './client.ts'
 import { cutLeader } from './cut.ts'
 import { forkLogs, stallFollower } from './fork.ts'
+import { probeReads } from './probes.ts'
 import { nextRelease } from './releases.ts'
 import { returnLeader } from './return.ts'
 import { rollBack } from './rollback.ts'
@@ -173,6 +174,8 @@ async function run(
     if (isNew) machine.release = nextRelease
     if (i === olderIndex) trouble.makeOlder(machine, isVersion ? null : swarm.newCommand)
   }
+  const probing = world.random.fork()
+  cluster.invariants!.onReorganized = group => probeReads(cluster, group, probing)
   // A cluster that breaks an invariant while it forms may never finish forming.
   world.isOver = () => cluster.invariants!.violations.length > 0
   if (!(await cluster.boot(swarm.nodes, beforeStart))) {

@@ -33,6 +33,8 @@ const emptyLogMax = 16
 export class Invariants extends Books {
   /** Called when a group has entered a joint configuration. */
   onJoint: ((group: number) => void) | null = null
+  /** Called when a replica has become the leader or has applied a configuration. */
+  onReorganized: ((group: number) => void) | null = null
   /** The number of leaders seen across all groups, which serves as the election count. */
   elections = 0
   readonly journal: JournalRules
@@ -211,6 +213,8 @@ export class Invariants extends Books {
         `${node}: replica ${replica.id} is at ${replica.appliedIndex} with the configuration of ${replica.configuration.index}, not of ${group.lastConfiguration}`,
       )
     if (replica.appliedIndex !== ledger.seenApplied) this.lookAtRows(node, replica, ledger, group)
+    const isElected = raft.role === 'leader' && ledger.seenRole !== 'leader'
+    if (isElected || replica.configuration.index !== ledger.seenConfiguration) this.onReorganized?.(group.id)
     ledger.seenTerm = raft.term
     // Entries that the checkpoint covers are committed without being written again.
     if (ledger.seenCommit === -1) ledger.commit = Math.max(ledger.commit, raft.log.committed)
