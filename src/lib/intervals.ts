@@ -1,40 +1,53 @@
 import type { Clock } from './clock.ts'
 
+interface Task {
+  readonly ms: number
+  readonly run: () => void
+  dueMs: number
+}
+
 /**
- * Runs periodic tasks. Tasks with the same interval share a timer, because waking an idle process costs more than most
- * tasks.
+ * Runs periodic tasks. A task shares the timer of an earlier one whose interval divides its own, because waking an idle
+ * process costs more than most tasks.
  */
 export class Intervals {
   private readonly clock: Clock
-  private readonly byMs = new Map<number, { readonly runs: (() => void)[]; cancel: () => void }>()
+  private readonly timers: { readonly ms: number; readonly tasks: Task[]; cancel: () => void }[] = []
   private isStopped = false
 
   constructor(clock: Clock) {
     this.clock = clock
   }
 
-  /** The interval is measured from the end of the previous round, so rounds missed during a stall are skipped. */
+  /** A timer waits from the end of its previous round, and rounds missed during a stall are skipped. */
   every(ms: number, run: () => void): void {
-    const known = this.byMs.get(ms)
+    const task = { ms, run, dueMs: this.clock.now() + ms }
+    const known = this.timers.find(timer => ms % timer.ms === 0)
     if (known !== undefined) {
-      known.runs.push(run)
+      known.tasks.push(task)
       return
     }
-    const timer = { runs: [run], cancel: () => {} }
+    const timer = { ms, tasks: [task], cancel: () => {} }
     const wait = () => {
       if (!this.isStopped) timer.cancel = this.clock.after(ms, round)
     }
     const round = () => {
-      for (const each of timer.runs) if (!this.isStopped) each()
+      // A longer task runs in the round that is nearest to its time, so late rounds do not stretch its interval.
+      const nowMs = this.clock.now()
+      for (const each of timer.tasks) {
+        if (this.isStopped || (each.ms > ms && each.dueMs > nowMs + ms / 2)) continue
+        each.dueMs = (nowMs - each.dueMs > ms ? nowMs : each.dueMs) + each.ms
+        each.run()
+      }
       wait()
     }
-    this.byMs.set(ms, timer)
+    this.timers.push(timer)
     wait()
   }
 
   /** Stops all tasks permanently. */
   stop(): void {
     this.isStopped = true
-    for (const { cancel } of this.byMs.values()) cancel()
+    for (const { cancel } of this.timers) cancel()
   }
 }

@@ -72,6 +72,8 @@ export interface Config {
   readonly stepDownOnRemoval: boolean
   /** Announces commits to up-to-date replicas with MsgCommit. Unlike an empty append, it needs no response. */
   readonly commitMessages?: boolean
+  /** Marks the heartbeats whose response is not urgent, and the responses to them (types.ts). */
+  readonly marksIdleHeartbeats?: boolean
   /** Probes and granted votes carry what the receiver needs to detect that committed entries were lost. */
   readonly comparesHistory?: boolean
 }
@@ -92,6 +94,7 @@ export const productionConfig: Omit<Config, 'id' | 'random' | 'applied'> = {
   disableProposalForwarding: true,
   stepDownOnRemoval: true,
   commitMessages: true,
+  marksIdleHeartbeats: true,
   comparesHistory: true,
 }
 
@@ -703,6 +706,7 @@ export class Raft {
     if (result !== 'ok') return result
     const response = this.draft('MsgHeartbeatResp', message.from)
     response.context = message.context
+    response.index = message.index
     this.messages.push(response)
     return 'ok'
   }
@@ -1040,10 +1044,22 @@ export class Raft {
       const message = this.draft('MsgHeartbeat', id)
       // Never exceed the follower's match: a heartbeat carries no entry for a consistency check.
       message.commit = Math.min(this.tracker.progress.get(id)!.match, this.log.committed)
+      if (context.length === 0 && this.isIdle(id)) message.index = this.log.lastIndex()
       message.leaderCommit = leaderCommit
       message.context = context
       this.messages.push(message)
     }
+  }
+
+  /**
+   * Whether a response from the replica would only show that it is alive. If it may take up to a heartbeat interval, two
+   * responses can be two intervals apart, which must not fail CheckQuorum.
+   */
+  private isIdle(id: number): boolean {
+    const { marksIdleHeartbeats, heartbeatTick, electionTick } = this.config
+    if (marksIdleHeartbeats !== true || 3 * heartbeatTick > electionTick) return false
+    const { state, match, isRecentlyActive, wasActiveBefore } = this.tracker.progress.get(id)!
+    return state === 'replicate' && match === this.log.lastIndex() && (isRecentlyActive || wasActiveBefore)
   }
 
   /** The group's commit index, or 0 until this leader has committed an entry in its own term. */

@@ -117,6 +117,7 @@ export type MessageKind =
  *   MsgVote, MsgPreVote       (logTerm, index) = the candidate's last entry; context = `campaignTransfer` or empty
  *   Msg(Pre)VoteResp          context = the candidate's last entry, or if reject, the commit position (position.ts)
  *   MsgHeartbeat(Resp)        context = the read to confirm, or empty; commit ≤ the follower's match; leaderCommit
+ *                             index = the last index if the response may wait for a heartbeat interval, or 0
  *   MsgCommit                 commit ≤ the follower's match; leaderCommit
  *   MsgSnap                   snapshot
  *   MsgReadIndex(Resp)        context = the reader's context; index = the read index

@@ -348,12 +348,13 @@ export class Host implements Loop {
       this.ready.take(replica)
       this.noticeLeadership(replica)
     }
-    this.ready.sendFrames()
+    const isHeartbeat = isTick && this.ticks % this.options.raft.heartbeatTicks === 0
+    this.ready.sendFrames(isHeartbeat)
     this.journal.write()
     this.applier.run(dirty, replica => isTick && this.isTickOf(replica), this.checkpointer.holdsUpApply)
     this.sweeps.collect()
     for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
-    this.checkpointer.startNext(isTick && this.ticks % this.options.raft.heartbeatTicks === 0, dirty)
+    this.checkpointer.startNext(isHeartbeat, dirty)
     if (this.progressed.size > 0) {
       const progressed = this.progressed
       this.progressed = new Set()

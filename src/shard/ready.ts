@@ -9,6 +9,11 @@ import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 import type { SnapshotReceiver } from './snapshot-receiver.ts'
 
+interface Frame {
+  readonly appends: PeerMessage[]
+  readonly control: PeerMessage[]
+}
+
 interface ReadyOptions {
   readonly host: HostOptions
   readonly loop: Loop
@@ -26,7 +31,9 @@ interface ReadyOptions {
 export class ReadyHandler {
   private readonly options: ReadyOptions
   /** Outgoing frames by node. Replaced after each send, since a cleared Map retains its messages (lib/busy-map.ts). */
-  private frames = new Map<string, { appends: PeerMessage[]; control: PeerMessage[] }>()
+  private frames = new Map<string, Frame>()
+  /** Responses to idle heartbeats, by node. They wait for another frame, which halves the frames of an idle node. */
+  private readonly postponed = new Map<string, Map<Replica, Message>>()
 
   constructor(options: ReadyOptions) {
     this.options = options
@@ -137,16 +144,33 @@ export class ReadyHandler {
     }
     const node = replica.nodeOf(message.to)
     if (node === null) return
+    if (message.kind === 'MsgHeartbeatResp' && message.index > 0) {
+      this.postponed.set(node, (this.postponed.get(node) ?? new Map()).set(replica, message))
+      return
+    }
+    const frame = this.frameTo(node)
+    const lane = message.kind === 'MsgApp' || message.kind === 'MsgSnap' ? frame.appends : frame.control
+    lane.push({ group: replica.group, message })
+  }
+
+  private frameTo(node: string): Frame {
     let frame = this.frames.get(node)
     if (frame === undefined) {
       frame = { appends: [], control: [] }
       this.frames.set(node, frame)
     }
-    const lane = message.kind === 'MsgApp' || message.kind === 'MsgSnap' ? frame.appends : frame.control
-    lane.push({ group: replica.group, message })
+    return frame
   }
 
-  sendFrames(): void {
+  /** `isHeartbeat` is true once per heartbeat interval, in the turn in which the node's leaders send theirs. */
+  sendFrames(isHeartbeat: boolean): void {
+    for (const [node, responses] of this.postponed) {
+      if (!isHeartbeat && !this.frames.has(node)) continue
+      this.postponed.delete(node)
+      for (const [replica, message] of responses)
+        if (replica.halted === null && this.options.replicas.get(replica.id) === replica)
+          this.frameTo(node).control.push({ group: replica.group, message })
+    }
     if (this.frames.size === 0) return
     const { outbox } = this.options.host
     for (const [node, { appends, control }] of this.frames) {

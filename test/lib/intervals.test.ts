@@ -15,6 +15,21 @@ describe('intervals', () => {
     assert.equal(ran.join(' '), 'a50 c50 a100 c100 b120 a150 c150')
   })
 
+  it('share a timer if one period divides the other, and do not drift with its late rounds', async () => {
+    const clock = new HandClock()
+    const intervals = new Intervals({
+      now: () => clock.now(),
+      wall: () => 0,
+      after: (ms, run) => clock.after(ms + 5, run),
+    })
+    const ran: number[] = []
+    intervals.every(50, () => {})
+    intervals.every(1_000, () => ran.push(clock.now()))
+    assert.equal(clock.pending, 1)
+    await clock.pass(5_100)
+    assert.deepEqual(ran, [990, 1_980, 3_025, 4_015, 5_005])
+  })
+
   it('run nothing once they are stopped, not even the rest of a round, and leave no timer', async () => {
     const clock = new HandClock()
     const intervals = new Intervals(clock)

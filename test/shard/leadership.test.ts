@@ -256,6 +256,22 @@ describe('a responsive follower', () => {
   })
 })
 
+describe('an idle cluster', () => {
+  it('sends one frame per peer and heartbeat interval, and keeps its leaders', async () => {
+    const cluster = new SimCluster(5, { shardCount: 4 })
+    assert.ok(await cluster.boot(3))
+    await run(cluster, 5_000)
+    const terms = () => [...cluster.machines[0]!.node!.host.all()].map(({ raft }) => raft.term)
+    const before = terms()
+    let frames = 0
+    cluster.network.onSend = () => frames++
+    await run(cluster, 10_000)
+    const intervals = 10_000 / (50 * defaultRaftSettings.heartbeatTicks)
+    assert.ok(frames <= 6 * (intervals + 1), `${frames} frames`)
+    assert.deepEqual(terms(), before)
+  })
+})
+
 describe('a stale read', () => {
   const lagOf = (machine: SimMachine) =>
     replicaOf(machine).readStale(commands.get('GET')!, [fromUtf8('k')]).lagMs

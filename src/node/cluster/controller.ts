@@ -72,6 +72,12 @@ export class Controller {
     readonly usable: string
     readonly plan: RebalancePlan
   } | null = null
+  /** The placement of leaders depends on the metadata, the current leaders and which nodes are lost. */
+  private lastSpread: {
+    readonly metadata: ClusterMetadata
+    readonly facts: string
+    readonly target: RebalancePlan['target']
+  } | null = null
   private readonly busy = new Set<string>()
   /** When the planning round in progress started. */
   private planningSinceMs = Number.NEGATIVE_INFINITY
@@ -372,7 +378,10 @@ export class Controller {
     this.lastTransferMs = clock.now()
     const { shardCount } = metadata.settings
     const leaders = Array.from({ length: shardCount }, (_, shard) => leaderOf(shard))
-    const target = targetPlacement(metadata, isLost, hash64, leaders)
+    const facts = [...leaders, ...metadata.nodes.map(node => isLost(node.nodeId))].join()
+    if (this.lastSpread?.metadata !== metadata || this.lastSpread.facts !== facts)
+      this.lastSpread = { metadata, facts, target: targetPlacement(metadata, isLost, hash64, leaders) }
+    const { target } = this.lastSpread
     let requested = 0
     for (let i = 0; i < shardCount && requested < transfersMax; i++) {
       const shard = this.nextTransfer % shardCount
