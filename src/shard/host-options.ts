@@ -57,9 +57,6 @@ export interface HostLimits {
   readonly entriesKept: number
   /** The most messages that may wait for a turn. Further ones are dropped, and Raft resends them. */
   readonly inboxMax: number
-  /** The pace of read rounds (pace.ts). */
-  readonly readFlightsMax: number
-  readonly readHoldMsMax: number
   /** The most undecided read rounds. Beyond this, reads use Raft's heartbeats or are forwarded. */
   readonly readRoundsMax: number
 }
@@ -72,9 +69,7 @@ export const hostLimits: HostLimits = {
   nodeSharesMax: 32,
   entriesKept: 4_000,
   inboxMax: 100_000,
-  readFlightsMax: 1,
-  readHoldMsMax: 2,
-  readRoundsMax: 256,
+  readRoundsMax: 4_096,
 }
 
 /** The delay before retrying a checkpoint or install that ran out of space. */

@@ -11,7 +11,6 @@
  */
 import { isJointQuorum } from '../raft/quorum.ts'
 import type { HostLimits, HostOptions, Loop } from './host-options.ts'
-import { type Flight, Pace } from './pace.ts'
 import { grantCells, questionCells, type RoundFrame, type RoundRequest, type RoundResponse } from './ports.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
@@ -38,15 +37,12 @@ interface Question {
   awaited: number
 }
 
-class Round implements Flight {
+interface Round {
   /** The requests without a response, by node. */
-  readonly requests = new Map<string, { readonly questions: Question[]; readonly cells: number[] }>()
-  undecided = 0
-  ticks = 0
-
-  isDone(): boolean {
-    return this.undecided === 0
-  }
+  readonly requests: Map<string, { readonly questions: Question[]; readonly cells: number[] }>
+  /** The number of questions that wait for responses. */
+  undecided: number
+  ticks: number
 }
 
 export class ReadRounds {
@@ -54,13 +50,12 @@ export class ReadRounds {
   private readonly limits: HostLimits
   private readonly loop: Loop
   private readonly replicas: Replicas
-  private readonly pace: Pace
   /** Identifies this process, so that a response to an earlier one cannot match a round with the same number. */
   private epoch: number | null = null
   private lastNumber = 0
   private readonly rounds = new Map<number, Round>()
-  /** Replicas with reads for the next round. */
-  private waiting = new Set<Replica>()
+  /** The round that this turn fills. */
+  private next: Round | null = null
   private inbox: { readonly from: string; readonly frame: RoundFrame }[] = []
   private inboxCells = 0
 
@@ -69,36 +64,29 @@ export class ReadRounds {
     this.limits = limits
     this.loop = loop
     this.replicas = replicas
-    this.pace = new Pace(options.clock, () => loop.wake(), limits.readFlightsMax, limits.readHoldMsMax)
   }
 
   get isAvailable(): boolean {
     return this.rounds.size < this.limits.readRoundsMax && this.options.level() >= roundsLevel
   }
 
-  /** Takes the replica's queued reads. They join the next round, never one that has already started. */
+  /** Takes the replica's queued reads. They join the round of this turn, never one that has already been sent. */
   add(replica: Replica): void {
     if (!replica.reads.closeBatch()) return
-    if (this.isAvailable && !replica.raft.isSoleVoter) this.waiting.add(replica)
-    else replica.reads.fallBack()
+    if (this.isAvailable && !replica.raft.isSoleVoter) {
+      this.next ??= { requests: new Map(), undecided: 0, ticks: 0 }
+      this.ask(this.next, replica)
+    } else replica.reads.fallBack()
   }
 
-  /** Starts a round if reads are waiting and the pace allows it. */
+  /** Sends the round of this turn. */
   start(): void {
-    if (this.waiting.size === 0) return
-    if (!this.pace.mayStart()) {
-      this.pace.wakeLater()
-      return
-    }
-    const round = new Round()
-    const { waiting } = this
-    this.waiting = new Set()
-    for (const replica of waiting) if (replica.reads.isUnconfirmed()) this.ask(round, replica)
-    if (round.isDone()) return
+    const round = this.next
+    this.next = null
+    if (round === null || round.undecided === 0) return
     this.epoch ??= this.options.random.bytes(7).reduce((sum, byte) => (sum % 2 ** 44) * 256 + byte, 0)
     const number = ++this.lastNumber
     this.rounds.set(number, round)
-    this.pace.started(round)
     for (const [node, { cells }] of round.requests)
       this.options.outbox.sendRound(node, { kind: 'request', epoch: this.epoch, number, cells })
   }
@@ -132,7 +120,7 @@ export class ReadRounds {
       }
     }
     if (question.awaited > 0) round.undecided++
-    else this.fallBack(question)
+    else reads.fallBack()
   }
 
   /** Queues a frame for the next turn. Returns false if it ends within a row or the queue is full. */
@@ -206,13 +194,13 @@ export class ReadRounds {
       } else if (question.awaited === 0) this.fallBack(question)
       if (question.awaited === 0) round.undecided--
     }
-    if (round.isDone()) this.rounds.delete(number)
+    if (round.undecided === 0) this.rounds.delete(number)
   }
 
   private fallBack({ replica, batch }: Question): void {
     if (!replica.reads.isUnconfirmed(batch)) return
     replica.reads.fallBack()
-    this.loop.touch(replica)
+    this.loop.dirty.add(replica)
   }
 
   tick(): void {
