@@ -21,6 +21,14 @@ interface Definition<Facts> {
 
 const define = <Facts>(kind: ErrorKind, text: (facts: Facts) => string): Definition<Facts> => ({ kind, text })
 
+const scriptLimits = {
+  steps: 'it used up its budget of steps; do less work per call',
+  memory: 'it needs too much memory; handle less data per call',
+  stack: 'its calls or patterns are nested too deeply',
+  reply: 'its reply or its messages are too large; return less data per call',
+  rights: 'it uses too many keys that it does not declare; pass them in KEYS',
+} as const
+
 /** Where Redis has the same error, the message starts with Redis's exact text, followed by ": " and the details. */
 const definitions = {
   UNKNOWN_COMMAND: define<{ command: string; meant?: string }>(
@@ -141,6 +149,16 @@ const definitions = {
   REPLY_TOO_LARGE: define<{ max: number; hint: string }>(
     'exhausted',
     f => `ERR reply too large: ${f.hint} (the limit is ${f.max} bytes)`,
+  ),
+  NO_SCRIPT: define<Record<string, never>>(
+    'precondition',
+    () => 'NOSCRIPT No matching script. Please use EVAL.',
+  ),
+  /** `text` is the whole error, as the script or its compiler produced it. */
+  SCRIPT_ERROR: define<{ text: string }>('precondition', f => f.text),
+  SCRIPT_LIMIT: define<{ limit: keyof typeof scriptLimits }>(
+    'invalid',
+    f => `ERR script stopped, and nothing was changed: ${scriptLimits[f.limit]}`,
   ),
   NOT_LEADER: define<{ shard: number; leader: string | null; address: string | null }>(
     'unavailable',

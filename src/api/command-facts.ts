@@ -18,6 +18,8 @@ export type KeyPositions =
   | 'counted'
   /** The first argument is a key, and the second is the number of keys that follow it. */
   | 'destination-counted'
+  /** The second argument is the number of keys that follow it. There may be none, and empty ones do not count. */
+  | 'script'
   /** The first, and the destination that an option may name (`Command.destination`). */
   | 'stored'
   /** The first half of the arguments after STREAMS. The second half has an ID for each. */
@@ -56,6 +58,8 @@ export function keysAmong<Arg extends Uint8Array>(
       const split = splitRead(args)
       return typeof split === 'string' ? [] : split.keys
     }
+    case 'script':
+      return args.slice(2, 2 + countIn(args[1])).filter(key => key.length > 0)
     case 'none':
     case 'every-shard':
     case 'shard-by-shard':
@@ -103,6 +107,7 @@ export type ResultKind =
   | 'positions'
   | 'locations'
   | 'matches'
+  | 'script'
   | 'streamEntries'
   | 'streamReads'
   | 'streamInfo'

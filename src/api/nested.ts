@@ -27,6 +27,11 @@ export function convertNested<Result>(
       return form.error(text)
     case Nested_Kind.INTEGER:
       return form.integer(integer)
+    case Nested_Kind.TRUE:
+    case Nested_Kind.FALSE:
+      return form.integer(kind === Nested_Kind.TRUE ? 1n : 0n)
+    case Nested_Kind.VERBATIM:
+      return form.bytes(text.subarray('txt:'.length))
     case Nested_Kind.ARRAY:
     case Nested_Kind.SET:
       return form.array(converted)

@@ -1,5 +1,5 @@
 /**
- * Loads a Casbin model and policy. With the built-in model, Casbin resolves roles once per reload and rules/pattern.ts
+ * Loads a Casbin model and policy. With the built-in model, Casbin resolves roles once per reload and lib/wildcard.ts
  * matches objects, because a Casbin decision can take milliseconds and a scan needs thousands. With a custom model, Casbin
  * decides for each object, behind a cache and within a time budget.
  */

@@ -10,7 +10,15 @@ import { checkDatabase } from '../commands/shared/databases.ts'
 import { RoundhouseError } from '../errors.ts'
 import { type Bytes, fromLatin1, quote, toLatin1 } from '../lib/bytes.ts'
 import { defaultStream } from '../metadata/streams.ts'
-import type { Call, CallResult, CopyService, PeerService, Service, StreamService } from '../node/ports.ts'
+import {
+  type Call,
+  type CallResult,
+  type CopyService,
+  changedCall,
+  type PeerService,
+  type Service,
+  type StreamService,
+} from '../node/ports.ts'
 import { executeOnNode } from '../node/pubsub/commands.ts'
 import { notifiedKey } from '../node/pubsub/key-notifications.ts'
 import type { ChannelService, Subscriber } from '../node/pubsub/ports.ts'
@@ -25,6 +33,7 @@ import { flushPermitted, usedDatabasesOf } from './databases.ts'
 import { guardedTracking } from './guarded-tracking.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
 import { type Action, keyObject, objectOf, type Rights } from './rules/rights.ts'
+import { scriptAccess } from './script-access.ts'
 
 export interface Guard {
   /** The name used in error messages. */
@@ -41,14 +50,17 @@ export interface Guard {
 }
 
 export function guardedService(service: Service, guard: Guard): Service {
-  const deny = (action: string, object: string): never => {
+  const denial = (action: string, object: string): RoundhouseError => {
     const error = new RoundhouseError('DENIED', {
       who: guard.who,
       what: `${action} ${object === 'cluster' ? object : quote(fromLatin1(object)).slice(1, -1)}`,
       needed: 'the rules of this cluster do not allow it',
     })
     guard.onDenied(error)
-    throw error
+    return error
+  }
+  const deny = (action: string, object: string): never => {
+    throw denial(action, object)
   }
   const auditObject = guard.auditStream === null ? null : objectOf('stream', guard.auditStream)
   const authorize = (action: Action, object: string) => {
@@ -70,6 +82,7 @@ export function guardedService(service: Service, guard: Guard): Service {
     switch (found?.kind) {
       case undefined:
       case 'names':
+      case 'script':
         // Checked even for an invalid command, so that an unauthenticated caller learns nothing.
         guard.rights()
         return
@@ -130,6 +143,11 @@ export function guardedService(service: Service, guard: Guard): Service {
         // These commands run on the guarded ports, which authorize each of their steps.
         const onNode = executeOnNode(guarded, call)
         if (onNode !== null) return onNode
+        // Without `access`, a script may do everything, so every call that can contain one gets it.
+        if (needs?.kind === 'script' || needs?.kind === 'several')
+          return service.execute(
+            changedCall(call, { access: scriptAccess(guard.rights(), database, denial) }),
+          )
       } catch (error) {
         return Promise.reject(error)
       }

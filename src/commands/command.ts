@@ -2,6 +2,7 @@ import type { KeyPositions, ResultKind } from '../api/command-facts.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
+import type { InnerCalls } from './machine/inner-calls.ts'
 import type { EventRule } from './redis/events.ts'
 import type { RedisFacts } from './redis/facts.ts'
 import type { RedisValue } from './redis/reply.ts'
@@ -69,6 +70,8 @@ export interface Command {
   readonly isPacked?: boolean
   /** True for commands that only the cluster proposes. Clients cannot call them. */
   readonly isInternal?: boolean
+  /** With `isInternal`: a node builds the command for a client and routes it like any call. */
+  readonly isRouted?: boolean
   /**
    * False if the reply depends on the node or on the time. Such a command cannot share an entry with other operations,
    * and such a read cannot be in an entry at all.
@@ -111,7 +114,7 @@ export interface Command {
    * every replica. A read changes nothing. If it throws RoundhouseError, nothing in the entry is applied, and the
    * error's facts are stored in the session. Changing those facts, even their wording, therefore needs a feature level.
    */
-  readonly run: (keyspace: Keyspace, args: readonly Bytes[]) => Reply
+  readonly run: (keyspace: Keyspace, args: readonly Bytes[], inner?: InnerCalls) => Reply
 }
 
 /** Whether the operation only removes rows. */

@@ -2,7 +2,9 @@
  * The access rights that a command declares in its definition. `auth/rules/needs.ts` turns them into the actions and
  * objects of a policy. A command that declares nothing gets a default that asks for too many rights rather than too few.
  */
+
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
+import type { Command } from './command.ts'
 
 type KeyAction = 'read' | 'write'
 
@@ -33,12 +35,23 @@ export type Rights =
   /** The reply lists keys, geo namespaces or databases, and omits those that the caller may not read. */
   | { readonly kind: 'names'; readonly of: 'key' | 'geo' | 'database' }
   | { readonly kind: 'cluster-admin' }
+  /** None in advance. Each command that a script calls is authorized (scripts/grants.ts). */
+  | { readonly kind: 'script' }
 
 export const readOnly: KeyRights = { kind: 'keys', first: ['read'], others: ['read'] }
 /** For a write whose reply reveals no stored data. */
 export const writeOnly: KeyRights = { kind: 'keys', first: ['write'], others: ['write'] }
 export const readWrite: KeyRights = { kind: 'keys', first: ['read', 'write'], others: ['read', 'write'] }
 export const readFirstWriteOthers: KeyRights = { kind: 'keys', first: ['read'], others: ['write'] }
+
+export function defaultKeyRights({ access, keys, across }: Command): KeyRights {
+  if (access === 'read') return readOnly
+  if (keys === 'stored') return readFirstWriteOthers
+  // The first key is the destination. Its old contents affect the result only if it is updated.
+  if (across === 'stored') return { kind: 'keys', first: ['write'], others: ['read'] }
+  if (across === 'updated') return { kind: 'keys', first: ['read', 'write'], others: ['read'] }
+  return keys === 'pair' ? { kind: 'keys', first: ['read', 'write'], others: ['write'] } : readWrite
+}
 
 export const produces: Rights = { kind: 'stream', action: 'produce', isAppend: true }
 export const consumes: Rights = { kind: 'stream', action: 'consume', isAppend: false }

@@ -14,6 +14,7 @@ import { listCommands } from './lists/lists.ts'
 import type { Operation } from './machine/envelope.ts'
 import type { CommandTable } from './machine/machine.ts'
 import { redisStreamCommands } from './redis-streams/redis-streams.ts'
+import { scriptCommands } from './scripts/scripts.ts'
 import { serverCommands } from './server/server.ts'
 import { setCommands } from './sets/sets.ts'
 import { usesDatabase } from './shared/databases.ts'
@@ -41,6 +42,7 @@ export const commands: CommandTable = new Map(
     ...geoCommands,
     ...streamCommands,
     ...groupCommands,
+    ...scriptCommands({ table: () => commands, check: checkInScript }),
     ...transactionCommands,
   ].map(command => [command.name, command]),
 )
@@ -77,7 +79,8 @@ export function parseSpanningCall(
   database = 0,
 ): ParsedCall {
   const command = table.get(name) ?? table.get(name.toUpperCase())
-  if (command === undefined || command.isInternal === true) throw unknownCommand(name, table)
+  if (command === undefined || (command.isInternal === true && command.isRouted !== true))
+    throw unknownCommand(name, table)
   const { arity, keys, usage } = command
   if (args.length < arity.min || args.length > arity.max || (keys === 'alternate' && args.length % 2 !== 0))
     throw new RoundhouseError('WRONG_ARITY', {
@@ -145,6 +148,12 @@ function checkOperations(operations: readonly Operation[], table: CommandTable, 
     }
   }
   return maySpan
+}
+
+/** Throws what `parseCall` throws. */
+function checkInScript(command: Command, args: readonly Bytes[]): void {
+  command.redis?.check?.(args)
+  parseSpanningCall(command.name, args)
 }
 
 function checkSize(what: string, bytes: number, max: number): void {

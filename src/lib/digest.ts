@@ -1,6 +1,12 @@
 import { createHash } from 'node:crypto'
+import type { Bytes } from './bytes.ts'
 
 /** Returns the SHA-256 of a latin1 string as a 32-character latin1 string. */
 export function sha256(text: string): string {
   return createHash('sha256').update(text, 'latin1').digest().toString('latin1')
+}
+
+/** Returns the SHA-1 as 40 lowercase hexadecimal digits. */
+export function sha1Hex(bytes: Bytes): string {
+  return createHash('sha1').update(bytes).digest('hex')
 }

@@ -52,6 +52,7 @@ import { partsCommand } from './routing/parts.ts'
 import { Router } from './routing/router.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
 import { batchCommand } from './routing/write-batch.ts'
+import { Scripts } from './scripts/scripts.ts'
 import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
 import { Tracking } from './tracking/tracking.ts'
@@ -84,6 +85,7 @@ export class Node implements Service, PeerService {
   readonly geoWatches: GeoWatches
   private readonly movements: Watches
   readonly channels: Channels
+  readonly scripts: Scripts
   readonly pops: WaitingPops
   readonly keyNotifications: KeyNotifications
   readonly tracking: Tracking
@@ -275,6 +277,11 @@ export class Node implements Service, PeerService {
     const others = () =>
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
     this.channels = new Channels({ peers, others, log, backlogBytesMax: memory?.publishedBytes })
+    this.scripts = new Scripts({
+      ...context,
+      channels: this.channels,
+      execute: call => this.router.execute(call),
+    })
     this.pops = new WaitingPops({
       execute: call => this.execute(call),
       watches: this.watches,
@@ -466,7 +473,7 @@ export class Node implements Service, PeerService {
     if (call.hops > 0 && call.command === partsCommand) return this.router.serveParts(call)
     if (call.hops > 0 && call.command === batchCommand) return this.router.shards.serveBatch(call)
     if (call.hops > 0 && stepsByName.has(call.command)) return this.router.transactions.steps.serve(call)
-    return executeOnNode(this, call) ?? this.router.execute(call)
+    return executeOnNode(this, call) ?? this.scripts.execute(call) ?? this.router.execute(call)
   }
 
   heartbeat(heartbeat: Heartbeat): Heartbeat {

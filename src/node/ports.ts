@@ -15,6 +15,7 @@ import type {
 } from '../shard/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
+import type { ScriptAccess } from './scripts/ports.ts'
 import type { TrackingService } from './tracking/ports.ts'
 import type { GeoWatchService, WatchService } from './watch/ports.ts'
 
@@ -48,6 +49,14 @@ export interface Call {
   /** How long the caller waits, capped by the node's `message_timeout`. */
   readonly timeoutMs: number
   readonly signal?: AbortSignal
+  /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
+  readonly access?: ScriptAccess
+}
+
+/** A protocol may define `signal` as a getter, which spreading alone does not copy. */
+export function changedCall(call: Call, changes: Partial<Call>): Call {
+  const { signal } = call
+  return signal === undefined ? { ...call, ...changes } : { ...call, signal, ...changes }
 }
 
 export interface Session {

@@ -339,6 +339,8 @@ function readNested(message: Nested, depth: number): RedisValue {
       return throwInvalid('reply', 'a known kind of nested value')
     case 'null':
     case 'null-array':
+    case 'true':
+    case 'false':
       return { kind }
     case 'status':
     case 'error':
@@ -347,6 +349,8 @@ function readNested(message: Nested, depth: number): RedisValue {
       return { kind, value: toCount(message.integer) }
     case 'bulk':
     case 'double':
+    case 'big-number':
+    case 'verbatim':
       return { kind, value: message.text }
     default:
       return { kind, items: message.items.map(item => readNested(item, depth + 1)) }

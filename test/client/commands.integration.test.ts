@@ -602,6 +602,24 @@ describe("the client's commands", () => {
     })
   })
 
+  it('run scripts', async () => {
+    const script = "return {redis.call('strlen', KEYS[1]), ARGV[1], {ok = 'fine'}}"
+    const sha = await client.scriptLoad(script)
+    const expected = [0, 'é', 'fine']
+    assert.deepEqual(await client.eval(script, ['scripted'], ['é']), expected)
+    assert.deepEqual(await client.evalRo(script, ['scripted'], ['é']), expected)
+    assert.deepEqual(await client.evalsha(sha, ['scripted'], ['é']), expected)
+    assert.deepEqual(await client.evalshaRo(sha, ['scripted'], ['é']), expected)
+    assert.equal(await client.eval("return redis.call('incrby', 'undeclared', 5)"), 5)
+    await assert.rejects(client.eval("return redis.error_reply('MY café')"), {
+      code: 'SCRIPT_ERROR',
+      message: /MY café/,
+    })
+    assert.deepEqual(await client.scriptExists(sha, 'other'), [true, false])
+    await client.scriptFlush()
+    await assert.rejects(client.evalsha(sha), { code: 'NO_SCRIPT' })
+  })
+
   it('were all called in this file', () => {
     assert.deepEqual(
       Object.keys(commands).filter(name => !called.has(name)),

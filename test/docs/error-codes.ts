@@ -39,6 +39,7 @@ const descriptions: Record<ErrorCode, string> = {
   NO_SPACE: 'A write to disk failed for lack of space. The node retries it.',
   NO_STREAM_KEY_GROUP: 'The stream key or its consumer group does not exist. Redis clients see `NOGROUP`.',
   NO_SUCH_GROUP: 'The consumer group does not exist.',
+  NO_SCRIPT: 'No script with this SHA-1 is stored. Send its body.',
   NO_SUCH_KEY: 'The key does not exist.',
   NO_SUCH_MEMBER: 'The consumer is not a member of the group and must rejoin.',
   NO_SUCH_PARTITION: 'The stream has no partition with this number.',
@@ -67,6 +68,9 @@ const descriptions: Record<ErrorCode, string> = {
   REPLY_TOO_LARGE: 'The reply would exceed the size limit. Read by range or with a scan.',
   RESTORING: 'A backup is being restored.',
   SAME_KEY: 'The source and destination keys are the same.',
+  SCRIPT_ERROR:
+    'A script did not compile, failed or returned an error. Its writes before the error were applied.',
+  SCRIPT_LIMIT: 'A script exceeded a limit, so nothing was applied.',
   SESSION_FULL: 'The shard holds too many sessions or unacknowledged replies.',
   SESSION_STALE: 'The sequence number is below the `acked_below` of the session.',
   SETTINGS_DIFFER: 'The cluster-wide settings of the node differ from those of the cluster.',

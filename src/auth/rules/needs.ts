@@ -5,15 +5,7 @@
  */
 
 import type { Command } from '../../commands/command.ts'
-import {
-  allGroupStreams,
-  type GroupRights,
-  type KeyRights,
-  type Rights,
-  readFirstWriteOthers,
-  readOnly,
-  readWrite,
-} from '../../commands/rights.ts'
+import { allGroupStreams, defaultKeyRights, type GroupRights, type Rights } from '../../commands/rights.ts'
 import { usesDatabase } from '../../commands/shared/databases.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
@@ -29,6 +21,7 @@ export type CommandNeeds =
   | { readonly kind: 'stream'; readonly action: Action; readonly stream: number; readonly isAppend: boolean }
   /** The command runs other commands, each with its own needs. */
   | { readonly kind: 'several'; readonly operations: readonly { command: string; args: readonly Bytes[] }[] }
+  | { readonly kind: 'script' }
   /** The reply lists keys, namespaces or databases, and omits those that the caller may not read. */
   | { readonly kind: 'names'; readonly of: 'key' | 'geo' | 'database' }
 
@@ -72,15 +65,6 @@ function defaultNeeds(command: Command, args: readonly Bytes[], database: number
   return translate(defaultKeyRights(command), command, args, database)
 }
 
-function defaultKeyRights({ access, keys, across }: Command): KeyRights {
-  if (access === 'read') return readOnly
-  if (keys === 'stored') return readFirstWriteOthers
-  // The first key is the destination. Its old contents affect the result only if it is updated.
-  if (across === 'stored') return { kind: 'keys', first: ['write'], others: ['read'] }
-  if (across === 'updated') return { kind: 'keys', first: ['read', 'write'], others: ['read'] }
-  return keys === 'pair' ? { kind: 'keys', first: ['read', 'write'], others: ['write'] } : readWrite
-}
-
 function translate(rights: Rights, command: Command, args: readonly Bytes[], database: number): CommandNeeds {
   switch (rights.kind) {
     case 'keys': {
@@ -102,6 +86,7 @@ function translate(rights: Rights, command: Command, args: readonly Bytes[], dat
         ...on(['admin'], objectOf('stream', rights.stream)),
       ])
     case 'names':
+    case 'script':
       return rights
     case 'cluster-admin':
       return objects(on(['admin'], 'cluster'))

@@ -1,6 +1,6 @@
 import { databaseCount } from '../../api/databases.ts'
 import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
-import { matcherOf } from './pattern.ts'
+import { matcherOf } from '../../lib/wildcard.ts'
 
 /** `key:NAME`, `stream:NAME`, `geo:NAMESPACE`, `channel:NAME` or `cluster`; names hold one character per byte. */
 export const objectKinds = ['key', 'stream', 'geo', 'channel', 'cluster'] as const
@@ -18,12 +18,20 @@ export interface Rights {
   may(action: Action, object: string): boolean
   /** Fast path for `key:…`: a prefix rule matches without building the object name. */
   mayOnKey(action: Action, key: Bytes, database?: number): boolean
+  /** The patterns that grant all of these rights, with one character per byte. A custom model has none. */
+  readonly rules?: readonly Need[]
 }
 
-export const allRights: Rights = { may: () => true, mayOnKey: () => true }
+const allData: readonly Need[] = (['read', 'write'] as const).map(action => ({ action, object: '*' }))
+
+export const allRights: Rights = { may: () => true, mayOnKey: () => true, rules: allData }
 export const noRights: Rights = { may: () => false, mayOnKey: () => false }
 /** The rights of a non-admin certificate when there is no policy. */
-export const clientRights: Rights = { may: (_, object) => object !== 'cluster', mayOnKey: () => true }
+export const clientRights: Rights = {
+  may: (_, object) => object !== 'cluster',
+  mayOnKey: () => true,
+  rules: allData,
+}
 
 export function objectOf(kind: Exclude<ObjectKind, 'cluster'>, name: string | Bytes): string {
   return `${kind}:${toLatin1(typeof name === 'string' ? fromUtf8(name) : name)}`
@@ -60,7 +68,11 @@ export function rightsFrom(written: readonly Need[]): Rights {
     if (database === 0) for (const prefix of prefixes.get(action)!) if (startsWith(key, prefix)) return true
     return may(action, keyObject(database, key))
   }
-  return { may, mayOnKey }
+  return {
+    may,
+    mayOnKey,
+    rules: rules.map(({ action, object }) => ({ action, object: toLatin1(fromUtf8(object)) })),
+  }
 }
 
 /** The key prefixes of the rules whose only `*` is at the end. */

@@ -126,6 +126,7 @@ const keysText: Readonly<Record<Command['keys'], string>> = {
   'destination-counted': 'It takes a destination key, the number of source keys, and the source keys',
   stored: 'The first argument is the key, and STORE names a destination key',
   streams: 'The keys follow STREAMS, and are followed by one ID for each',
+  script: 'The second argument is the number of keys that follow it',
   'every-shard': 'It runs on every shard',
   'shard-by-shard': 'It visits the shards one at a time',
   catalogue: 'It changes the cluster metadata',
@@ -168,6 +169,7 @@ const familyNames: Partial<Record<RedisGroup, string>> = {
   'sorted-set': 'Sorted sets',
   bitmap: 'Bitmaps',
   hyperloglog: 'HyperLogLog',
+  scripting: 'Scripts',
   geo: 'Geospatial indexes',
 }
 

@@ -75,6 +75,7 @@ export interface ReplyTypes<Data> extends StreamReplyTypes<Data> {
   positions: (Coordinates | null)[]
   locations: GeoMember<Data>[]
   matches: CommonSubsequence
+  script: NestedValue<Data>
 }
 
 interface Answered<Kind extends ResultKind> {
@@ -118,6 +119,11 @@ class Reader<Data> {
   value(): Data | null {
     const bytes = this.bytes()
     return bytes === null ? null : this.decode(bytes)
+  }
+
+  /** A script's reply is nil, a value, a count or nested. */
+  any(): NestedValue<Data> {
+    return readValue(this.response, this.decode) as NestedValue<Data>
   }
 
   integer(): number {
@@ -265,6 +271,7 @@ const readers: { [Kind in ResultKind]: <Data>(reply: Reader<Data>) => ReplyTypes
       const [distance, hash, longitude, latitude] = numbersIn(item.value) as [number, number, number, number]
       return { member: reply.itemKey(item), distance, hash, longitude, latitude }
     }),
+  script: reply => reply.any(),
   matches(reply) {
     const items = reply.items()
     const matches = items.slice(0, -1).map(item => {

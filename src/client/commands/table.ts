@@ -2,6 +2,7 @@
  * All typed methods. Most are generated from the definitions of their commands. The ones written here belong to commands
  * with `returns: 'custom'`, whose parameters do not follow from their usage.
  */
+
 import type { Input } from '../core/input.ts'
 import { type AnyCase, any, flag, oneOf, optionsOf, wordsOf } from '../core/options.ts'
 import { redisStreamMethods } from '../redis-streams/methods.ts'
@@ -10,6 +11,7 @@ import { generatedMethods } from './generated/methods.ts'
 import type { ExpireOptions } from './generated/options.ts'
 import { type AnyMethodSpec, method } from './method.ts'
 import type { Coordinates } from './reply.ts'
+import { scriptMethods } from './scripts.ts'
 
 export type { Duration, Input } from '../core/input.ts'
 
@@ -181,6 +183,7 @@ const customMethods = {
       'STOREDIST',
     ],
   ),
+  ...scriptMethods,
 } as const
 
 export const commands: typeof generatedMethods & typeof customMethods = {

@@ -64,9 +64,14 @@ export class KeyEvents implements EventSource {
     this.count = this.begun = kept
   }
 
-  /** Discards the changes of the current operation, which was rejected. */
-  refused(): void {
-    this.count = this.begun
+  /** The number of changes before the current operation. */
+  get position(): number {
+    return this.begun
+  }
+
+  /** Discards the changes of the current operation, which was rejected. A script's began at an earlier `position`. */
+  refused(position = this.begun): void {
+    this.count = this.begun = position
   }
 
   of(row: string): string {

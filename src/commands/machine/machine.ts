@@ -29,6 +29,7 @@ import { integerBytes } from '../shared/integer.ts'
 import { Participant } from '../transactions/participant.ts'
 import { isContention } from '../transactions/piece.ts'
 import { decodeEntry, type Envelope, type Operation } from './envelope.ts'
+import { InnerCalls, Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
 
 export type CommandTable = ReadonlyMap<string, Command>
@@ -37,7 +38,7 @@ export type CommandTable = ReadonlyMap<string, Command>
  * `isDuplicate` means that the session had already applied this sequence: nothing changed, and the result is the
  * original.
  */
-export type Applied = EntryResult & { readonly isDuplicate: boolean }
+export type Applied = EntryResult & { readonly isDuplicate: boolean; readonly isWithdrawn?: true }
 
 export type ReadResult =
   | { readonly kind: 'reply'; readonly reply: Reply; readonly revision: number }
@@ -75,6 +76,7 @@ export class StateMachine {
   /** Records key changes for watches, if not null. */
   private readonly changes: ChangeRing | null
   private readonly events = new KeyEvents()
+  private readonly inner: InnerCalls
   /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
   private readonly keyspace: Keyspace
@@ -99,6 +101,7 @@ export class StateMachine {
   ) {
     this.base = rows
     this.rows = new Overlay(rows)
+    this.inner = new InnerCalls(this.rows, this.events)
     this.changes = changes
     this.movements = movements
     this.keyspace = new Keyspace(this.rows)
@@ -229,6 +232,7 @@ export class StateMachine {
         const applied = this.run(keyspace, revision, commands, operations, isIndependent)
         // The write will be proposed again under the same sequence.
         if (applied.kind === 'refused' && isContention(applied.error)) return applied
+        if (applied.isWithdrawn === true) return applied
         // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
         const isTaken =
           level >= largeLimitsLevel &&
@@ -269,7 +273,7 @@ export class StateMachine {
           })
         const reply = isIndependent
           ? this.runAlone(keyspace, command, operations[i]!.args)
-          : command.run(keyspace, operations[i]!.args)
+          : command.run(keyspace, operations[i]!.args, this.inner)
         this.participant.checkUnlocked()
         this.events.applied(command, operations[i]!.args)
         // In a multi-operation entry, an unmet condition aborts the other operations.
@@ -288,6 +292,8 @@ export class StateMachine {
       }
     } catch (error) {
       this.rows.discard()
+      if (error instanceof Withdrawal)
+        return { kind: 'replies', replies: [error.reply], revision, isDuplicate: false, isWithdrawn: true }
       if (!isRejection(error)) throw error
       return {
         kind: 'refused',
@@ -296,6 +302,8 @@ export class StateMachine {
         revision,
         isDuplicate: false,
       }
+    } finally {
+      this.inner.budget = null
     }
     return { kind: 'replies', replies, revision, isDuplicate: false }
   }
@@ -305,13 +313,14 @@ export class StateMachine {
    * reply. The rejection of a guard is rethrown.
    */
   private runAlone(keyspace: Keyspace, command: Command, args: readonly Bytes[]): Reply {
-    this.rows.mark()
+    const savepoint = this.rows.savepoint()
+    const { position } = this.events
     try {
-      return command.run(keyspace, args)
+      return command.run(keyspace, args, this.inner)
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true) throw error
-      this.rows.discardToMark()
-      this.events.refused()
+      this.rows.rollBack(savepoint)
+      this.events.refused(position)
       return refusedReply(error)
     }
   }
@@ -348,12 +357,15 @@ export class StateMachine {
 
   private answer(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
     try {
-      const reply = command.run(keyspace, args)
+      const reply = command.run(keyspace, args, this.inner)
       this.participant.checkUnlocked()
       return { kind: 'reply', reply, revision: this.revision }
     } catch (error) {
+      if (error instanceof Withdrawal) return { kind: 'reply', reply: error.reply, revision: this.revision }
       if (!isError(error)) throw error
       return { kind: 'refused', error: this.participant.met ?? error, revision: this.revision }
+    } finally {
+      this.inner.budget = null
     }
   }
 

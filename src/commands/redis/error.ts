@@ -1,5 +1,5 @@
 import type { ErrorCode } from '../../errors.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 
 /** The messages of these codes start with Redis's exact text. Our other protocols add details after the first `: `. */
 const redisCodes: ReadonlySet<ErrorCode> = new Set([
@@ -14,6 +14,8 @@ const redisCodes: ReadonlySet<ErrorCode> = new Set([
  * has no facts.
  */
 export function redisError(error: { readonly code: ErrorCode; readonly message: string }): string {
+  // A script chooses its whole error. Redis replies hold one character per byte.
+  if (error.code === 'SCRIPT_ERROR') return toLatin1(fromUtf8(error.message))
   const [line] = error.message.split(/[\r\n]/, 1) as [string]
   // A SYNTAX error is either a specific Redis message, or the general one followed by details.
   const isWhole = error.code === 'SYNTAX' && !line.startsWith('ERR syntax error: ')

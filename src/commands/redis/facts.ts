@@ -74,6 +74,7 @@ const positions: Readonly<Record<Command['keys'], readonly [first: number, last:
   counted: [0, 0, 0],
   'destination-counted': [1, 1, 1],
   stored: [1, 1, 1],
+  script: [0, 0, 0],
   streams: [0, 0, 0],
   'every-shard': [0, 0, 0],
   'shard-by-shard': [0, 0, 0],
@@ -87,9 +88,10 @@ export function redisInfo(command: Command): RedisCommandInfo | undefined {
   const { min, max } = redis.arity ?? command.arity
   const [firstKey, lastKey, keyStep] = positions[keys]
   const own = redis.flags?.split(' ') ?? []
-  const isMovable = ['counted', 'destination-counted', 'stored', 'streams'].includes(keys)
-  // A command that touches no data is neither a read nor a write.
-  const kind = keys === 'none' ? [] : [access === 'read' ? 'readonly' : 'write']
+  const isMovable = ['counted', 'destination-counted', 'stored', 'script', 'streams'].includes(keys)
+  // A command that touches no data is neither a read nor a write, and a script may be either.
+  const isNeither = keys === 'none' || (redis.group === 'scripting' && access === 'write')
+  const kind = isNeither ? [] : [access === 'read' ? 'readonly' : 'write']
   return {
     name: name.toLowerCase(),
     arity: min === max ? min + 1 : -(min + 1),

@@ -9,8 +9,9 @@ import type { RedisValue } from './reply.ts'
  *
  * ```
  *  kind 1 byte (its index in `nestedKinds`), then
- *    null, null-array                    nothing
+ *    null, null-array, true, false       nothing
  *    status, error, bulk, double         varint length, bytes
+ *    big-number, verbatim                varint length, bytes
  *    integer                             int64, big-endian
  *    array, set, map, pairs, pair-map    varint count, values
  * ```
@@ -30,6 +31,10 @@ export const nestedKinds = [
   'map',
   'pairs',
   'pair-map',
+  'true',
+  'false',
+  'big-number',
+  'verbatim',
 ] as const satisfies readonly RedisValue['kind'][]
 
 /** The most levels of a nested reply. Protobuf libraries reject messages that are nested more than 100 deep. */
@@ -55,6 +60,8 @@ export function readNested(reader: ByteReader, depth = 1): RedisValue {
       throw new Malformed(`nested value of kind ${byte}`)
     case 'null':
     case 'null-array':
+    case 'true':
+    case 'false':
       return { kind }
     case 'status':
     case 'error':
@@ -63,6 +70,8 @@ export function readNested(reader: ByteReader, depth = 1): RedisValue {
       return { kind, value: countOf(reader.int64()) }
     case 'bulk':
     case 'double':
+    case 'big-number':
+    case 'verbatim':
       return { kind, value: reader.sized() }
     default: {
       const items: RedisValue[] = []
@@ -76,5 +85,5 @@ export function readNested(reader: ByteReader, depth = 1): RedisValue {
 export function nestedBytes(value: RedisValue): number {
   if ('items' in value) return value.items.reduce((sum, item) => sum + nestedBytes(item), 4)
   if ('text' in value) return 4 + value.text.length
-  return value.kind === 'bulk' || value.kind === 'double' ? 4 + value.value.length : 4
+  return 'value' in value && value.kind !== 'integer' ? 4 + value.value.length : 4
 }

@@ -41,12 +41,12 @@ export type ReplyShape =
  * set, a map or pairs as a flat array.
  */
 export type RedisValue =
-  | { readonly kind: 'null' | 'null-array' }
+  | { readonly kind: 'null' | 'null-array' | 'true' | 'false' }
   /** An error appears here only as the result of a failed command in EXEC. */
   | { readonly kind: 'status' | 'error'; readonly text: string }
   | { readonly kind: 'integer'; readonly value: number | bigint }
-  /** A double is held as its text. */
-  | { readonly kind: 'bulk' | 'double'; readonly value: Bytes }
+  /** Numbers are held as their text. A verbatim string starts with its format: `txt:`. */
+  | { readonly kind: 'bulk' | 'double' | 'big-number' | 'verbatim'; readonly value: Bytes }
   /**
    * The last three alternate between names and values. `pair-map` is a map in RESP3, and an array of two-element arrays
    * in RESP2.

@@ -184,7 +184,7 @@ export class PieceRunner {
     const random = new Prng(piece.seed + operation.position)
     keys.useRandom(random)
     keys.onAccess = key => this.access(key, isExclusive)
-    this.rows.mark()
+    const savepoint = this.rows.savepoint()
     try {
       const args = command.prepare?.(operation.args, { wallMs: piece.timeMs, random }) ?? operation.args
       const reply = command.run(this.keyspace, args)
@@ -193,7 +193,7 @@ export class PieceRunner {
       return reply
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error
-      this.rows.discardToMark()
+      this.rows.rollBack(savepoint)
       this.events?.refused()
       return refusedReply(error)
     } finally {

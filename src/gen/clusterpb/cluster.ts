@@ -163,6 +163,11 @@ export const Nested_Kind = {
   MAP: 9,
   PAIRS: 10,
   PAIR_MAP: 11,
+  TRUE: 12,
+  FALSE: 13,
+  /** BIG_NUMBER - These two use `text`. A verbatim string starts with its format, such as `txt:`. */
+  BIG_NUMBER: 14,
+  VERBATIM: 15,
 } as const;
 
 export type Nested_Kind = typeof Nested_Kind[keyof typeof Nested_Kind];
@@ -180,6 +185,10 @@ export namespace Nested_Kind {
   export type MAP = typeof Nested_Kind.MAP;
   export type PAIRS = typeof Nested_Kind.PAIRS;
   export type PAIR_MAP = typeof Nested_Kind.PAIR_MAP;
+  export type TRUE = typeof Nested_Kind.TRUE;
+  export type FALSE = typeof Nested_Kind.FALSE;
+  export type BIG_NUMBER = typeof Nested_Kind.BIG_NUMBER;
+  export type VERBATIM = typeof Nested_Kind.VERBATIM;
 }
 
 export interface KeyValue {

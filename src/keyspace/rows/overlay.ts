@@ -5,6 +5,20 @@ import { getReplaced, type RecordStore, type RowStore } from './row-store.ts'
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
 
+export interface Savepoint {
+  readonly count: number
+  readonly overwrites: number
+  readonly recordWrites: number
+}
+
+/** Counts work in a way that is the same on every replica. */
+export interface RowMeter {
+  read(bytes: number): void
+  write(bytes: number): void
+  /** A range is opened, which examines this many buffered rows. */
+  scan(rows: number): void
+}
+
 /**
  * A write buffer on top of a row store. The operations of an entry run against it, see each other's writes, and are
  * committed or discarded together.
@@ -17,12 +31,10 @@ export class Overlay implements RowStore {
   private count = 0
   /** Index into `keys`, built once there are more than `listedMax`. */
   private indexes: Map<string, number> | null = null
-  /** State at the last `mark`: the number of buffered rows, and the earlier values of those overwritten since. */
-  private undo: {
-    readonly count: number
-    readonly values: Map<number, Bytes | null>
-    readonly recordWrites: number
-  } | null = null
+  /** Since the first savepoint: each overwritten value with its index in `values`, in order. */
+  private undo: { readonly at: number; readonly value: Bytes | null }[] | null = null
+  /** Is told about every access while a script's command runs. It may throw. */
+  meter: RowMeter | null = null
   /** Buffered operations on the record logs, in order. */
   private readonly recordWrites: ((records: RecordStore) => void)[] = []
   /**
@@ -55,10 +67,14 @@ export class Overlay implements RowStore {
 
   get(key: string, isGlance = false): Bytes | undefined {
     const at = this.indexOf(key)
-    return at === -1 ? this.base.get(key, isGlance) : (this.values[at] ?? undefined)
+    const value = at === -1 ? this.base.get(key, isGlance) : (this.values[at] ?? undefined)
+    // The length of a glance depends on where this replica has the row, so it must not count.
+    this.meter?.read(isGlance ? 0 : (value?.length ?? 0))
+    return value
   }
 
   getReplaced(key: string): Bytes | undefined {
+    this.meter?.read(0)
     const at = this.indexOf(key)
     return at === -1 ? getReplaced(this.base, key) : (this.values[at] ?? undefined)
   }
@@ -78,7 +94,7 @@ export class Overlay implements RowStore {
   }
 
   private write(key: string, value: Bytes | null): void {
-    const { undo } = this
+    this.meter?.write(key.length + (value?.length ?? 0))
     const at = this.indexOf(key)
     if (at === -1) {
       this.keys[this.count] = key
@@ -87,25 +103,30 @@ export class Overlay implements RowStore {
       else if (this.count > listedMax) this.indexes = new Map(this.keys.map((each, index) => [each, index]))
       return
     }
-    if (undo !== null && at < undo.count && !undo.values.has(at)) undo.values.set(at, this.values[at]!)
+    this.undo?.push({ at, value: this.values[at]! })
     this.values[at] = value
   }
 
-  /** Sets a savepoint for `discardToMark`. */
-  mark(): void {
-    this.undo = { count: this.count, values: new Map(), recordWrites: this.recordWrites.length }
+  /** Savepoints may be nested. They are valid until the writes are committed or discarded. */
+  savepoint(): Savepoint {
+    this.undo ??= []
+    return { count: this.count, overwrites: this.undo.length, recordWrites: this.recordWrites.length }
   }
 
-  /** Rolls back the writes since `mark`. */
-  discardToMark(): void {
-    const { count, values, recordWrites } = this.undo!
-    for (const [at, value] of values) this.values[at] = value
+  /** Discards the writes since the savepoint. */
+  rollBack({ count, overwrites, recordWrites }: Savepoint): void {
+    for (const { at, value } of this.undo!.splice(overwrites).reverse()) this.values[at] = value
     this.truncate(count)
     this.recordWrites.length = recordWrites
-    this.undo = null
   }
 
   range(from: string, to: string, isDraining = false): Iterable<readonly [key: string, value: Bytes]> {
+    if (this.meter === null) return this.rowsIn(from, to, isDraining)
+    this.meter.scan(this.count)
+    return metered(this.rowsIn(from, to, isDraining), this.meter)
+  }
+
+  private rowsIn(from: string, to: string, isDraining: boolean): Iterable<readonly [string, Bytes]> {
     const below = isDraining ? this.afterGap(from, to) : this.base.range(from, to)
     if (this.count === 0) return below
     const touched = this.keys.slice(0, this.count).filter(key => key >= from && key < to)
@@ -189,5 +210,15 @@ export class Overlay implements RowStore {
 }
 
 const gapIdOf = (row: string) => databaseOfRow(row) * 256 + namespaceOfRow(row)
+
+function* metered(
+  rows: Iterable<readonly [string, Bytes]>,
+  meter: RowMeter,
+): Generator<readonly [string, Bytes]> {
+  for (const row of rows) {
+    meter.read(row[0].length + row[1].length)
+    yield row
+  }
+}
 
 const noop = () => {}

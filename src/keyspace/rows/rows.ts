@@ -50,6 +50,7 @@ import type { RowStore } from './row-store.ts'
  *  'r' …                           receipts of single-use writes, see receipts.ts
  *  's' …                           sessions, see sessions.ts
  *  't' 'u' …                       transactions across shards, see transactions/rows.ts
+ *  'v' …                           Lua scripts, see commands/scripts/store.ts
  *  'w' key                         a watched key that is missing, see absences.ts
  *  'x' generation(12) due(8) field –   a field's own expiry, in order within its hash
  *  'y' 'z' …                       the entries and groups of a stream key, see redis-streams/stream.ts
@@ -82,6 +83,7 @@ export const prefixes = {
   things: 'q',
   receipt: 'r',
   session: 's',
+  script: 'v',
   prepared: 't',
   outcome: 'u',
   fieldDue: 'x',

@@ -14,6 +14,8 @@ import type { Transaction } from './transaction.ts'
 
 const readLane: Lane = { group: 'keys', returnsData: true }
 const writeLane: Lane = { group: 'keys', returnsData: false }
+/** A script may need a second attempt (node/scripts/scripts.ts), which other commands must not overtake. */
+const scriptLane: Lane = { group: 'scripts', returnsData: true }
 /** A node delivers the messages of one publisher in order. */
 const publishLane: Lane = { group: 'publish', returnsData: false }
 
@@ -50,6 +52,8 @@ export function laneOf(
   if (isOwn || isBlockingRead(name, args)) return exclusiveLane
   const command = commands.get(name)
   if (command === undefined || command.keys === 'none') return localLane
+  // A script without keys finds its shard only by running.
+  if (command.keys === 'script') return keysOf(command, args).length > 0 ? scriptLane : exclusiveLane
   if (!reachesShardsAtOnce(command, args)) return exclusiveLane
   return command.access === 'read' || command.takes === true || command.isReplyLong === true
     ? readLane

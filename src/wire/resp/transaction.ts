@@ -12,7 +12,7 @@ import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseSpanningCall, commands as table } from '../../commands/table.ts'
 import { hasCode } from '../../errors.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { Conversation } from './conversation.ts'
 import { isScan, withCursor, withPosition } from './cursors.ts'
@@ -67,7 +67,10 @@ export class Transaction {
   /** Whether EXEC consists of one call, which it submits at once: no cursor has to be resolved first. */
   get isOneEntry(): boolean {
     return (
-      this.commands.length > 0 && this.commands.every(each => each.kind === 'keyed' && !isScan(each.name))
+      this.commands.length > 0 &&
+      this.commands.every(
+        each => each.kind === 'keyed' && !isScan(each.name) && !each.name.startsWith('EVAL'),
+      )
     )
   }
 
@@ -100,9 +103,11 @@ export class Transaction {
       if (run === undefined) throw new RespError('ERR Command not allowed inside a transaction')
       return { kind: 'single', isFlush: false, run: () => run(conversation, args) }
     }
-    const keys = keysOf(dispatcher.find(name, args), args)
+    const command = dispatcher.find(name, args)
+    const keys = keysOf(command, args)
     dispatcher.checkPlace(conversation, keys)
-    if (keys.length > 0) return { kind: 'keyed', name, args, answer: value => value }
+    if (keys.length > 0 || command.keys === 'script')
+      return { kind: 'keyed', name, args, answer: value => value }
     const isFlush = name === 'FLUSHALL' || name === 'FLUSHDB'
     return { kind: 'single', isFlush, run: () => dispatcher.execute(conversation, name, args) }
   }
@@ -198,9 +203,10 @@ export class Transaction {
       command: dispatcher.find(each.name, each.args),
     }))
     const operations = found.map(({ command, args }) => ({ command: command.name, args }))
-    const [key] = keysOf(found[0]!.command, found[0]!.args)
+    // The node chooses the shard itself if there is a script, which may have no keys.
+    const [key = emptyBytes] = keysOf(found[0]!.command, found[0]!.args)
     try {
-      const reply = await dispatcher.call(conversation, exec, atomicArgs(key!, [...guards, ...operations]))
+      const reply = await dispatcher.call(conversation, exec, atomicArgs(key, [...guards, ...operations]))
       const replies = repliesOf(reply).slice(guards.length)
       for (const [i, { command, args, answer }] of found.entries()) {
         const rejection = rejectionIn(replies[i]!)

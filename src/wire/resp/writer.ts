@@ -38,6 +38,20 @@ export class RespWriter {
         if (version === 3) this.text(`,${toLatin1(value.value)}\r\n`)
         else this.bulk(value.value)
         break
+      case 'true':
+        this.text(version === 3 ? '#t\r\n' : ':1\r\n')
+        break
+      case 'false':
+        this.text(version === 3 ? '#f\r\n' : ':0\r\n')
+        break
+      case 'big-number':
+        if (version === 3) this.text(`(${toLatin1(value.value)}\r\n`)
+        else this.bulk(value.value)
+        break
+      case 'verbatim':
+        if (version === 3) this.text(`=${value.value.length}\r\n${toLatin1(value.value)}\r\n`)
+        else this.bulk(value.value.subarray('txt:'.length))
+        break
       case 'bulk':
         this.bulk(value.value)
         break

@@ -2,12 +2,12 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { loadRules } from '../../../src/auth/casbin.ts'
 import { firstKeyActions, needsOf } from '../../../src/auth/rules/needs.ts'
-import { matcherOf } from '../../../src/auth/rules/pattern.ts'
 import { readPolicy } from '../../../src/auth/rules/policy.ts'
 import { objectOf, rightsFrom } from '../../../src/auth/rules/rights.ts'
 import { readUsers } from '../../../src/auth/rules/users.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { fromLatin1, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+import { matcherOf } from '../../../src/lib/wildcard.ts'
 
 describe('a pattern', () => {
   it('matches the whole name, and nothing but * is special', () => {

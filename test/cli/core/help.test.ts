@@ -17,13 +17,17 @@ async function help(...args: string[]): Promise<{ code: number; out: string; err
   return { code, out: shell.stdout.text(), err: shell.stderr.text() }
 }
 
+const publicNames = [...commands.values()].flatMap(({ name, isInternal }) =>
+  isInternal === true ? [] : [name],
+)
+
 describe('help', () => {
   it('lists every command in exactly one family', () => {
     const names = commandList(100)
       .split('\n')
       .slice(1)
       .flatMap(line => line.match(/\b[A-Z]{2,}([._][A-Z]+)*\b/g) ?? [])
-    assert.deepEqual(names.toSorted(), [...commands.keys()].toSorted())
+    assert.deepEqual(names.toSorted(), publicNames.toSorted())
   })
 
   it('on run lists the commands and the exit status', async () => {
@@ -51,7 +55,7 @@ describe('help', () => {
   it('shows the overview without a topic, and one line per command for `commands`', async () => {
     assert.equal((await help('help')).out, (await help()).out)
     const { out } = await help('help', 'commands')
-    for (const name of commands.keys()) assert.match(out, new RegExp(`^ {2}${name} `, 'm'))
+    for (const name of publicNames) assert.match(out, new RegExp(`^ {2}${name} `, 'm'))
   })
 
   it('suggests a topic for one that does not exist', async () => {

@@ -117,7 +117,13 @@ export function seen(value: RedisValue): Seen {
       return Number(value.value)
     case 'bulk':
     case 'double':
+    case 'big-number':
       return toLatin1(value.value)
+    case 'verbatim':
+      return toLatin1(value.value).slice('txt:'.length)
+    case 'true':
+    case 'false':
+      return value.kind === 'true' ? 1 : 0
     case 'array':
     case 'set':
     case 'map':

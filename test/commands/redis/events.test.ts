@@ -185,7 +185,7 @@ describe('the events of a change', () => {
     const others = [...commands.values()]
       .filter(({ access, redis, name }) => access === 'write' && redis !== undefined && !seen.has(name))
       .map(({ name }) => name)
-    assert.deepEqual(others, ['FLUSHDB'])
+    assert.deepEqual(others, ['FLUSHDB', 'EVAL', 'EVALSHA', 'SCRIPT'])
   })
 
   it('cover all commands of a transaction', () => {

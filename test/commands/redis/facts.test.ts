@@ -26,6 +26,10 @@ decrby 3 1 1 1 denyoom fast write
 del -2 1 -1 1 write
 dump 2 1 1 1 readonly
 echo 2 0 0 0 fast loading stale
+eval -3 0 0 0 movablekeys no_mandatory_keys noscript skip_monitor stale
+eval_ro -3 0 0 0 movablekeys no_mandatory_keys noscript readonly skip_monitor stale
+evalsha -3 0 0 0 movablekeys no_mandatory_keys noscript skip_monitor stale
+evalsha_ro -3 0 0 0 movablekeys no_mandatory_keys noscript readonly skip_monitor stale
 exists -2 1 -1 1 fast readonly
 expire -3 1 1 1 fast write
 expireat -3 1 1 1 fast write
@@ -200,7 +204,7 @@ zunionstore -4 1 1 1 denyoom movablekeys write
 `
 
 /** Redis treats these as container commands and reports the keys per subcommand. */
-const families = ['OBJECT', 'MEMORY', 'XGROUP', 'XINFO']
+const families = ['OBJECT', 'MEMORY', 'XGROUP', 'XINFO', 'SCRIPT']
 
 describe('the output of COMMAND', () => {
   const lines = new Map(

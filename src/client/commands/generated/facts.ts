@@ -229,4 +229,9 @@ export const commandFacts = {
   'GROUP.RESET': { access: 'write', keys: 'first' },
   'GROUP.DELETE': { access: 'write', keys: 'first' },
   'GROUP.LIST': { access: 'read', keys: 'every-shard' },
+  'EVAL': { access: 'write', keys: 'script' },
+  'EVALSHA': { access: 'write', keys: 'script' },
+  'EVAL_RO': { access: 'read', keys: 'script' },
+  'EVALSHA_RO': { access: 'read', keys: 'script' },
+  'SCRIPT': { access: 'write', keys: 'shard-by-shard' },
 } as const

@@ -1,0 +1,46 @@
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { Overlay, RowMeter } from '../../keyspace/rows/overlay.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Command, Reply } from '../command.ts'
+import type { Budget } from '../scripts/engine.ts'
+import type { KeyEvents } from './key-events.ts'
+
+/** Ends an entry or a read with this one reply. The entry changes nothing and is not stored in its session. */
+export class Withdrawal {
+  readonly reply: Reply
+
+  constructor(reply: Reply) {
+    this.reply = reply
+  }
+}
+
+/** Lets a script run commands as part of the current entry or read. */
+export class InnerCalls {
+  private readonly rows: Overlay
+  private readonly events: KeyEvents
+  /** Shared by all scripts of the entry or read. It is null until the first one runs. */
+  budget: Budget | null = null
+
+  constructor(rows: Overlay, events: KeyEvents) {
+    this.rows = rows
+    this.events = events
+  }
+
+  /** A command that throws changes nothing. `args` have been prepared. */
+  run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter): Reply {
+    const { rows, events } = this
+    const savepoint = command.access === 'write' ? rows.savepoint() : null
+    rows.meter = meter
+    try {
+      const reply = command.run(keyspace, args)
+      if (savepoint !== null) events.applied(command, args)
+      return reply
+    } catch (error) {
+      if (savepoint !== null) rows.rollBack(savepoint)
+      events.refused()
+      throw error
+    } finally {
+      rows.meter = null
+    }
+  }
+}

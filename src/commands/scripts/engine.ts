@@ -1,0 +1,203 @@
+/**
+ * Compiles and runs Redis scripts. The result of a run depends only on the script, its arguments, its budget and what its
+ * host returns, so a run can be repeated anywhere. The interpreter is loaded when the first script is compiled.
+ */
+import { LRUCache } from 'lru-cache'
+import { RoundhouseError } from '../../errors.ts'
+import { type Bytes, fromLatin1, toLatin1, toUtf8 } from '../../lib/bytes.ts'
+import { LimitExceeded, luaLimits } from '../../lua/budget.ts'
+import { luaTypes, registryIndex } from '../../lua/c-api.ts'
+import { type Lua, registry } from '../../lua/lua.ts'
+import { collectGarbage, createSandbox, type Sandbox } from '../../lua/sandbox.ts'
+import { seedRandom } from '../../lua/standard.ts'
+import type { Image } from '../../lua/vm.ts'
+import type { RedisValue } from '../redis/reply.ts'
+import { lineOf, pushTagged, ReplyReader } from './conversions.ts'
+import { type Run, redisLibrary, redisSetup, type ScriptHost, withRun } from './redis-library.ts'
+import type { ScriptSource } from './source.ts'
+
+export interface Program {
+  readonly sha: string
+  /** The script starts with `#!lua flags=no-writes`. */
+  readonly isReadOnly: boolean
+  /** The memory with the error handler and the compiled script on the stack. */
+  readonly image: Image
+  readonly compileSteps: number
+}
+
+/** The work that is left for the scripts of one entry or read. */
+export class Budget {
+  steps: number = luaLimits.stepsMax
+  /** The programs that have been paid for. Holding them here means that none is compiled twice. */
+  readonly programs = new Map<string, Program>()
+}
+
+/** The fixed cost of a run, most of which is clearing the memory. */
+const runSteps = 5_000
+export const programCacheBytes = 16 * 1024 * 1024
+const errorTextCharsMax = 64 * 1024
+
+let sandbox: Sandbox | null = null
+let programs: LRUCache<string, Program> | null = null
+
+function loaded(): Sandbox {
+  sandbox ??= createSandbox({
+    libraries: { redis: redisLibrary },
+    setup: redisSetup,
+    functions: [describeError],
+  })
+  return sandbox
+}
+
+/** Discards the interpreter and all compiled scripts. No result depends on them. */
+export function unloadEngine(): void {
+  sandbox = programs = null
+}
+
+/**
+ * Returns the compiled script. The budget pays for compiling even if the script was cached, because replicas cache
+ * different scripts. Throws SCRIPT_ERROR and SCRIPT_LIMIT.
+ */
+export function compile(source: ScriptSource, budget: Budget): Program {
+  const paid = budget.programs.get(source.digest)
+  if (paid !== undefined) return paid
+  if (budget.steps === 0) throw limitError(new LimitExceeded('steps'))
+  programs ??= new LRUCache({
+    maxSize: programCacheBytes,
+    sizeCalculation: ({ image }) => image.data.length + image.heap.length,
+  })
+  let program = programs.get(source.digest)
+  if (program === undefined) {
+    program = compileAnew(source, budget)
+    programs.set(source.digest, program)
+  }
+  budget.steps = Math.max(0, budget.steps - program.compileSteps)
+  budget.programs.set(source.digest, program)
+  return program
+}
+
+/** Compiling has a full budget of its own, so that its result can be cached. A failure is never cached, and is charged here. */
+function compileAnew({ sha, body }: ScriptSource, budget: Budget): Program {
+  const { isReadOnly, code } = splitShebang(body())
+  const { lua, image: base, state } = loaded()
+  const own = new Budget()
+  const spent = () => luaLimits.stepsMax - own.steps
+  try {
+    const image = lua.run(base, own, () => {
+      lua.state = state
+      lua.pushFunction(describeError)
+      if (!lua.load(code, '@user_script'))
+        rejectScript(`Error compiling script (new function): ${lua.text(-1)}`)
+      collectGarbage(lua)
+      return lua.capture()
+    })
+    return { sha, isReadOnly, image, compileSteps: spent() + (image.heap.length >> 1) }
+  } catch (error) {
+    budget.steps = Math.max(0, budget.steps - spent())
+    throw error instanceof LimitExceeded ? limitError(error) : error
+  }
+}
+
+const shebangFlags = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys']
+
+/** The line break stays in the code, so that line numbers are right. */
+function splitShebang(body: Bytes): { readonly isReadOnly: boolean; readonly code: Bytes } {
+  if (toLatin1(body.subarray(0, 2)) !== '#!') return { isReadOnly: false, code: body }
+  const end = body.indexOf(0x0a)
+  if (end === -1) rejectScript('Invalid script shebang')
+  const [engine, ...options] = toLatin1(body.subarray(0, end)).match(/[^ \t\r]+/g)!
+  if (engine !== '#!lua') rejectScript(`Unexpected engine in script shebang: ${engine}`)
+  const flags = options.flatMap(option => {
+    if (!option.startsWith('flags=')) rejectScript(`Unknown lua shebang option: ${option}`)
+    return option === 'flags=' ? [] : option.slice('flags='.length).split(',')
+  })
+  for (const flag of flags)
+    if (!shebangFlags.includes(flag)) rejectScript(`Unexpected flag in script shebang: ${flag}`)
+  return { isReadOnly: flags.includes('no-writes'), code: body.subarray(end) }
+}
+
+function rejectScript(message: string): never {
+  throw scriptError(`ERR ${lineOf(message)}`)
+}
+
+/** Converts the text of an error value to the error that a caller receives. */
+export function scriptError(text: string): RoundhouseError {
+  return new RoundhouseError('SCRIPT_ERROR', { text: toUtf8(fromLatin1(text.slice(0, errorTextCharsMax))) })
+}
+
+function limitError({ limit }: LimitExceeded): RoundhouseError {
+  return new RoundhouseError('SCRIPT_LIMIT', { limit })
+}
+
+export interface ScriptInput {
+  readonly keys: readonly Bytes[]
+  readonly args: readonly Bytes[]
+}
+
+/**
+ * Returns the script's reply. A script that fails returns a value of kind `error`, and its commands up to then count.
+ * Throws SCRIPT_LIMIT and whatever the host throws; the caller must then undo the commands.
+ */
+export function runScript(
+  program: Program,
+  input: ScriptInput,
+  host: ScriptHost,
+  budget: Budget,
+): RedisValue {
+  const { lua, state } = loaded()
+  const run: Run = { host, protocol: 2 }
+  seedRandom(() => host.seed())
+  const work = () => {
+    lua.state = state
+    lua.spend(runSteps)
+    lua.getItem(registryIndex, registry.globals)
+    setList(lua, 'KEYS', input.keys)
+    setList(lua, 'ARGV', input.args)
+    lua.pop()
+    const hasFailed = lua.c.lua_pcall(state, 0, 1, 1) !== 0
+    return hasFailed ? errorOnTop(lua, program.sha) : new ReplyReader(lua, run.protocol).read()
+  }
+  try {
+    return withRun(run, () => lua.run(program.image, budget, work))
+  } catch (error) {
+    throw error instanceof LimitExceeded ? limitError(error) : error
+  }
+}
+
+function setList(lua: Lua, name: string, items: readonly Bytes[]): void {
+  lua.pushTable(items.length)
+  for (let i = 0; i < items.length; i++) {
+    lua.pushString(items[i]!)
+    lua.setItem(i + 1)
+  }
+  lua.setField(name)
+}
+
+/** The error handler of a run. It returns a table with the message in `err` and the failing line in `position`. */
+function describeError(lua: Lua): number {
+  const raising = lua.frameAt(1)
+  const frame = raising?.source === '=[C]' ? lua.frameAt(2) : raising
+  let message = 'ERR unknown error'
+  if (lua.type(1) === luaTypes.boolean) message = `ERR ${lua.boolean(1)}`
+  else if (lua.type(1) !== luaTypes.table) message = `ERR ${lua.isText(1) ? lua.text(1) : lua.typeName(1)}`
+  else {
+    lua.getField('err')
+    if (lua.isText(-1)) message = lua.text(-1)
+  }
+  pushTagged(lua, 'err', message)
+  lua.pushText(frame === null ? '' : `, on ${frame.source}:${frame.line}`)
+  lua.setField('position')
+  return 1
+}
+
+function errorOnTop(lua: Lua, sha: string): RedisValue {
+  const field = (name: string) => {
+    const text =
+      lua.getField(name) === luaTypes.string ? lineOf(lua.text(-1).slice(0, errorTextCharsMax)) : ''
+    lua.pop()
+    return text
+  }
+  // Lua does not call the handler if the error occurs while it handles another.
+  if (lua.type(-1) !== luaTypes.table) throw new LimitExceeded('stack')
+  return { kind: 'error', text: `${field('err')} script: ${sha}${field('position')}.` }
+}

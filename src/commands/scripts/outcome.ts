@@ -1,0 +1,89 @@
+/** The replies of SCRIPT.RUN. The caller's node interprets them; clients never see them. */
+import { assert } from '../../lib/assert.ts'
+import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import type { Reply } from '../command.ts'
+import type { RedisValue } from '../redis/reply.ts'
+import type { Message } from './calls.ts'
+import type { ScriptNeed } from './grants.ts'
+
+/** The script ran to its end or to an error, and its writes were applied. */
+export interface Finished {
+  readonly value: RedisValue
+  /** The shard did not have the script before. */
+  readonly isNew: boolean
+  /**
+   * The call whose entry ran the script. A client's retry gets the same outcome from the session, but is another call and
+   * must not publish the messages again.
+   */
+  readonly caller: number
+  readonly messages: readonly Message[]
+  readonly denied: ScriptNeed | null
+}
+
+/** The entry changed nothing and is not stored in the session, so the node can try again in another way. */
+export type Detour =
+  /** The shard lacks the script. */
+  | { readonly kind: 'script' }
+  /** The grants do not say whether this is allowed. */
+  | { readonly kind: 'right'; readonly need: ScriptNeed }
+  /** The script used a key of another shard, or all keys. */
+  | { readonly kind: 'across' }
+  /** Like `across`, but the script had seen no data, time or random number. Wherever it runs, it starts with this key. */
+  | { readonly kind: 'moved'; readonly key: Bytes }
+
+const bulk = (value: Bytes): RedisValue => ({ kind: 'bulk', value })
+const integer = (value: number): RedisValue => ({ kind: 'integer', value })
+const bytesOf = (value: RedisValue | undefined) => (value?.kind === 'bulk' ? value.value : emptyBytes)
+const numberOf = (value: RedisValue | undefined) => (value?.kind === 'integer' ? Number(value.value) : 0)
+const needBytes = ({ action, name }: ScriptNeed) => fromLatin1(`${action} ${name}`)
+
+function needIn(bytes: Bytes): ScriptNeed {
+  const text = toLatin1(bytes)
+  const space = text.indexOf(' ')
+  return { action: text.slice(0, space) as ScriptNeed['action'], name: text.slice(space + 1) }
+}
+
+/** An array: the value and, unless all are empty, `isNew`, `caller`, `denied` and three items for each message. */
+export function finishedReply({ value, isNew, caller, messages, denied }: Finished): Reply {
+  const items = [value]
+  if (isNew || messages.length > 0 || denied !== null)
+    items.push(
+      integer(Number(isNew)),
+      integer(caller),
+      bulk(denied === null ? emptyBytes : needBytes(denied)),
+    )
+  for (const { channel, message, isSharded } of messages)
+    items.push(bulk(channel), bulk(message), integer(Number(isSharded)))
+  return { kind: 'nested', value: { kind: 'array', items } }
+}
+
+export function finishedIn(reply: Reply): Finished {
+  assert(reply.kind === 'nested' && reply.value.kind === 'array', 'a script has an outcome')
+  const { items } = reply.value
+  const messages: Message[] = []
+  for (let at = 4; at < items.length; at += 3)
+    messages.push({
+      channel: bytesOf(items[at]),
+      message: bytesOf(items[at + 1]),
+      isSharded: numberOf(items[at + 2]) === 1,
+    })
+  const denied = bytesOf(items[3]).length === 0 ? null : needIn(bytesOf(items[3]))
+  return { value: items[0]!, isNew: numberOf(items[1]) === 1, caller: numberOf(items[2]), messages, denied }
+}
+
+/** No scan produces this cursor. */
+const detourMark = 'detour'
+
+export function detourReply(detour: Detour): Reply {
+  const value =
+    detour.kind === 'right' ? needBytes(detour.need) : detour.kind === 'moved' ? detour.key : emptyBytes
+  return { kind: 'list', items: [{ key: fromLatin1(detour.kind), value }], cursor: fromLatin1(detourMark) }
+}
+
+export function detourIn(reply: Reply): Detour | null {
+  if (reply.kind !== 'list' || reply.cursor === undefined || toLatin1(reply.cursor) !== detourMark)
+    return null
+  const { key, value = emptyBytes } = reply.items[0]!
+  const kind = toLatin1(key!) as Detour['kind']
+  return kind === 'right' ? { kind, need: needIn(value) } : kind === 'moved' ? { kind, key: value } : { kind }
+}

@@ -1,0 +1,127 @@
+/** Runs a script's commands in the shard that applies its entry. */
+
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
+import type { RoundhouseError } from '../../errors.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { RowMeter } from '../../keyspace/rows/overlay.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { costs } from '../../lua/budget.ts'
+import type { Command, Plan, Reply } from '../command.ts'
+import { type InnerCalls, Withdrawal } from '../machine/inner-calls.ts'
+import type { CommandTable } from '../machine/machine.ts'
+import { keysOf } from '../shared/scatter.ts'
+import { isRejection } from '../transactions/piece.ts'
+import type { Backend } from './calls.ts'
+import { deciderOf, type ScriptNeed } from './grants.ts'
+import { type Detour, detourReply } from './outcome.ts'
+import type { Meter } from './redis-library.ts'
+import type { ScriptRequest } from './request.ts'
+
+/** The command table and its validation. They are passed in, because the table contains the script commands. */
+export interface Commands {
+  readonly table: () => CommandTable
+  /** Throws RoundhouseError if the call is invalid. Its keys are known to be in one shard. */
+  readonly check: (command: Command, args: readonly Bytes[]) => void
+}
+
+/**
+ * In steps (lua/budget.ts). The number of rows that a command touches decides where a script runs out of its budget, so
+ * it is part of the feature level. A written byte stays in memory until the entry ends.
+ */
+const rowCosts = { read: 150, range: 1_000, write: 400, writtenByte: 2, scanned: 4 } as const
+
+export function takeDetour(detour: Detour): never {
+  throw new Withdrawal(detourReply(detour))
+}
+
+export class ShardBackend implements Backend, RowMeter {
+  readonly table: CommandTable
+  readonly level: number
+  readonly database: number
+  readonly may: Backend['may']
+  private readonly keyspace: Keyspace
+  private readonly inner: InnerCalls
+  private readonly commands: Commands
+  private readonly shardCount: number
+  private readonly shard: number
+  private meter: Meter | null = null
+  /** True until the script sees something that could differ in another attempt. */
+  private isPure = true
+
+  constructor(keyspace: Keyspace, inner: InnerCalls, commands: Commands, request: ScriptRequest) {
+    this.keyspace = keyspace
+    this.inner = inner
+    this.commands = commands
+    this.table = commands.table()
+    this.level = keyspace.level
+    this.database = keyspace.database
+    this.shardCount = keyspace.database === 0 ? request.shardCount : 1
+    this.shard = this.shardOf(request.routingKey)
+    const decide = request.grants === null ? null : deciderOf(request.grants)
+    this.may = decide && ((need: ScriptNeed) => decide(need) ?? takeDetour({ kind: 'right', need }))
+  }
+
+  nowMs(): number {
+    this.isPure = false
+    return this.keyspace.nowMs
+  }
+
+  seed(): number {
+    this.isPure = false
+    return this.keyspace.random.below(2 ** 32)
+  }
+
+  run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {
+    this.meter = meter
+    try {
+      this.commands.check(command, args)
+      if (this.shardCount > 1) this.checkShard(command, args)
+      if (command.keys !== 'none') this.isPure = false
+      if (command.plan === undefined) return this.runHere(command, args)
+      return this.follow(command, command.plan(args, this.shardCount, this.keyspace.random))
+    } catch (error) {
+      if (!isRejection(error)) throw error
+      return error
+    }
+  }
+
+  private shardOf(key: Bytes): number {
+    return this.shardCount === 1 ? 0 : shardOfSlot(slotOf(key), this.shardCount)
+  }
+
+  private checkShard(command: Command, args: readonly Bytes[]): void {
+    if (command.keys === 'every-shard') takeDetour({ kind: 'across' })
+    const keys = keysOf(command, args)
+    if (keys.every(key => this.shardOf(key) === this.shard)) return
+    takeDetour(this.isPure ? { kind: 'moved', key: keys[0]! } : { kind: 'across' })
+  }
+
+  private follow(command: Command, plan: Plan): Reply {
+    let step: Plan | Reply = plan
+    while ('ask' in step) {
+      if (step.ask.some(({ shard }) => shard !== this.shard)) takeDetour({ kind: 'across' })
+      step = step.next(
+        step.ask.map(part => this.runHere(this.table.get(part.command ?? command.name)!, part.args)),
+      )
+    }
+    return step
+  }
+
+  private runHere(command: Command, given: readonly Bytes[]): Reply {
+    const { keyspace } = this
+    const args = command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random }) ?? given
+    return this.inner.run(keyspace, command, args, this)
+  }
+
+  read(bytes: number): void {
+    this.meter!.spend(rowCosts.read + Math.floor(bytes / costs.copiedBytesPerStep))
+  }
+
+  write(bytes: number): void {
+    this.meter!.spend(rowCosts.write + rowCosts.writtenByte * bytes)
+  }
+
+  scan(rows: number): void {
+    this.meter!.spend(rowCosts.range + rowCosts.scanned * rows)
+  }
+}

@@ -1,0 +1,204 @@
+/**
+ * Rewrites the interpreter's WebAssembly module so that a run is bounded and has the same result on every machine. The
+ * checks are below Lua, so they also cover C functions such as pattern matching, and `pcall` cannot catch them.
+ *
+ * - Each function call and each loop iteration subtracts one from the exported global `steps`, and traps below zero.
+ *   Code without calls or loops is finite, so this bounds the running time.
+ * - Each call adds one to the exported global `depth`, and traps above `depthMax`. The host's stack, whose size and
+ *   frames vary, therefore never overflows first. The C stack in linear memory traps below `stackEnd`.
+ * - Arithmetic always yields the same NaN. WebAssembly leaves its sign to the processor, and `tostring` would show it.
+ *
+ * The input is one known file (vm.ts checks its hash), so this is not a general or validating parser.
+ * See https://webassembly.github.io/spec/core/binary/ for the format.
+ */
+import { assert } from '../lib/assert.ts'
+import { ByteWriter } from '../lib/byte-writer.ts'
+import type { Bytes } from '../lib/bytes.ts'
+import { leb128, nameBytes } from './webassembly.ts'
+
+export interface Bounds {
+  readonly initialPages: number
+  readonly depthMax: number
+  /** The lowest address of the C stack, which grows downward. */
+  readonly stackEnd: number
+}
+
+const sections = { type: 1, function: 3, memory: 5, global: 6, export: 7, code: 10 } as const
+const op = {
+  unreachable: 0x00,
+  block: 0x02,
+  loop: 0x03,
+  if: 0x04,
+  end: 0x0b,
+  br: 0x0c,
+  brTable: 0x0e,
+  return: 0x0f,
+  select: 0x1b,
+  globalGet: 0x23,
+  globalSet: 0x24,
+  i32Const: 0x41,
+  f64Const: 0x44,
+  i32LtS: 0x48,
+  i32GtS: 0x4a,
+  f64Eq: 0x61,
+  i32Add: 0x6a,
+  i32Sub: 0x6b,
+} as const
+const types = { none: 0x40, f64: 0x7c, i32: 0x7f } as const
+
+/** The module has four globals, of which the first is the C stack pointer. The others here are appended. */
+const globals = { stackPointer: 0, steps: 4, depth: 5, float: 6 } as const
+/** The NaN of x86 processors, which prints as `-nan`. */
+const nanBytes = [0, 0, 0, 0, 0, 0, 0xf8, 0xff]
+
+const get = (global: number) => [op.globalGet, global]
+const set = (global: number) => [op.globalSet, global]
+const change = (global: number, operation: number) => [
+  ...get(global),
+  op.i32Const,
+  1,
+  operation,
+  ...set(global),
+]
+const trapIf = (global: number, comparison: number, bound: number) => [
+  ...[...get(global), op.i32Const, ...leb128(bound), comparison],
+  ...[op.if, types.none, op.unreachable, op.end],
+]
+
+function patchesFor({ depthMax, stackEnd }: Bounds) {
+  const step = [...change(globals.steps, op.i32Sub), ...trapIf(globals.steps, op.i32LtS, 0)]
+  const { depth, float, stackPointer } = globals
+  return {
+    step: Uint8Array.from(step),
+    enter: Uint8Array.from([...step, ...change(depth, op.i32Add), ...trapIf(depth, op.i32GtS, depthMax)]),
+    leave: Uint8Array.from([...change(depth, op.i32Sub), op.end]),
+    checkStack: Uint8Array.from(trapIf(stackPointer, op.i32LtS, stackEnd)),
+    fixNan: Uint8Array.from([
+      ...[...set(float), ...get(float), op.f64Const, ...nanBytes],
+      ...[...get(float), ...get(float), op.f64Eq, op.select],
+    ]),
+  }
+}
+
+class Cursor {
+  readonly bytes: Bytes
+  at = 0
+
+  constructor(bytes: Bytes) {
+    this.bytes = bytes
+  }
+
+  byte(): number {
+    return this.bytes[this.at++]!
+  }
+
+  number(): number {
+    const byte = this.byte()
+    return byte < 0x80 ? byte : (byte & 0x7f) + 0x80 * this.number()
+  }
+
+  sized(): Bytes {
+    const length = this.number()
+    this.at += length
+    return this.bytes.subarray(this.at - length, this.at)
+  }
+
+  vector<Item>(read: () => Item): Item[] {
+    return Array.from({ length: this.number() }, read)
+  }
+}
+
+export function instrument(module: Bytes, bounds: Bounds): Bytes {
+  const output = new ByteWriter(2 * module.length)
+  output.raw(module.subarray(0, 8))
+  const input = new Cursor(module.subarray(8))
+  let resultOfType: number[] = []
+  let resultOfFunction: number[] = []
+  while (input.at < input.bytes.length) {
+    const id = input.byte()
+    const section = new Cursor(input.sized())
+    let bytes = section.bytes
+    if (id === sections.type) resultOfType = section.vector(() => resultOf(section))
+    else if (id === sections.function)
+      resultOfFunction = section.vector(() => resultOfType[section.number()]!)
+    else if (id === sections.memory) bytes = Uint8Array.from([1, 0, ...leb128(bounds.initialPages)])
+    else if (id === sections.global) {
+      assert(bytes[0] === globals.steps, 'the Lua module has four globals')
+      const counter = [types.i32, 1, op.i32Const, 0, op.end]
+      bytes = extended(section, [counter, counter, [types.f64, 1, op.f64Const, ...nanBytes, op.end]])
+    } else if (id === sections.export) {
+      const exported = (['steps', 'depth'] as const).map(name => [...nameBytes(name), 3, globals[name]])
+      bytes = extended(section, exported)
+    } else if (id === sections.code) bytes = instrumentCode(section, resultOfFunction, bounds)
+    output.byte(id)
+    output.sized(bytes)
+  }
+  return output.finish()
+}
+
+/** Reads a function type and returns its result as a block type. */
+function resultOf(section: Cursor): number {
+  section.byte()
+  section.sized()
+  return section.sized()[0] ?? types.none
+}
+
+function extended(section: Cursor, items: readonly number[][]): Bytes {
+  const count = section.number() + items.length
+  return Uint8Array.from([...leb128(count), ...section.bytes.subarray(section.at), ...items.flat()])
+}
+
+function instrumentCode(section: Cursor, results: readonly number[], bounds: Bounds): Bytes {
+  const patches = patchesFor(bounds)
+  const output = new ByteWriter(2 * section.bytes.length)
+  output.varint(section.number())
+  for (const result of results) output.sized(instrumentFunction(new Cursor(section.sized()), result, patches))
+  return output.finish()
+}
+
+/** The body becomes a block, and `return` becomes a branch out of it, so that every exit passes through `leave`. */
+function instrumentFunction(body: Cursor, result: number, patches: ReturnType<typeof patchesFor>): Bytes {
+  const output = new ByteWriter(2 * body.bytes.length)
+  let copied = 0
+  const insert = (patch: Bytes, until = body.at) => {
+    output.raw(body.bytes.subarray(copied, until))
+    output.raw(patch)
+    copied = body.at
+  }
+  body.vector(() => [body.number(), body.byte()])
+  insert(patches.enter)
+  insert(Uint8Array.of(op.block, result))
+  for (let nesting = 0; nesting >= 0; ) {
+    const code = body.byte()
+    const operand = body.bytes[body.at]
+    skipOperands(body, code)
+    if (code === op.block || code === op.loop || code === op.if) nesting++
+    else if (code === op.end) nesting--
+    if (code === op.loop) insert(patches.step)
+    else if (code === op.return) insert(Uint8Array.of(op.br, ...leb128(nesting)), body.at - 1)
+    else if (code === op.globalSet && operand === globals.stackPointer) insert(patches.checkStack)
+    else if (mayYieldNan(code)) insert(patches.fixNan)
+  }
+  insert(patches.leave)
+  return output.finish()
+}
+
+/** f64.ceil to f64.max, and f64.promote_f32. The other instructions keep a NaN's bits or change them predictably. */
+function mayYieldNan(code: number): boolean {
+  return (code >= 0x9b && code <= 0xa5) || code === 0xbb
+}
+
+function skipOperands(body: Cursor, code: number): void {
+  const isIn = (first: number, last: number) => code >= first && code <= last
+  if (isIn(0x45, 0xc4) || [0x00, 0x01, 0x05, op.end, op.return, 0x1a, op.select].includes(code)) return
+  if (code === op.brTable) for (let labels = body.number(); labels >= 0; labels--) body.number()
+  else if (code === 0x43 || code === op.f64Const) body.at += code === op.f64Const ? 8 : 4
+  else {
+    // Indirect calls, loads and stores have two operands. Bulk memory instructions would escape the count of steps.
+    const hasTwo = code === 0x11 || isIn(0x28, 0x3e)
+    const hasOne = isIn(0x02, 0x04) || isIn(0x0c, 0x10) || isIn(0x20, 0x24) || isIn(0x3f, 0x42)
+    assert(hasOne || hasTwo, () => `unexpected instruction ${code} in the Lua module`)
+    body.number()
+    if (hasTwo) body.number()
+  }
+}

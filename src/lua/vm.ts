@@ -1,0 +1,225 @@
+/**
+ * The Lua 5.1 interpreter, compiled to WebAssembly. It has no access to the host other than the functions that it is given.
+ *
+ * Invariant: every run starts by overwriting all of the memory with an image. A run therefore depends only on the image
+ * and its inputs, including addresses, table order and garbage collection, and even if it exploits a bug in the
+ * interpreter. It leaves nothing behind for the next run, so it can be abandoned at any point by throwing through it.
+ *
+ * ```
+ *  0 static data | 32 KiB scratch space for the host | 40 KiB C stack | 128 KiB heap, up to the program break | zeros
+ * ```
+ */
+import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { assert } from '../lib/assert.ts'
+import type { Bytes } from '../lib/bytes.ts'
+import { costs, LimitExceeded, luaLimits } from './budget.ts'
+import type { CApi, Pointer } from './c-api.ts'
+import { instrument } from './instrument.ts'
+import { pageBytes, tableFunctions, type WasmFunction, type WasmModule, wasm } from './webassembly.ts'
+
+/** The interpreter is part of the state machine. Another build needs a feature level, and this one must stay for replay. */
+const interpreter = {
+  file: 'wasmoon-lua5.1/dist/liblua5.1.wasm',
+  sha256: 'cba969b97e8a319eba8996b5df488aed5cdd22a56f2de53b42598e474014e610',
+  /** Where the build puts its heap, after a 4 MiB stack that would be too slow to clear for every run. */
+  heapStart: 4_224_576,
+} as const
+
+export const scratch = { start: 32 * 1024, bytes: 8 * 1024 } as const
+const stackEnd = scratch.start + scratch.bytes
+const heapStart = 128 * 1024
+/** Enough for the scripts of common libraries. Clearing it is the fixed cost of a run. */
+const initialPages = 6
+/** Reading the global is slow, so the host's charges are collected up to this amount. */
+const owedStepsMax = 8_192
+
+/** The contents of the memory between runs. The rest of it is zero. */
+export interface Image {
+  readonly data: Bytes
+  readonly heap: Bytes
+}
+
+/** Emscripten implements `longjmp`, and so Lua's errors, by throwing to the nearest `invoke_vii`. */
+const longJump = Symbol('longjmp')
+
+export class Vm {
+  /** These three are replaced when the memory grows or a run starts. */
+  c!: CApi
+  bytes!: Bytes
+  words!: Uint32Array
+  /** The Lua thread whose function is running. */
+  state: Pointer = 0
+  /** The table index of the first host function. */
+  readonly firstHostFunction: number
+  /** The state before any code has run. */
+  readonly blank: Image
+  private readonly module: WasmModule
+  private readonly imports: Record<string, Record<string, unknown>> = {}
+  private readonly hostFunctions: readonly WasmFunction[]
+  private functions: WasmFunction[] = []
+  /** The index in `words` of the C library's program break. */
+  private readonly breakIndex: number
+  private owedSteps = 0
+  private isRunning = false
+
+  constructor(hostFunctions: readonly WasmFunction[]) {
+    const bounds = { initialPages, depthMax: luaLimits.depthMax, stackEnd }
+    this.module = new wasm.Module(instrument(readInterpreter(), bounds))
+    this.hostFunctions = tableFunctions(hostFunctions)
+    this.bindImports()
+    this.firstHostFunction = this.instantiate()
+    this.breakIndex = this.words.indexOf(interpreter.heapStart)
+    assert(this.breakIndex > 0, 'the Lua module has a program break')
+    this.words[this.breakIndex] = heapStart
+    this.blank = this.capture()
+  }
+
+  /** The environment is empty. The imports for files and clocks belong to libraries that scripts cannot reach. */
+  private bindImports(): void {
+    const provided: Record<string, unknown> = {
+      invoke_vii: (index: number, first: number, second: number) => this.protect(index, first, second),
+      _emscripten_throw_longjmp: () => {
+        throw longJump
+      },
+      emscripten_memcpy_js: (to: Pointer, from: Pointer, length: number) => {
+        this.spendOnCopy(length >>> 0)
+        this.bytes.copyWithin(to, from, from + length)
+      },
+      environ_sizes_get: (count: Pointer, bytes: Pointer) => {
+        this.words[count >> 2] = this.words[bytes >> 2] = 0
+        return 0
+      },
+      environ_get: () => 0,
+      emscripten_resize_heap: (bytes: number) => this.grow(bytes >>> 0),
+    }
+    for (const { module, name } of wasm.Module.imports(this.module)) {
+      this.imports[module] ??= {}
+      this.imports[module][name] = provided[name] ?? fault
+    }
+  }
+
+  private instantiate(): number {
+    this.c = new wasm.Instance(this.module, this.imports).exports as CApi
+    this.functions = []
+    this.refreshViews()
+    const table = this.c.__indirect_function_table
+    const first = table.grow(this.hostFunctions.length)
+    for (const [i, each] of this.hostFunctions.entries()) table.set(first + i, each)
+    return first
+  }
+
+  private refreshViews(): void {
+    this.bytes = new Uint8Array(this.c.memory.buffer)
+    this.words = new Uint32Array(this.c.memory.buffer)
+  }
+
+  /** Returns the C function that a function pointer refers to. */
+  functionAt(index: number): WasmFunction {
+    this.functions[index] ??= this.c.__indirect_function_table.get(index)
+    return this.functions[index]
+  }
+
+  private protect(index: number, first: number, second: number): void {
+    const { c, state } = this
+    const stackTop = c.stackSave()
+    const depth = c.depth.value
+    try {
+      this.functionAt(index)(first, second)
+    } catch (error) {
+      if (error !== longJump) throw error
+      this.spend(costs.unwind + costs.unwoundFrame * (c.depth.value - depth))
+      c.depth.value = depth
+      c.stackRestore(stackTop)
+      c.setThrew(1, 0)
+      this.state = state
+    }
+  }
+
+  /** An allocation never fails inside Lua, where `pcall` could catch the failure. */
+  private grow(bytesWanted: number): number {
+    if (bytesWanted > luaLimits.memoryBytesMax) throw new LimitExceeded('memory')
+    const before = this.bytes.length
+    const bytes = Math.min(luaLimits.memoryBytesMax, Math.max(bytesWanted, 2 * before))
+    this.c.memory.grow(Math.ceil((bytes - before) / pageBytes))
+    this.refreshViews()
+    this.spend(costs.instance)
+    this.spendOnCopy(bytesWanted - before)
+    return 1
+  }
+
+  /** Charges the run for work outside the interpreter. Throws LimitExceeded. */
+  spend(steps: number): void {
+    this.owedSteps += steps
+    if (this.owedSteps > owedStepsMax) this.settle()
+  }
+
+  spendOnCopy(bytes: number): void {
+    this.spend(Math.floor(bytes / costs.copiedBytesPerStep))
+  }
+
+  private settle(): void {
+    const left = this.c.steps.value - this.owedSteps
+    this.owedSteps = 0
+    this.c.steps.value = Math.max(left, -1)
+    if (left < 0) throw new LimitExceeded('steps')
+  }
+
+  /** Runs `work` on the image and subtracts its steps from the budget. Throws LimitExceeded and whatever `work` throws. */
+  run<Result>(image: Image, budget: { steps: number }, work: () => Result): Result {
+    assert(!this.isRunning, 'Lua runs do not nest')
+    this.isRunning = true
+    const { c } = this
+    try {
+      c.steps.value = budget.steps
+      c.depth.value = this.owedSteps = 0
+      c.stackRestore(heapStart)
+      this.restore(image)
+      const result = work()
+      this.settle()
+      return result
+    } catch (error) {
+      if (!(error instanceof wasm.RuntimeError)) throw error
+      // Any other trap is an overflow of a stack, or an access outside the memory by a corrupted interpreter.
+      throw new LimitExceeded(c.steps.value < 0 ? 'steps' : 'stack')
+    } finally {
+      budget.steps = Math.max(0, c.steps.value - this.owedSteps)
+      this.isRunning = false
+      // Memory cannot shrink, and its size is visible to the next run.
+      if (this.bytes.length > initialPages * pageBytes) this.instantiate()
+    }
+  }
+
+  private restore({ data, heap }: Image): void {
+    const heapEnd = heapStart + heap.length
+    if (heapEnd > this.bytes.length) this.grow(heapEnd)
+    this.spendOnCopy(heap.length)
+    const { bytes } = this
+    bytes.set(data)
+    bytes.fill(0, data.length, heapStart)
+    bytes.set(heap, heapStart)
+    bytes.fill(0, heapEnd)
+  }
+
+  /** No C function may be running. */
+  capture(): Image {
+    const { bytes, words } = this
+    return { data: bytes.slice(0, scratch.start), heap: bytes.slice(heapStart, words[this.breakIndex]) }
+  }
+}
+
+/** Ends a run in which the interpreter did something that only corrupted memory explains. */
+export function fault(): never {
+  throw new LimitExceeded('stack')
+}
+
+function readInterpreter(): Bytes {
+  const path = createRequire(import.meta.url).resolve(interpreter.file)
+  const bytes = readFileSync(path)
+  assert(
+    createHash('sha256').update(bytes).digest('hex') === interpreter.sha256,
+    `${path} is not the Lua interpreter of this release: reinstall the dependencies`,
+  )
+  return bytes
+}

@@ -1,0 +1,12 @@
+import type { Grant, Grants, ScriptNeed } from '../../commands/scripts/grants.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+
+/** The access rules of a script's caller, in the call's database. */
+export interface ScriptAccess {
+  /** The grants for a first attempt with these declared keys. */
+  grants(keys: readonly Bytes[]): Grants
+  /** Decides what incomplete grants left open. */
+  decide(need: ScriptNeed): Grant
+  /** Reports that a command of the script was denied. */
+  onDenied(need: ScriptNeed): void
+}
