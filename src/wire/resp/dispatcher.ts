@@ -7,6 +7,9 @@ import type { Command, Reply } from '../../commands/command.ts'
 import { redisCommand } from '../../commands/redis/call.ts'
 import { redisError, unknownCommandError } from '../../commands/redis/error.ts'
 import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
+import { operationsOf } from '../../commands/server/atomic.ts'
+import { exec } from '../../commands/server/exec.ts'
+import { checkOneSlot } from '../../commands/shared/one-slot.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import { hasCode, isError } from '../../errors.ts'
@@ -141,6 +144,7 @@ export class Dispatcher {
     shards?: ReadonlySet<number>,
   ): Promise<Reply> {
     const { messageTimeoutMs } = this.options
+    if (conversation.mode === 'cluster' && name === exec.name) checkTransactionSlots(args)
     const sequence = access === 'read' ? null : this.takeSequence()
     const noteRevision = conversation.tracking?.calling(name)
     try {
@@ -203,6 +207,12 @@ export class Dispatcher {
     this.options.onUnexpected(error)
     return 'ERR internal error: this node logged the cause'
   }
+}
+
+/** As in Redis Cluster, all keys of a transaction must be in one slot. Throws CROSS_SHARD. */
+function checkTransactionSlots(args: readonly Bytes[]): void {
+  const keys = operationsOf(args).flatMap(each => keysOf(commands.get(each.command)!, each.args))
+  for (const key of keys) checkOneSlot(keys[0]!, key)
 }
 
 /** A subscribed RESP2 client expects the reply to PING in the form of a message. */

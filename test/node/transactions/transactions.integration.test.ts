@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { after, afterEach, before, describe, it, mock } from 'node:test'
 import { sessionId } from '../../../src/api/sessions.ts'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { connect } from '../../../src/client/entry.ts'
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
@@ -20,6 +24,15 @@ import { until } from '../../wire/grpc/harness.ts'
 
 const shardCount = 4
 const defaults = { ...transactionLimits }
+const home = mkdtempSync(join(tmpdir(), 'roundhouse-transactions-'))
+const files = {
+  users_file: `limited${lineFor('', 'password')}`,
+  acl_policy_file: [
+    ...['read', 'write', 'admin', 'produce', 'consume'].map(action => `p, anonymous, *, ${action}`),
+    ...['read', 'write'].map(action => `p, limited, key:key*, ${action}`),
+  ].join('\n'),
+  peer_secret_file: 'a secret that only nodes know',
+}
 let cluster: Cluster
 const opened: RedisConnection[] = []
 let names = 0
@@ -75,7 +88,9 @@ const total = (name: string) => nodes().reduce((sum, node) => sum + node.stats()
 before(async () => {
   // The test cluster does not expose its nodes.
   const start = mock.method(Node.prototype, 'start')
-  cluster = await startCluster({ nodes: 3, shardCount, settings: { message_timeout: '20s' } })
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(home, name), text)
+  const paths = Object.fromEntries(Object.keys(files).map(name => [name, join(home, name)]))
+  cluster = await startCluster({ nodes: 3, shardCount, settings: { ...paths, message_timeout: '20s' } })
   started.push(...start.mock.calls.map(call => call.this as Node))
   start.mock.restore()
   // The last node runs its trials at the leaders, like a node of a larger cluster that has no replica.
@@ -88,7 +103,10 @@ afterEach(async () => {
   Object.assign(transactionLimits, defaults)
   for (const connection of opened.splice(0)) connection.close()
 })
-after(() => cluster.stop())
+after(async () => {
+  await cluster.stop()
+  rmSync(home, { recursive: true, force: true })
+})
 
 describe('transactions across shards', () => {
   it('runs MULTI over any keys, in which each command fails on its own', async () => {
@@ -114,6 +132,22 @@ describe('transactions across shards', () => {
         await send(`WATCH ${watched}`)
         assert.notEqual(await run(), null)
       }
+  })
+
+  it('checks the rights on all keys before anything is prepared', async () => {
+    const [a, b] = keysInAll()
+    const send = await open()
+    await send(`AUTH limited password; MSET ${a} 1 ${b} 1`)
+    await until('no locks remain', () => total('transactions_prepared') === 0)
+    const { coordinator } = nodeOf(0).router.transactions
+    const stages: Stage[] = []
+    coordinator.onStage = stage => void stages.push(stage)
+    const replies = [
+      await multi(send, `INCR ${a}; INCR ${b}; SET secret 1`),
+      ...(await send(`MSET ${a} 2 ${b} 2 secret 2; RENAME ${a} secret; COPY secret ${b}; MGET ${a} secret`)),
+    ]
+    for (const reply of replies) assert.match(String(reply), /^-NOPERM/)
+    assert.deepEqual([stages, await send(`MGET ${a} ${b}`)], [[], [['1', '1']]])
   })
 
   it('applies all of ATOMIC or nothing', async () => {

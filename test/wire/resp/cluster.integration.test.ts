@@ -67,6 +67,20 @@ describe('Redis clients of three nodes', () => {
     }
   })
 
+  it('get CROSSSLOT for a transaction over several slots, but only on the cluster port', async () => {
+    const lines = ['MULTI', 'SET a{3} 1', 'SET a{b} 1', 'DEL a{3} a{b}', 'EXEC']
+    const run = async (node: RedisConnection, sent: string[]) =>
+      (await Promise.all(sent.map(line => call(node, line)))).at(-1)
+    assert.deepEqual(await run(all[0], lines), ['OK', 'OK', 2])
+    const nodes = await Promise.all(clusterPorts.map(open))
+    // The two slots are in one shard, so one node accepts both commands.
+    await until('the leader rejects EXEC', async () => {
+      const replies = await Promise.all(nodes.map(node => run(node, lines.toSpliced(3, 1))))
+      assert.ok(!replies.some(Array.isArray))
+      return replies.some(reply => String(reply).startsWith('-CROSSSLOT'))
+    })
+  })
+
   it('see each key on exactly one cluster port', async () => {
     const nodes = await Promise.all(clusterPorts.map(open))
     const each = (line: string) => Promise.all(nodes.map(node => call(node, line)))
