@@ -241,7 +241,6 @@ export class Node implements Service, PeerService {
       level: () => this.controller.metadata?.level ?? 1,
       log,
     })
-    this.copies = new ShardCopies(context)
     this.view = new ClusterView(host, this.controller, this.detector, clock, this.clusterClock)
     this.heartbeats = new Heartbeats({
       processGuard,
@@ -262,6 +261,7 @@ export class Node implements Service, PeerService {
       hasQuorum: shard => this.view.hasQuorum(shard),
       catalog: (command, args) => this.fences.execute(command, args),
     })
+    this.copies = new ShardCopies(context, this.router.transactions.coordinator.admission)
     this.streams = new Streams({ ...context, router: this.router })
     this.fences = new Fences({
       ...context,

@@ -56,8 +56,11 @@ export type DigestResponse =
   /** The node did not respond. */
   | { readonly state: 'silent' }
 
-/** The steps of a backup barrier: checkpoint in advance, hold new calls, propose the marker entries, resume. */
-const cutSteps = ['prepare', 'hold', 'mark', 'release'] as const
+/**
+ * The steps of a backup barrier: checkpoint in advance, pause new transactions, wait for the prepared ones, hold new calls,
+ * propose the marker entries, resume.
+ */
+const cutSteps = ['prepare', 'pause', 'drain', 'hold', 'mark', 'release'] as const
 export type CutStep = (typeof cutSteps)[number]
 
 export interface LedCut extends ShardCut {

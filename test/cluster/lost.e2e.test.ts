@@ -2,12 +2,14 @@ import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { describe, it } from 'node:test'
+import { connect } from '../../src/client/entry.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { Load, textOf } from '../lib/cluster-load.ts'
 import { programPath } from '../lib/cluster-program.ts'
 
 const soon = () => Date.now() + 20_000
 const patienceMs = 90_000
+const accounts = Array.from({ length: 24 }, (_, i) => `account:${i}`)
 
 /** Runs a subcommand and returns its exit code and output. */
 async function cli(...args: readonly string[]): Promise<{ code: number | null; text: string }> {
@@ -112,7 +114,23 @@ describe('a three-node cluster', () => {
         await session.write(cluster.anyNode, { command: 'SET', key: `left${i}`, args: [`v${i}`] }, soon())
       await cluster.settled()
       const others = cluster.awake.filter(node => node !== one)
+      // The nodes die with transactions across shards at all stages.
+      const addresses = cluster.awake.map(node => node.address)
+      const teller = await connect({ addresses })
+      let transfers = 0
+      const load = accounts.map(async (from, i) => {
+        const to = accounts[(i + 1) % accounts.length]!
+        for (; ; transfers++)
+          await teller.atomic([
+            ['DECR', from],
+            ['INCR', to],
+          ])
+      })
+      const ended = Promise.allSettled(load)
+      await eventually('transfers succeed', patienceMs, async () => transfers > accounts.length)
       await Promise.all(cluster.awake.map(node => node.kill()))
+      await teller.destroy()
+      await ended
       for (const node of others) rmSync(node.dataDir, { recursive: true })
 
       const usage = await cli('recover', '--data-dir', one.dataDir)
@@ -140,6 +158,14 @@ describe('a three-node cluster', () => {
         assert.equal(textOf(found), `v${i}`)
       }
       await session.write(() => one.address, { command: 'SET', key: 'after', args: ['all'] }, soon())
+      // A transfer may have lost its entry in one shard, but no lock remains, and new transactions work.
+      const survivor = await connect({ addresses: one.address, timeout: 20_000 })
+      try {
+        await survivor.mset(Object.fromEntries(accounts.map(account => [account, 7])))
+        for (const account of accounts) assert.equal(await survivor.incr(account), 8)
+      } finally {
+        await survivor.destroy()
+      }
       for (const node of others) {
         await eventually(`${node.id} is given up`, patienceMs, async () => {
           await client.replace(one.address, node.id, node.id)

@@ -1,6 +1,6 @@
 import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { isError, RoundhouseError } from '../../errors.ts'
+import { hasCode, isError, RoundhouseError } from '../../errors.ts'
 import { programVersion } from '../../lib/version.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import {
@@ -20,6 +20,7 @@ import { checkFiles, takeOver, writeLines } from '../format/shard-file.ts'
 import { clockOf, densePartitions, dump, everything, revisionOf } from './dump.ts'
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from './pull.ts'
+import { maySplitTransaction } from './transactions.ts'
 
 /** What a backup needs from the cluster. */
 export interface BackupSource {
@@ -46,7 +47,10 @@ export interface BackupRun {
   readonly directory: string
   readonly openState: (directory: string) => Promise<StateStore>
   readonly signal: AbortSignal
-  /** Copies all shards as of one moment. Writes are held briefly, and an interrupted backup starts over. */
+  /**
+   * Copies all shards as of one moment. Writes are held briefly, and an interrupted backup starts over. A backup that
+   * meets a transaction across shards does this in any case.
+   */
   readonly isCut: boolean
   /** An earlier complete backup, from which unchanged shards and record files are reused. */
   readonly since: string | null
@@ -68,16 +72,47 @@ const resumeMsMax = 3_600_000
 /** While one shard is fetched, the others write their checkpoints. */
 const shardsAtOnce = 4
 const workName = 'work'
+/** The most barriers that one backup tries. */
+const barriersMax = 3
+
+/** A shard's copy may have only part of a transaction across shards. */
+class SplitTransaction extends Error {}
 
 /**
- * Writes a backup into a directory, shard by shard, each as of one committed entry. The stream catalog is read last, so
- * every partition has its stream. The manifest is written last, so a directory that has one is complete.
+ * Writes a backup into a directory. Copies from different moments can disagree about a transaction across shards, so a
+ * backup that meets one starts over with a barrier.
  */
 export async function backUp(source: BackupSource, run: BackupRun): Promise<Manifest> {
+  if (!run.isCut)
+    try {
+      return await writeBackup(source, run)
+    } catch (error) {
+      if (!(error instanceof SplitTransaction)) throw error
+    }
+  for (let barriers = 1; ; barriers++)
+    try {
+      return await writeBackup(source, { ...run, isCut: true })
+    } catch (error) {
+      const isLost = hasCode(error, 'NO_SUCH_TRANSFER')
+      if (!isLost && !(error instanceof SplitTransaction)) throw error
+      if (barriers < barriersMax) continue
+      const why = isLost
+        ? `nodes could not keep the shards as of a barrier until they were copied (${error.message}); retry when the write load is lower`
+        : 'transactions across shards were still in progress at each barrier; retry when all nodes are reachable'
+      throw new RoundhouseError('BACKUP', { directory: run.directory, why })
+    }
+}
+
+/**
+ * Writes the shards one by one, each as of one committed entry. The stream catalog is read last, so
+ * every partition has its stream. The manifest is written last, so a directory that has one is complete.
+ */
+async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manifest> {
   const { directory, signal } = run
   const earlier = run.since === null ? null : await earlierOf(source, run.since)
-  const { started, shards } = await begin(source, directory, run.isCut)
+  const { started, shards, start_revisions: resumed } = await begin(source, directory, run.isCut)
   const cut = run.isCut ? await source.cut() : null
+  const start_revisions = cut === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
   const facts = {
     format: 2,
@@ -86,6 +121,7 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
     shard_count,
     started,
     held_ms: cut?.heldMs ?? null,
+    ...(start_revisions === null ? {} : { start_revisions }),
   } as const
   const done = new Map(shards.map(each => [each.shard, each]))
   const inOrder = () => [...done.values()].sort((one, other) => one.shard - other.shard)
@@ -104,9 +140,10 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
     const take = async () => {
       for (let shard = waiting.shift(); shard !== undefined; shard = waiting.shift()) {
         either.throwIfAborted()
+        const moment = { cut: cut?.shards[shard] ?? null, startRevision: start_revisions?.[shard] ?? null }
         const entry =
-          (await unchanged(source, earlier, shard, ofAll)) ??
-          (await backUpShard(source, puller, ofAll, shard, cut?.shards[shard] ?? null, earlier))
+          (cut === null ? await unchanged(source, earlier, shard, ofAll) : null) ??
+          (await backUpShard(source, puller, ofAll, shard, moment, earlier))
         done.set(shard, entry)
         run.onProgress(inOrder())
         noting = noting.then(async () => {
@@ -139,6 +176,10 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
   return manifest
 }
 
+function revisionsOf(source: BackupSource): Promise<number[]> {
+  return Promise.all(Array.from({ length: source.shardCount }, (_, shard) => source.revisionOf(shard)))
+}
+
 /** Throws BACKUP or CORRUPT. */
 async function earlierOf({ clusterId, shardCount }: BackupSource, directory: string): Promise<Earlier> {
   const { cluster_id, shard_count, shards } = await finishedManifest(directory)
@@ -166,7 +207,7 @@ async function begin(
   { clusterId, shardCount }: BackupSource,
   directory: string,
   isCut: boolean,
-): Promise<Pick<Manifest, 'started' | 'shards'>> {
+): Promise<Pick<Manifest, 'started' | 'shards' | 'start_revisions'>> {
   const refuse = (why: string) => new RoundhouseError('BACKUP', { directory, why })
   await mkdir(directory, { recursive: true, mode: 0o700 }).catch((error: Error) => {
     throw refuse(error.message)
@@ -187,7 +228,8 @@ async function begin(
   if (unfinished.cluster_id !== clusterId || unfinished.shard_count !== shardCount)
     throw refuse('it contains an unfinished backup of another cluster; choose a new directory')
   const isOld = Date.now() - Date.parse(unfinished.started) > resumeMsMax
-  if (isOld || isCut || unfinished.held_ms !== null) return fresh
+  const { started, start_revisions } = unfinished
+  if (isOld || isCut || start_revisions === undefined) return fresh
   const signal = new AbortController().signal
   const kept: ShardEntry[] = []
   for (const shard of unfinished.shards)
@@ -196,7 +238,7 @@ async function begin(
       // A damaged shard is written again.
       () => undefined,
     )
-  return { started: unfinished.started, shards: kept }
+  return { started, shards: kept, start_revisions }
 }
 
 /** Whether a file with this name can be part of a backup. */
@@ -208,7 +250,7 @@ async function backUpShard(
   puller: Puller,
   { directory, signal, pace }: BackupRun,
   shard: number,
-  cut: ShardCut | null,
+  { cut, startRevision }: { readonly cut: ShardCut | null; readonly startRevision: number | null },
   since: Earlier | null,
 ): Promise<ShardEntry> {
   await pace(0)
@@ -227,6 +269,7 @@ async function backUpShard(
   try {
     return await puller.with(shard, copy, source.read, async rows => {
       await drop()
+      if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
       await pace(0)
       const earlier = since && { directory: since.directory, ranges: since.shards.get(shard)?.ranges ?? [] }
       const ranges: RangeEntry[] = []

@@ -26,6 +26,8 @@ export interface Manifest {
   readonly finished: string | null
   /** How long writes were held for a barrier. Null if each shard was copied at its own moment. */
   readonly held_ms: number | null
+  /** The revision of each shard before the first copy was made. Absent with a barrier, and in earlier releases. */
+  readonly start_revisions?: readonly number[]
   readonly streams: readonly StreamEntry[]
   readonly shards: readonly ShardEntry[]
 }

@@ -78,7 +78,8 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   ],
   notes:
     'A backup contains every write acknowledged before it started. Without --barrier, shards are copied at different\n' +
-    'moments. With TLS, it requires an admin certificate. See docs/operations/backup.md.',
+    'moments, unless a transaction across shards writes meanwhile: the backup then starts over with a barrier.\n' +
+    'With TLS, it requires an admin certificate. See docs/operations/backup.md.',
   async run(input, shell) {
     const [directory, verified] = input.positionals as [string, string?]
     if (verified !== undefined && directory !== 'verify')

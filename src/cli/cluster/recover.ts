@@ -115,6 +115,7 @@ function describe({ nodeId, clusterId, groups }: Survivors, shell: Shell): strin
 ${table(colorsFor(shell.stdout, shell.env), head, rows)}
 
 What may be lost: every write to these ${count} shards that was acknowledged by the lost nodes and never reached ${nodeId}.
+A transaction across shards may then remain in only some of its shards.
 What may appear: UNSURE entries (not known to be committed) will be committed, even if they were never acknowledged.
 `
 }

@@ -1,5 +1,6 @@
 import { get } from '../../commands/strings/strings.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RestoreRecord, RestoreRequest } from '../../metadata/backups.ts'
@@ -18,6 +19,8 @@ import {
 import type { BackupRecord, ClusterCut, CopyService, ShardCopy, ShardCut, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { Admission } from '../transactions/admission.ts'
+import { BarrierCopies } from './barrier-copies.ts'
 
 interface Held {
   readonly snapshot: Snapshot
@@ -29,12 +32,14 @@ const copiesMax = 16
 /** A write pause ends by itself even if its coordinator dies. A barrier that takes longer is retried. */
 const holdMsMax = 2_000
 const cutAttemptsMax = 3
+/** Each of the two waits for transactions in flight takes at most this long, so that both end within their pause. */
+const drainMsMax = 800
+/** Between attempts, the calls that were paused proceed, and locks without a coordinator are resolved. */
+const cutRetryMs = 1_000
 /** Time limit for the advance checkpoints, which keep those at the barrier short. */
 const prepareMsMax = 10_000
 /** A copy that is not read for this long is dropped. */
 const idleMsMax = 60_000
-/** A barrier's checkpoints are retained for this long, or until memory runs low. */
-const copiedMsMax = 600_000
 /** These are long because on a busy node checkpoints queue up, and a copy pauses between its parts. */
 const checkpointMsMax = 60_000
 const copyMsMax = 300_000
@@ -51,16 +56,23 @@ export const copyReadBytesMax = 1024 * 1024
  * VERIFY entry, at which replicas checkpoint, to the shards that it leads, and then all resume. The barrier respects
  * causality: no node accepts a new write while the entries are proposed, so a client that has seen a write after the
  * barrier also writes after it.
+ *
+ * Before that, the nodes pause transactions across shards and let those in flight finish, so that no shard has a prepared
+ * piece at the barrier. The backup checks this in each copy (backup/dump/transactions.ts).
  */
 export class ShardCopies implements CopyService {
   static readonly idleCheckMs = 5_000
   private readonly options: NodeContext
   private readonly copies = new Map<string, Held>()
+  private readonly transactions: Admission
+  private readonly marked: BarrierCopies
   private making = 0
   private isStopped = false
 
-  constructor(options: NodeContext) {
+  constructor(options: NodeContext, transactions: Admission) {
     this.options = options
+    this.transactions = transactions
+    this.marked = new BarrierCopies(options.clock, (replica, index) => this.copyAt(replica, index))
   }
 
   async cut(): Promise<ClusterCut> {
@@ -68,8 +80,9 @@ export class ShardCopies implements CopyService {
       try {
         return await this.tryToCut()
       } catch (error) {
-        // A leader may have changed during the attempt.
+        // A leader may have changed during the attempt, or a transaction did not finish.
         if (attempt === cutAttemptsMax) throw error
+        await sleep(this.options.clock, cutRetryMs)
       }
   }
 
@@ -88,6 +101,11 @@ export class ShardCopies implements CopyService {
     const beganMs = clock.now()
     const marks = await (async () => {
       try {
+        // At a lower level there are no transactions, and a node may not know these steps.
+        if ((metadata()?.level ?? 0) >= transactionLevel) {
+          await all('pause')
+          await all('drain')
+        }
         await all('hold')
         return await all('mark')
       } finally {
@@ -107,8 +125,13 @@ export class ShardCopies implements CopyService {
   async cutHere(step: CutStep): Promise<readonly LedCut[]> {
     const { host, nodeId, clock } = this.options
     if (step === 'prepare') await host.checkpointer.checkpointAll(clock.now() + prepareMsMax)
+    else if (step === 'pause') await this.pauseTransactions()
+    else if (step === 'drain') await this.drainTransactions()
     else if (step === 'hold') host.hold(holdMsMax)
-    else if (step === 'release') host.release()
+    else if (step === 'release') {
+      host.release()
+      this.transactions.resume()
+    }
     if (step !== 'mark') return []
     if (!host.isHolding)
       throw new RoundhouseError('NOT_READY', { why: 'the write pause for the backup timed out' })
@@ -116,13 +139,30 @@ export class ShardCopies implements CopyService {
       if (replica.group === metaGroup) return []
       const index = replica.proposeVerify()
       if (index === null) return []
-      replica.copiedAt = index
+      this.marked.mark(replica, index)
       host.touch(replica)
-      clock.after(copiedMsMax, () => {
-        if (replica.copiedAt === index) replica.copiedAt = null
-      })
       return [{ shard: replica.group, node: nodeId, index }]
     })
+  }
+
+  /** An attempt that is still running afterward may only be waiting for a lock, so it is no reason to fail. */
+  private async pauseTransactions(): Promise<void> {
+    this.transactions.pause(holdMsMax)
+    await this.eventually(() => this.transactions.isIdle)
+  }
+
+  private async drainTransactions(): Promise<void> {
+    const isPrepared = ({ isLeader, locks }: Replica) =>
+      isLeader && [...locks.holders.values()].some(({ hasWrites }) => hasWrites)
+    if (!(await this.eventually(() => ![...this.options.host.all()].some(isPrepared))))
+      throw new RoundhouseError('NOT_READY', { why: 'a transaction did not finish in time for the backup' })
+  }
+
+  private async eventually(isMet: () => boolean): Promise<boolean> {
+    const { clock } = this.options
+    const untilMs = clock.now() + drainMsMax
+    while (!isMet() && clock.now() < untilMs) await sleep(clock, pollMs)
+    return isMet()
   }
 
   make(shard: number, cut: ShardCut | null): Promise<ShardCopy> {
@@ -185,6 +225,7 @@ export class ShardCopies implements CopyService {
         accepted: 'a range within a part listed in the manifest',
       })
     held.usedAtMs = this.options.clock.now()
+    this.marked.noteUse()
     return held.snapshot.read(part, position, length)
   }
 
@@ -195,6 +236,7 @@ export class ShardCopies implements CopyService {
 
   stop(): void {
     this.isStopped = true
+    this.marked.discardAll()
     for (const id of [...this.copies.keys()]) this.release(id)
   }
 
@@ -212,18 +254,10 @@ export class ShardCopies implements CopyService {
       throw new RoundhouseError('OVERLOADED', { what: 'shard copies', max: copiesMax })
     this.making++
     try {
-      await this.checkpointed(replica, at ?? (await this.confirmed(replica)))
-      const snapshot = await replica.state.takeSnapshot()
+      const snapshot = await (at === null ? this.copyNow(replica) : this.marked.take(replica, at))
       if (this.isStopped) {
         snapshot.release()
         throw new RoundhouseError('SHUTTING_DOWN', {})
-      }
-      if (at !== null) {
-        replica.copiedAt = null
-        if (snapshot.manifest.index !== at) {
-          snapshot.release()
-          throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${shard} at entry ${at}` })
-        }
       }
       const { id, term, parts } = snapshot.manifest
       this.copies.set(id, { snapshot, usedAtMs: clock.now() })
@@ -231,6 +265,20 @@ export class ShardCopies implements CopyService {
     } finally {
       this.making--
     }
+  }
+
+  private async copyNow(replica: Replica): Promise<Snapshot> {
+    await this.checkpointed(replica, await this.confirmed(replica))
+    return await replica.state.takeSnapshot()
+  }
+
+  private async copyAt(replica: Replica, index: number): Promise<Snapshot> {
+    await this.checkpointed(replica, index)
+    const snapshot = await replica.state.takeSnapshot()
+    if (replica.copiedAt === index) replica.copiedAt = null
+    if (snapshot.manifest.index === index) return snapshot
+    snapshot.release()
+    throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${replica.group} at entry ${index}` })
   }
 
   /** Returns an applied index that covers every write acknowledged before the call. */

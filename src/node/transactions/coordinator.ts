@@ -19,6 +19,7 @@ import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { isUnknown } from '../routing/failed-calls.ts'
+import { Admission } from './admission.ts'
 import { Attempt, type Progress, type ShardPiece, type Stage } from './attempt.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readSnapshot } from './snapshot.ts'
@@ -67,10 +68,12 @@ export class Coordinator {
   onStage: (stage: Stage) => void | Promise<void> = () => {}
   readonly recent = new RecentWrites()
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
+  readonly admission: Admission
   private readonly steps: Steps
 
   constructor(steps: Steps) {
     this.steps = steps
+    this.admission = new Admission(steps.options.clock)
   }
 
   // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
@@ -297,7 +300,7 @@ export class Coordinator {
     const { clock, random } = this.steps.options
     for (let count = 0; ; count++) {
       try {
-        const result = await attempt(count)
+        const result = await this.admission.admit(() => attempt(count))
         if (result !== null) return result
       } catch (error) {
         if (!hasCode(error, 'CONFLICT')) throw error

@@ -1,0 +1,108 @@
+import type { Clock } from '../../lib/clock.ts'
+import type { Snapshot } from '../../shard/ports.ts'
+import type { Replica } from '../../shard/replica.ts'
+
+interface Marked {
+  readonly replica: Replica
+  readonly index: number
+  readonly markedAtMs: number
+  /** Null unless the copy was started before its request. */
+  early: Promise<Snapshot> | null
+}
+
+export const barrierLimits = {
+  /** A shard is copied early once it has applied this much after the barrier, well before memory forces a checkpoint. */
+  earlyBytes: 256 * 1024,
+  /** It is also copied early after this time, so that its entries do not stay in the journal. */
+  earlyMs: 300_000,
+  /** The backup counts as abandoned if it reads nothing from this node for this long. */
+  idleMsMax: 600_000,
+}
+const pollMs = 100
+
+/**
+ * Keeps the shards that this node marked at a barrier available until the backup requests them, which can take as long
+ * as the whole backup. A quiet shard just keeps its checkpoint. A busy one could not keep its later changes in memory for
+ * that long, so it is copied to the local disk early.
+ */
+export class BarrierCopies {
+  private readonly clock: Clock
+  private readonly copy: (replica: Replica, index: number) => Promise<Snapshot>
+  private readonly byShard = new Map<number, Marked>()
+  private usedAtMs = 0
+  private isPolling = false
+  private isCopying = false
+
+  /** `copy` copies the checkpoint at `index` and lets the replica take later ones. */
+  constructor(clock: Clock, copy: (replica: Replica, index: number) => Promise<Snapshot>) {
+    this.clock = clock
+    this.copy = copy
+  }
+
+  /** Replaces the shard's mark of an earlier barrier. */
+  mark(replica: Replica, index: number): void {
+    this.discard(replica.group)
+    replica.copiedAt = index
+    this.byShard.set(replica.group, { replica, index, markedAtMs: this.clock.now(), early: null })
+    this.noteUse()
+    if (!this.isPolling) this.poll()
+  }
+
+  /** The caller owns the copy. Rejects with NO_SUCH_TRANSFER if the checkpoint is gone. */
+  take(replica: Replica, index: number): Promise<Snapshot> {
+    this.noteUse()
+    const marked = this.byShard.get(replica.group)
+    if (marked?.index !== index) return this.copy(replica, index)
+    this.byShard.delete(replica.group)
+    return marked.early ?? this.copy(replica, index)
+  }
+
+  noteUse(): void {
+    this.usedAtMs = this.clock.now()
+  }
+
+  discardAll(): void {
+    for (const shard of [...this.byShard.keys()]) this.discard(shard)
+  }
+
+  private discard(shard: number): void {
+    const marked = this.byShard.get(shard)
+    if (marked === undefined) return
+    this.byShard.delete(shard)
+    if (marked.replica.copiedAt === marked.index) marked.replica.copiedAt = null
+    marked.early?.then(
+      snapshot => snapshot.release(),
+      () => undefined,
+    )
+  }
+
+  private poll(): void {
+    if (this.clock.now() - this.usedAtMs > barrierLimits.idleMsMax) this.discardAll()
+    this.isPolling = this.byShard.size > 0
+    if (!this.isPolling) return
+    this.copyBusiest()
+    this.clock.after(pollMs, () => this.poll())
+  }
+
+  /** Makes one early copy at a time. A failure is reported when the backup requests that shard. */
+  private copyBusiest(): void {
+    if (this.isCopying) return
+    const oldMs = this.clock.now() - barrierLimits.earlyMs
+    const [busiest] = [...this.byShard.values()]
+      .filter(
+        ({ early, replica, index }) => early === null && (replica.state.checkpointed?.index ?? 0) >= index,
+      )
+      .filter(
+        ({ replica, markedAtMs }) => replica.appliedBytes >= barrierLimits.earlyBytes || markedAtMs < oldMs,
+      )
+      .sort((a, b) => b.replica.appliedBytes - a.replica.appliedBytes)
+    if (busiest === undefined) return
+    this.isCopying = true
+    const next = () => {
+      this.isCopying = false
+      this.copyBusiest()
+    }
+    busiest.early = this.copy(busiest.replica, busiest.index)
+    busiest.early.then(next, next)
+  }
+}

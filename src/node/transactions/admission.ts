@@ -1,0 +1,48 @@
+import type { Clock } from '../../lib/clock.ts'
+
+/** Lets a backup's barrier pause the transactions that this node coordinates (backup/shard-copies.ts). */
+export class Admission {
+  private readonly clock: Clock
+  private attempts = 0
+  private current: { readonly ended: Promise<void>; readonly end: () => void } | null = null
+
+  constructor(clock: Clock) {
+    this.clock = clock
+  }
+
+  /** Whether no attempt is running. Its FINISH requests may still be in flight. */
+  get isIdle(): boolean {
+    return this.attempts === 0
+  }
+
+  /** Runs one attempt of a transaction, after the current pause if there is one. */
+  async admit<Result>(attempt: () => Promise<Result>): Promise<Result> {
+    if (this.current !== null) await this.current.ended
+    this.attempts++
+    try {
+      return await attempt()
+    } finally {
+      this.attempts--
+    }
+  }
+
+  /** Holds new attempts until `resume`, or for at most `ms`. */
+  pause(ms: number): void {
+    this.resume()
+    const cancel = this.clock.after(ms, () => this.resume())
+    let resolve = () => {}
+    const ended = new Promise<void>(done => {
+      resolve = done
+    })
+    const end = () => {
+      cancel()
+      resolve()
+    }
+    this.current = { ended, end }
+  }
+
+  resume(): void {
+    this.current?.end()
+    this.current = null
+  }
+}

@@ -1,0 +1,141 @@
+import assert from 'node:assert/strict'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { after, before, describe, it } from 'node:test'
+import { readManifest, writeManifest } from '../../src/backup/format/manifest.ts'
+import { readLines } from '../../src/backup/format/shard-file.ts'
+import { backupSubcommand } from '../../src/cli/backup/backup.ts'
+import { restoreSubcommand } from '../../src/cli/backup/restore.ts'
+import { verifySubcommand } from '../../src/cli/cluster/verify.ts'
+import { runCli } from '../../src/cli/core/cli.ts'
+import { type Client, connect } from '../../src/client/entry.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import { barrierLimits } from '../../src/node/backup/barrier-copies.ts'
+import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
+import { type Cluster, startCluster } from '../../src/testing.ts'
+import { fakeShell } from '../cli/fake-cluster.ts'
+
+const subcommands = [
+  backupSubcommand(async directory => new LmdbStateStore({ directory, isTemporary: true })),
+  restoreSubcommand,
+  verifySubcommand,
+]
+const accounts = Array.from({ length: 40 }, (_, i) => `account:${i}`)
+const sumOf = (values: readonly unknown[]) => values.reduce<number>((sum, value) => sum + Number(value), 0)
+
+describe('a backup of a cluster with transactions across shards', () => {
+  let cluster: Cluster
+  let client: Client
+  let home: string
+  let acknowledged = 0
+  const random = new Prng(1)
+  before(async () => {
+    home = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+    // More shards than a backup copies at once, so that transfers fall between the copies.
+    cluster = await startCluster({ nodes: 1, shardCount: 8 })
+    client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
+    await client.streams.create('ledger', { partitions: 1 })
+  })
+  after(async () => {
+    await client?.close()
+    await cluster?.stop()
+    await rm(home, { recursive: true, force: true })
+  })
+
+  /** Keeps the total at zero, and the count equal to the number of records. */
+  async function transfer(): Promise<void> {
+    const amount = 1 + random.below(1_000)
+    await client.atomic([
+      ['DECRBY', accounts[random.below(accounts.length)]!, amount],
+      ['INCRBY', accounts[random.below(accounts.length)]!, amount],
+      ['INCR', 'count'],
+      { stream: 'ledger', records: [amount] },
+    ])
+    acknowledged++
+  }
+
+  async function run(at: Cluster, args: string[], input: Buffer | null = null): Promise<Buffer> {
+    const shell = fakeShell({ ROUNDHOUSE_NODE: at.addresses[0]! }, false, input && Readable.from([input]))
+    assert.equal(await runCli(args, shell, subcommands), 0, shell.stderr.text())
+    return shell.stdout.bytes()
+  }
+
+  async function duringTransfers<Result>(work: () => Promise<Result>): Promise<Result> {
+    let isRunning = true
+    const loops = Array.from({ length: 3 }, async () => {
+      while (isRunning) await transfer()
+    })
+    try {
+      return await work()
+    } finally {
+      isRunning = false
+      await Promise.all(loops)
+    }
+  }
+
+  /** Takes a backup and checks that it has whole transfers only. Returns whether it used a barrier. */
+  async function backUp(name: string, ...flags: string[]): Promise<boolean> {
+    const [directory, least] = [join(home, name), acknowledged]
+    await run(cluster, ['backup', directory, '--full-speed', ...flags])
+    const manifest = (await readManifest(directory, 'manifest.json'))!
+    const lines: { key?: string; offset?: number; value: string }[] = []
+    for (const { file } of manifest.shards)
+      for await (const line of readLines(directory, file)) lines.push(JSON.parse(line))
+    const count = Number(lines.find(({ key }) => key === 'count')?.value ?? 0)
+    assert.equal(sumOf(lines.filter(({ key }) => key?.startsWith('account:')).map(({ value }) => value)), 0)
+    assert.equal(lines.filter(({ offset }) => offset !== undefined).length, count)
+    assert.ok(count >= least, `${count} of ${least} acknowledged transfers`)
+    return manifest.held_ms !== null
+  }
+
+  /** A read waits until the transactions that have committed are applied everywhere. */
+  const quiesce = () => client.dbsize()
+
+  it('needs no barrier for transactions that ended before it', async () => {
+    await Promise.all(Array.from({ length: 10 }, transfer))
+    await quiesce()
+    assert.equal(await backUp('quiet'), false)
+  })
+
+  it('does not resume across a transaction', async () => {
+    const directory = join(home, 'resumed')
+    await backUp('resumed')
+    const manifest = (await readManifest(directory, 'manifest.json'))!
+    const unfinished = { ...manifest, finished: null, shards: manifest.shards.slice(0, 4) }
+    await writeManifest(directory, 'unfinished.json', unfinished)
+    await rm(join(directory, 'manifest.json'))
+    await Promise.all(Array.from({ length: 10 }, transfer))
+    await quiesce()
+    assert.equal(await backUp('resumed'), true)
+  })
+
+  it('has only whole transactions under load, whether plain, incremental or with --barrier', async () => {
+    await duringTransfers(async () => {
+      assert.equal(await backUp('plain'), true)
+      await backUp('incremental', '--since', join(home, 'plain'))
+      await backUp('barrier', '--barrier')
+      await run(cluster, ['verify'])
+    })
+  })
+
+  it('restores only whole transactions into another shard count, from shards that were copied early', async () => {
+    const { earlyBytes } = barrierLimits
+    barrierLimits.earlyBytes = 1
+    const archive = await duringTransfers(() => run(cluster, ['backup', '-', '--full-speed'])).finally(() =>
+      Object.assign(barrierLimits, { earlyBytes }),
+    )
+    const target = await startCluster({ nodes: 1, shardCount: 2 })
+    const restored = await connect(target.addresses)
+    try {
+      await run(target, ['restore', '-'], archive)
+      assert.equal(sumOf(await restored.mget(accounts[0]!, ...accounts.slice(1))), 0)
+      const { replies } = await restored.atomic([['INCR', 'count'], { stream: 'ledger', records: ['next'] }])
+      assert.equal(replies[0], Number(replies[1]) + 1)
+    } finally {
+      await restored.close()
+      await target.stop()
+    }
+  })
+})

@@ -1,0 +1,53 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { BarrierCopies, barrierLimits } from '../../src/node/backup/barrier-copies.ts'
+import type { Snapshot } from '../../src/shard/ports.ts'
+import type { Replica } from '../../src/shard/replica.ts'
+import { ProcessClock, World } from '../sim/world.ts'
+
+const index = 7
+
+/** Two shards that were marked at `index` and have checkpointed it. */
+function marked() {
+  const world = new World(1)
+  const events: string[] = []
+  const copies = new BarrierCopies(new ProcessClock(world), async ({ group }) => {
+    events.push(`copy ${group}`)
+    return { release: () => void events.push(`release ${group}`) } as Snapshot
+  })
+  const [quiet, busy] = [0, 1].map(
+    group => ({ group, appliedBytes: 0, copiedAt: null, state: { checkpointed: { index } } }) as Replica,
+  ) as [Replica, Replica]
+  for (const replica of [quiet, busy]) copies.mark(replica, index)
+  busy.appliedBytes = barrierLimits.earlyBytes
+  return { copies, events, quiet, busy, world, pass: (ms: number) => world.run(world.nowMs + ms) }
+}
+
+describe('the shards of a barrier', () => {
+  it('are copied early if they are busy, and otherwise on request', async () => {
+    const { copies, events, quiet, busy, world, pass } = marked()
+    await pass(1_000)
+    assert.deepEqual([events, quiet.copiedAt], [['copy 1'], index])
+    await Promise.all([copies.take(busy, index), copies.take(quiet, index)])
+    await pass(1_000)
+    assert.deepEqual([events, world.waiting], [['copy 1', 'copy 0'], 0])
+  })
+
+  it('are kept while the backup reads, and released once it is abandoned', async () => {
+    const { copies, events, pass } = marked()
+    await pass(barrierLimits.idleMsMax - 1_000)
+    copies.noteUse()
+    await pass(barrierLimits.idleMsMax - 1_000)
+    assert.deepEqual(events, ['copy 1', 'copy 0'])
+    await pass(2_000)
+    assert.deepEqual(events.slice(2), ['release 0', 'release 1'])
+  })
+
+  it('are released by the next barrier', async () => {
+    const { copies, events, busy, pass } = marked()
+    await pass(1_000)
+    copies.mark(busy, index + 1)
+    await pass(1_000)
+    assert.deepEqual([events, busy.copiedAt], [['copy 1', 'release 1'], index + 1])
+  })
+})
