@@ -28,11 +28,13 @@ import { freeBytes, shortage, sparedBytes } from './room.ts'
 import { shrink } from './shrink.ts'
 import { simulated } from './simulated.ts'
 import { type Context, lineOf, type Suite, type SuiteOptions, type SuiteResult } from './suite.ts'
+import { transactions } from './transactions.ts'
 
 const suites: readonly Suite[] = [
   ...[
     quick,
     streams,
+    transactions,
     etcd,
     failover,
     nodes,
@@ -60,9 +62,9 @@ const groups: Readonly<Record<string, readonly Suite[]>> = {
 const usage = `usage: npm run bench -- [SUITE…] [options]
 
 Suites (name one or more; the default is quick):
-${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n')}
-  growth     ${groups.growth!.map(each => each.name).join(', ')}
-  all        all suites; about 20 minutes on two cores
+${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n')}
+  growth       ${groups.growth!.map(each => each.name).join(', ')}
+  all          all suites; about 20 minutes on two cores
 
   --duration 3s                 duration of each case, after --warm-up 1s
   --in-flight 1,64,256          concurrent requests in the quick and etcd suites

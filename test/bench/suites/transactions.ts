@@ -1,0 +1,191 @@
+/**
+ * Transactions across shards beside plain writes, and multi-key commands with and without them. All cases go through the
+ * TypeScript client, with its sessions and retries, in a closed loop.
+ */
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { Latencies } from '../../../src/bench/latencies.ts'
+import { OwnCluster } from '../../../src/bench/own-cluster.ts'
+import type { Latency } from '../../../src/bench/ports.ts'
+import { type Client, connect } from '../../../src/client/entry.ts'
+import { Prng } from '../../../src/lib/prng.ts'
+import { cellText } from './markdown.ts'
+import { roomOf } from './room.ts'
+import type { Context, Suite } from './suite.ts'
+
+const shardCount = 64
+const accounts = Array.from({ length: 10_000 }, (_, i) => `account:${i}`)
+const shards = accounts.map(account => shardOfSlot(slotOf(Buffer.from(account)), shardCount))
+const busyClients = 64
+const hotClients = 30
+const multiKeys = 10
+const multiClients = 16
+/** The last feature level without transactions across shards. */
+const levelBefore = 3
+const targets = { rate: 0.25, latency: 2.5 }
+/** A new cluster runs slowly until its code is compiled, so it first runs each kind of call for this many warm-ups. */
+const firstWarmUps = 2
+
+interface Measured {
+  readonly name: string
+  readonly clients: number
+  readonly operationsPerSecond: number
+  readonly latencyMs: Latency
+  /** The operations that the least and the most successful client completed. */
+  readonly least: number
+  readonly most: number
+}
+
+type Operation = (client: Client) => Promise<unknown>
+type Case = readonly [name: string, clients: number, operation: Operation]
+
+const random = new Prng(1)
+const anyAccount = () => accounts[random.below(accounts.length)]!
+const tenAccounts = () => Array.from({ length: multiKeys }, anyAccount) as [string, ...string[]]
+
+function accountsInTwoShards(): [string, string] {
+  for (;;) {
+    const [from, to] = [random.below(accounts.length), random.below(accounts.length)]
+    if (shards[from] !== shards[to]) return [accounts[from]!, accounts[to]!]
+  }
+}
+
+const hotPair = accountsInTwoShards()
+const hotAccounts = (): [string, string] => (random.next() < 0.5 ? hotPair : [hotPair[1], hotPair[0]])
+
+const transferBetween =
+  (choose: () => [string, string]): Operation =>
+  client => {
+    const [from, to] = choose()
+    return client.atomic([
+      ['DECRBY', from, 1],
+      ['INCRBY', to, 1],
+    ])
+  }
+
+const set: Operation = client => client.set(anyAccount(), 100)
+const transfer = transferBetween(accountsInTwoShards)
+const mset: Operation = client => client.mset(Object.fromEntries(tenAccounts().map(key => [key, 100])))
+const mget: Operation = client => client.mget(...tenAccounts())
+
+const multiKeyCases = (when: string): Case[] => [
+  [`MSET of ${multiKeys} keys, ${when}`, multiClients, mset],
+  [`MGET of ${multiKeys} keys, ${when}`, multiClients, mget],
+]
+
+export const transactions: Suite = {
+  name: 'transactions',
+  summary: 'Transfers across two shards beside SET; hot accounts; MSET and MGET',
+  roomOf: () => roomOf(3),
+  async run(context) {
+    const after = await measureAll(
+      context,
+      [],
+      [set, transfer],
+      [
+        ['SET', busyClients, set],
+        ['transfer', busyClients, transfer],
+        ['SET', 1, set],
+        ['transfer', 1, transfer],
+        ['transfer, the same two accounts', hotClients, transferBetween(hotAccounts)],
+        ...multiKeyCases('atomic'),
+      ],
+    )
+    const flags = ['--feature-level-max', String(levelBefore)]
+    const before = await measureAll(
+      context,
+      flags,
+      [mset],
+      multiKeyCases(`per shard (feature level ${levelBefore})`),
+    )
+    const data = [...after, ...before]
+    const [busySet, busyTransfer, oneSet, oneTransfer, hot] = after as [
+      Measured,
+      Measured,
+      Measured,
+      Measured,
+      Measured,
+    ]
+    const rate = cellText(busyTransfer.operationsPerSecond / busySet.operationsPerSecond)
+    const latency = cellText(oneTransfer.latencyMs.p50 / oneSet.latencyMs.p50)
+    return {
+      tables: [
+        {
+          caption: `3 nodes, ${shardCount} shards, ${cellText(accounts.length)} accounts, TypeScript client, closed loop`,
+          head: ['operation', 'clients', 'ops/s', 'p50 ms', 'p99', 'max'],
+          rows: data.map(({ name, clients, operationsPerSecond, latencyMs: { p50, p99, max } }) => [
+            ...[name, clients, operationsPerSecond],
+            ...[p50, p99, max],
+          ]),
+        },
+      ],
+      charts: [],
+      notes: [
+        `With ${busyClients} clients, transfers reach ${rate} × the rate of SET (target: at least ${targets.rate}). ` +
+          `With one client, their median latency is ${latency} × that of SET (target: at most ${targets.latency}).`,
+        `On the same two accounts, each of the ${hotClients} clients completed ${hot.least} to ${hot.most} transfers.`,
+      ],
+      missing: hot.least === 0 ? ['progress on two accounts: a client completed no transfer'] : [],
+      data,
+    }
+  },
+}
+
+/** Measures the cases on a new cluster. A failed call fails the suite. */
+async function measureAll(
+  { program, signal, say, options }: Context,
+  flags: readonly string[],
+  warmUps: readonly Operation[],
+  cases: readonly Case[],
+): Promise<Measured[]> {
+  say(`3 nodes with ${shardCount} shards start ${flags.join(' ')}`)
+  const cluster = await OwnCluster.start({ program, nodes: 3, shardCount, flags, signal })
+  let connected: Client | null = null
+  try {
+    connected = await connect({ addresses: cluster.nodes.map(({ address }) => address), timeout: '30s' })
+    const client = connected.with({ signal })
+    await Promise.all(accounts.map(account => client.set(account, 100)))
+    for (const operation of warmUps)
+      await measure(client, ['', busyClients, operation], firstWarmUps * options.warmUpMs, 0)
+    const results: Measured[] = []
+    for (const each of cases) {
+      say(`${each[0]}, ${each[1]} in flight`)
+      results.push(await measure(client, each, options.warmUpMs / 2, options.durationMs))
+    }
+    return results
+  } finally {
+    await connected?.destroy()
+    await cluster.stop()
+  }
+}
+
+/** The rate counts the operations that end in the window, and the latency those that start in it. */
+async function measure(
+  client: Client,
+  [name, clients, operation]: Case,
+  warmUpMs: number,
+  durationMs: number,
+): Promise<Measured> {
+  const latencies = new Latencies()
+  const fromMs = performance.now() + warmUpMs
+  const untilMs = fromMs + durationMs
+  const loop = async () => {
+    let completed = 0
+    for (let startMs = performance.now(); startMs < untilMs; ) {
+      await operation(client)
+      const endMs = performance.now()
+      if (startMs >= fromMs) latencies.add(endMs - startMs)
+      if (endMs >= fromMs && endMs < untilMs) completed++
+      startMs = endMs
+    }
+    return completed
+  }
+  const counts = await Promise.all(Array.from({ length: clients }, loop))
+  return {
+    name,
+    clients,
+    operationsPerSecond: (1_000 * counts.reduce((sum, count) => sum + count)) / durationMs,
+    latencyMs: latencies.summary(),
+    least: Math.min(...counts),
+    most: Math.max(...counts),
+  }
+}
