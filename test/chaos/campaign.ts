@@ -1,7 +1,8 @@
 /**
  * One chaos run: a cluster of real processes, a recorded workload, and faults from a seeded plan. Afterward all faults
  * are healed and the run is checked: every response with the linearizability checker, all acknowledged data by reading
- * it through every node, the replicas with `roundhouse verify`, and the recovery time against a limit.
+ * it through every node, the replicas with `roundhouse verify`, and the recovery time against a limit. Transfers between
+ * accounts (bank.ts) run throughout, and finally lose their coordinator.
  */
 import { spawn } from 'node:child_process'
 import { createWriteStream, mkdirSync, writeFileSync } from 'node:fs'
@@ -14,6 +15,7 @@ import { type Judgement, judge } from '../../src/bench/verify/verdict.ts'
 import { Workload } from '../../src/bench/verify/workload.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { programPath } from '../lib/cluster-program.ts'
+import { Bank } from './bank.ts'
 import { Members } from './members.ts'
 import { type FaultKind, faultKinds, Nemesis, Plan } from './nemesis.ts'
 import { RecordLoad } from './records.ts'
@@ -51,6 +53,7 @@ export interface ChaosResult {
   readonly verdicts: Verdicts
   readonly keysRead: number
   readonly records: RecordLoad['counts']
+  readonly bank: Bank['counts']
   readonly verdict: Judgement['verdict']
   readonly checkedOperations: number
   readonly replicasEqual: boolean
@@ -108,6 +111,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   let workload: Workload | null = null
   let nemesis: Nemesis | null = null
   let records: RecordLoad | null = null
+  let bank: Bank | null = null
   const stop = () => nemesis?.stop()
   process.once('SIGINT', stop)
   try {
@@ -133,11 +137,13 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     workload.start()
     records = new RecordLoad({ random: random.fork(), pick: members.pick })
     await records.start()
+    bank = await Bank.start(members, random.fork())
     const { acknowledgedMs } = workload
     nemesis = new Nemesis({
       ...{ members, plan, nodes: options.nodes, replicationFactor, tell, now },
       acknowledgedMs: () => acknowledgedMs,
       probe: shard => workload!.probe(shard),
+      onRecovered: () => bank!.awaitUnlocked('every shard had recovered'),
     })
     await nemesis.run(now() + options.minutes * 60_000)
     const healedMs = now()
@@ -151,6 +157,14 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       settledMs = now() - healedMs
     })
     tell('settled', { ms: settledMs === null ? null : Math.round(settledMs) })
+    // With fewer nodes, a shard has one voter, and so no quorum while it is down.
+    if (settledMs !== null && members.members.length >= replicationFactor)
+      await attempt('a killed coordinator', async () => {
+        await bank!.killCoordinator(members.members[random.below(members.members.length)]!)
+        await members.settled(settleMsMax)
+      })
+    await attempt('the accounts', () => bank!.finish())
+    tell('audited', bank.counts)
     const addresses = members.members.map(({ id, process }) => ({ id, address: process.address }))
     let finalReads: FinalReads = { keys: 0, unreadable: ['nothing was read at the end'] }
     await attempt('the final reads', async () => {
@@ -170,16 +184,18 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     })
     tell('checked', { operations: judgement.operations, verdict: judgement.verdict })
     mistakes.push(...judgement.mistakes, ...judgement.doubts, ...nemesis.mistakes, ...members.deaths)
-    mistakes.push(...records.mistakes.slice(0, recordMistakesMax))
+    mistakes.push(...records.mistakes.slice(0, recordMistakesMax), ...bank.mistakes)
     return resultOf(options, workload, nemesis, {
       ...{ settledMs, replicasEqual, mistakes, judgedS: (now() - healedMs) / 1000 },
       ...{ keysRead: finalReads.keys, verdict: judgement.verdict, checkedOperations: judgement.operations },
       records: records.counts,
+      bank: bank.counts,
     })
   } finally {
     process.removeListener('SIGINT', stop)
     nemesis?.stop()
     records?.close()
+    await bank?.close()
     // An aborted run has its own error to report, which clients that keep running would hide.
     await workload?.stop().catch(() => {})
     writeLogs()
@@ -213,6 +229,7 @@ type Rest = Pick<
   | 'settledMs'
   | 'keysRead'
   | 'records'
+  | 'bank'
   | 'replicasEqual'
   | 'mistakes'
   | 'judgedS'

@@ -108,6 +108,8 @@ function textOf(run: ChaosResult): string {
     '',
     row('keys read everywhere', run.keysRead),
     row('records', run.records.produced, `read ${run.records.read}`),
+    row('transfers', run.bank.transfers, `audits ${run.bank.audits}`),
+    row('longest lock', seconds(run.bank.longestLockMs)),
     row('lost', lost),
     row('doubled', doubled),
     row('resurrected', resurrected),

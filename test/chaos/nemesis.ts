@@ -122,6 +122,8 @@ export interface NemesisOptions {
   readonly now: () => number
   /** Writes to a shard once. */
   readonly probe: (shard: number) => Promise<void>
+  /** Runs after each episode, as soon as every shard accepts writes again. */
+  readonly onRecovered: () => Promise<void>
 }
 
 /**
@@ -469,6 +471,7 @@ export class Nemesis {
       await new Promise(resolve => setTimeout(resolve, checkMs))
     }
     this.recoveriesMs.push(now() - fromMs)
+    if (!this.isStopping) await this.options.onRecovered()
   }
 
   private sleep(ms: number): Promise<void> {
