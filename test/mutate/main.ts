@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
+import { nextTransactionSeed, seedsPerTransactionRun } from '../sim/swarm.ts'
 import { applyMutation } from './apply.ts'
 import { compileSimulator, root } from './compile.ts'
 import { type Mutation, mutations } from './mutations.ts'
@@ -104,12 +105,12 @@ function select(): readonly Mutation[] {
 }
 
 /** The first seed from `first` up to but excluding `last` that fails only with the mutation. */
-async function search(program: string, first: number, last: number): Promise<Failure | null> {
-  const failure = first < last ? await firstFailure(program, first, last - first) : null
+async function search(program: string, first: number, last: number, step = 1): Promise<Failure | null> {
+  const failure = first < last ? await firstFailure(program, first, last - first, step) : null
   if (failure === null) return null
   const { seed } = failure
   if (!controls.has(seed)) controls.set(seed, await firstFailure(unmodified, seed, 1))
-  return controls.get(seed) === null ? failure : search(program, seed + 1, last)
+  return controls.get(seed) === null ? failure : search(program, seed + step, last, step)
 }
 
 async function verdictOf(mutation: Mutation): Promise<Verdict> {
@@ -117,7 +118,9 @@ async function verdictOf(mutation: Mutation): Promise<Verdict> {
   const program = await compileSimulator(mutation)
   const hint = hints[mutation.name]
   const hinted = hint === undefined ? null : await search(program, hint, hint + 1)
-  const failure = hinted ?? (await search(program, from, end))
+  const step = mutation.needsTransactions ? seedsPerTransactionRun : 1
+  const first = mutation.needsTransactions ? nextTransactionSeed(from) : from
+  const failure = hinted ?? (await search(program, first, end, step))
   return {
     name: mutation.name,
     caughtBy: failure?.message ?? null,

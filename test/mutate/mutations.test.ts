@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { applyMutation } from './apply.ts'
 import { mutations } from './mutations.ts'
-import { readSeeds, sample } from './seeds.ts'
+import { readSeeds, runsUntilCaught, sample } from './seeds.ts'
 
 const root = join(import.meta.dirname, '../..')
 
@@ -28,7 +28,8 @@ describe('the mutations', () => {
     assert.equal(chosen('a').length, 3)
     assert.deepEqual(chosen('a'), chosen('a'))
     assert.notDeepEqual(chosen('a'), chosen('b'))
-    for (const name of chosen('a')) assert.ok(seeds[name]! <= 5, name)
+    for (const each of sample(mutations, seeds, 3, 'a'))
+      assert.ok(runsUntilCaught(each, seeds) <= 5, each.name)
   })
 
   for (const mutation of mutations) {

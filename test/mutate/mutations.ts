@@ -1,3 +1,5 @@
+import { transactionMutations } from './transaction-mutations.ts'
+
 /**
  * Mutations: one-line bugs in the real source that the simulator must catch. `find` must occur exactly once in `file`, which
  * mutations.test.ts checks.
@@ -9,9 +11,12 @@ export interface Mutation {
   readonly file: string
   readonly find: string
   readonly replace: string
+  /** Whether only the seeds about transactions across shards can catch it. */
+  readonly needsTransactions?: boolean
 }
 
 export const mutations: readonly Mutation[] = [
+  ...transactionMutations,
   // --- Geo objects ------------------------------------------------------------------------------------------------------
   {
     name: 'moved-thing-stays-behind',
@@ -145,7 +150,7 @@ export const mutations: readonly Mutation[] = [
     name: 'copy-of-earlier-checkpoint',
     why: 'A backup uses the existing checkpoint, so it lacks the writes acknowledged since then.',
     file: 'src/node/backup/shard-copies.ts',
-    find: 'await this.checkpointed(replica, at ?? (await this.confirmed(replica)))',
+    find: 'await this.checkpointed(replica, await this.confirmed(replica))',
     replace: '',
   },
   {

@@ -7,7 +7,9 @@ import { parseArgs } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { runSeed } from '../sim/campaign.ts'
 
-const { values } = parseArgs({ options: { from: { type: 'string' }, seeds: { type: 'string' } } })
+const { values } = parseArgs({
+  options: { from: { type: 'string' }, seeds: { type: 'string' }, step: { type: 'string' } },
+})
 const from = Number(values.from ?? 1)
 const seeds = Number(values.seeds ?? 1)
 
@@ -47,7 +49,7 @@ const fail = (error: unknown) => {
 process.on('uncaughtException', fail)
 process.on('unhandledRejection', fail)
 
-for (; seed < from + seeds; seed++) {
+for (; seed < from + seeds; seed += Number(values.step ?? 1)) {
   say({ begin: seed })
   watchdog.postMessage(seed)
   let failure: string | null = null

@@ -9,10 +9,15 @@ export interface Failure {
   readonly message: string
 }
 
-/** Returns the first of `count` seeds that fails, or null if all pass. */
-export function firstFailure(program: string, from: number, count: number): Promise<Failure | null> {
+/** Returns the first seed that fails in the `count` from `from` on, taken in steps of `step`, or null if all pass. */
+export function firstFailure(
+  program: string,
+  from: number,
+  count: number,
+  step = 1,
+): Promise<Failure | null> {
   const flags = ['--max-old-space-size=2048', '--max-semi-space-size=64', '--enable-source-maps']
-  const args = [...flags, program, '--from', String(from), '--seeds', String(count)]
+  const args = [...flags, program, '--from', String(from), '--seeds', String(count), '--step', String(step)]
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
   const kill = () => child.kill('SIGKILL')
   process.on('exit', kill)

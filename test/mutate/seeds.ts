@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { seedsPerTransactionRun } from '../sim/swarm.ts'
 import type { Mutation } from './mutations.ts'
 
 const path = join(import.meta.dirname, 'seeds.json')
@@ -24,11 +25,17 @@ export function recordSeed(name: string, seed: number | null): void {
   writeFileSync(path, `${JSON.stringify(Object.fromEntries(entries), null, 2)}\n`)
 }
 
+/** The number of seeds that a search runs up to the recorded one. */
+export function runsUntilCaught({ name, needsTransactions }: Mutation, seeds: Seeds): number {
+  const seed = seeds[name] ?? Number.POSITIVE_INFINITY
+  return needsTransactions ? Math.floor(seed / seedsPerTransactionRun) : seed
+}
+
 /** Chooses `count` cheap mutations. The same key always chooses the same ones. */
 export function sample(from: readonly Mutation[], seeds: Seeds, count: number, key: string): Mutation[] {
   const rank = ({ name }: Mutation) => createHash('sha256').update(`${key} ${name}`).digest().readUInt32BE()
   return from
-    .filter(({ name }) => (seeds[name] ?? Number.POSITIVE_INFINITY) <= cheapSeedMax)
+    .filter(mutation => runsUntilCaught(mutation, seeds) <= cheapSeedMax)
     .sort((a, b) => rank(a) - rank(b))
     .slice(0, count)
 }

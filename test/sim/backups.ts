@@ -14,6 +14,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import type { Node } from '../../src/node/node.ts'
+import type { ShardCut } from '../../src/node/ports.ts'
 import { linesOf } from '../backup/one-shard.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/memory-state.ts'
@@ -82,7 +83,8 @@ export class Backups {
     if (node === undefined) return
     const { count } = this.acknowledged
     const [elements, records] = [[...this.acknowledged.elements], [...this.acknowledged.records]]
-    const rows = await this.withinTime(this.copyOf(node)).catch(() => null)
+    const shard = shardOfSlot(slotOf(fromUtf8(tag)), this.cluster.settings.shardCount)
+    const rows = await withinTime(this.cluster, copyShard(this.cluster, node, shard, null)).catch(() => null)
     // If a failing node returns no copy, a later action tries again.
     if (rows === null) return
     this.made++
@@ -131,38 +133,42 @@ export class Backups {
       this.violated(`restore ${number} goes on with a text of ${next.text}, and not ${length}`)
     this.cluster.sightings.see('shardRestored')
   }
+}
 
-  /** Copies a shard as `backup` does: reads it in chunks from the node that made the copy, and installs it locally. */
-  private async copyOf({ copies }: Node): Promise<RowStore> {
-    const shard = shardOfSlot(slotOf(fromUtf8(tag)), this.cluster.settings.shardCount)
-    const { node, id, index, term, parts } = await copies.make(shard, null)
-    const schedule = (run: () => void) => this.cluster.world.at(0, run)
-    const disk = new SimDisk({ schedule })
-    const random = new Prng(1)
-    const store = new MemoryStateStore({
-      ...{ stateDisk: new MemoryDisk(), schedule, random },
-      recordHome: { ...{ disk, map: heapMapper(disk), random }, warm: new WarmSegments(2) },
-    })
-    const rows = store.open(1)
-    const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
-    for (let wanted = staged.next(); wanted !== null; wanted = staged.next()) {
-      const { part, position } = wanted
-      const length = Math.min(wanted.length, readBytesMax)
-      staged.write(part, position, await copies.read(node, { snapshot: id, part, position, length }))
-    }
-    await staged.verify()
-    await staged.install()
-    void copies.drop(node, id).catch(() => {})
-    return rows
+/** Copies a shard as `backup` does: reads it in chunks from the node that made the copy, and installs it locally. */
+export async function copyShard(
+  { world }: SimCluster,
+  { copies }: Node,
+  shard: number,
+  cut: ShardCut | null,
+): Promise<RowStore> {
+  const { node, id, index, term, parts } = await copies.make(shard, cut)
+  const schedule = (run: () => void) => world.at(0, run)
+  const disk = new SimDisk({ schedule })
+  const random = new Prng(1)
+  const store = new MemoryStateStore({
+    ...{ stateDisk: new MemoryDisk(), schedule, random },
+    recordHome: { ...{ disk, map: heapMapper(disk), random }, warm: new WarmSegments(2) },
+  })
+  const rows = store.open(1)
+  const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
+  for (let wanted = staged.next(); wanted !== null; wanted = staged.next()) {
+    const { part, position } = wanted
+    const length = Math.min(wanted.length, readBytesMax)
+    staged.write(part, position, await copies.read(node, { snapshot: id, part, position, length }))
   }
+  await staged.verify()
+  await staged.install()
+  void copies.drop(node, id).catch(() => {})
+  return rows
+}
 
-  /** Adds a timeout, because a process that dies never settles its promises. */
-  private withinTime<Result>(work: Promise<Result>): Promise<Result> {
-    return new Promise((resolve, reject) => {
-      work.then(resolve, reject)
-      this.cluster.world.at(backupMsMax, () => reject(new Error('no copy in time')))
-    })
-  }
+/** Adds a timeout, because a process that dies never settles its promises. */
+export function withinTime<Result>({ world }: SimCluster, work: Promise<Result>): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    work.then(resolve, reject)
+    world.at(backupMsMax, () => reject(new Error('no copy in time')))
+  })
 }
 
 function isOurs(line: Line): boolean {

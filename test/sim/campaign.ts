@@ -1,4 +1,5 @@
 import { limits } from '../../src/keyspace/limits.ts'
+import { transactionLimits } from '../../src/keyspace/transactions/limits.ts'
 import { changeLimits } from '../../src/keyspace/watch/changes.ts'
 import { type Logger, silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
@@ -14,7 +15,16 @@ import { returnLeader } from './return.ts'
 import { rollBack } from './rollback.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 import type { Sometimes } from './sometimes.ts'
-import { drawSwarm, type Fault, type FaultKind, type Swarm } from './swarm.ts'
+import {
+  drawSwarm,
+  type Fault,
+  type FaultKind,
+  isTransactionSeed,
+  type Swarm,
+  withTransactions,
+} from './swarm.ts'
+import { CoordinatorFaults } from './transactions/coordinators.ts'
+import { quickTransactions } from './transactions/transactions.ts'
 import { duplicationOf, Trouble } from './trouble.ts'
 import { Workload } from './workload.ts'
 
@@ -95,18 +105,22 @@ const electionsAMinuteMax = 60
  */
 export async function runSeed(options: RunOptions): Promise<RunResult> {
   const { seed, logs } = options
-  const swarm = drawSwarm(new Prng(seed), { chaosMs: options.chaosMs ?? null, only: options.only ?? null })
+  const random = new Prng(seed)
+  const drawn = drawSwarm(random, { chaosMs: options.chaosMs ?? null, only: options.only ?? null })
+  const swarm = isTransactionSeed(seed) ? withTransactions(drawn, random) : drawn
   const kept = options.faults
   const faults = kept === undefined ? swarm.faults : swarm.faults.filter(fault => kept.includes(fault.id))
   const defaultLimits = { ...limits }
   const { sessionSequencesMax: sequences, sessionsMax: sessions } = swarm
   const { changesMax } = changeLimits
   const clocks = { ...clockLimits }
+  const usualTransactions = { ...transactionLimits }
   Object.assign(limits, { sessionSequencesMax: sequences, sessionsPerOriginMax: sessions })
   Object.assign(limits, { receiptsMax: Math.ceil(sessions / 12) })
   if (swarm.isSessionShort && areClocksRight(faults)) Object.assign(limits, shortSessions)
   Object.assign(changeLimits, { changesMax: swarm.changesMax })
   if (swarm.isClockQuick) Object.assign(clockLimits, quickClock)
+  if (swarm.transactions === 'quick') Object.assign(transactionLimits, quickTransactions)
   try {
     const result = await run(seed, swarm, faults, logs)
     const isPlain = options.only === undefined && kept === undefined && result.violations.length === 0
@@ -116,6 +130,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
     Object.assign(limits, defaultLimits)
     Object.assign(changeLimits, { changesMax })
     Object.assign(clockLimits, clocks)
+    Object.assign(transactionLimits, usualTransactions)
   }
 }
 
@@ -187,8 +202,13 @@ async function run(
   beganMs = world.nowMs
   const isTimely = areClocksRight(faults)
   const hasNext = rolling !== undefined
-  workload = new Workload(cluster, { keys, clients, thinkMs, lullMs, isTimely, hasNext })
-  trouble.onStart = machine => workload?.greet(machine)
+  const hasTransactions = swarm.transactions !== null
+  workload = new Workload(cluster, { keys, clients, thinkMs, lullMs, isTimely, hasNext, hasTransactions })
+  const coordinators = hasTransactions ? new CoordinatorFaults(cluster, trouble, world.random.fork()) : null
+  trouble.onStart = machine => {
+    workload?.greet(machine)
+    coordinators?.attach(machine)
+  }
   trouble.onStranded = (machine, forMs) => workload?.readThrough(machine, forMs)
   trouble.begin(faults)
   // The consequences of a violation are noise and may never end.
@@ -209,6 +229,7 @@ async function run(
     if (elections > most) violations.push(`${elections} elections under one-way cuts: ${most} are bearable`)
   }
   trouble.end()
+  coordinators?.end()
   const isHealthy = () => {
     const left = cluster.machines.filter(each => each.ended === 'left').length
     if (trouble.isMending || cluster.levelEverywhere !== trouble.newest.level) return false

@@ -161,6 +161,8 @@ export class Client {
   private readonly former: Written[] = []
   /** The only node to call, or null for any node. */
   through: string | null = null
+  /** Whether a shard's rejection of a retry also settles the earlier attempts, as the TypeScript client assumes. */
+  trustsRejections = false
 
   constructor(
     cluster: SimCluster,
@@ -322,7 +324,12 @@ export class Client {
           if (error.code === 'UNKNOWN_COMMAND') sightings.see('commandUnknown')
           if (error.code === 'OVERLOADED') sightings.see('uncommittedFull')
           if (error.kind === 'outcome_unknown') mayBeApplied = true
-          else if (!isTransient(error)) return mayBeApplied ? this.gaveUp(true) : { kind: 'refused', error }
+          else if (!isTransient(error)) {
+            const isSettled = this.trustsRejections && isFromStateMachine(error)
+            if (mayBeApplied && !isSettled) return this.gaveUp(true)
+            if (mayBeApplied) sightings.see('rejectionAfterUnknown')
+            return { kind: 'refused', error }
+          }
           const isRepeatable = session !== null || !isWrite || !mayBeApplied
           if (isOnce || !isRepeatable) return this.gaveUp(mayBeApplied && isWrite)
         }
@@ -358,6 +365,12 @@ function isTransient({ code, kind }: RoundhouseError | RemoteError): boolean {
   // The node runs an older release. Another node may know the command.
   if (code === 'UNKNOWN_COMMAND') return true
   return kind === 'unavailable' || kind === 'exhausted' || kind === 'data_loss'
+}
+
+function isFromStateMachine({ code, kind }: RoundhouseError | RemoteError): boolean {
+  return (
+    code !== 'SESSION_STALE' && (kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range')
+  )
 }
 
 const noResponse = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'no answer' })

@@ -12,7 +12,7 @@ import { type RunOptions, type RunResult, runSeed } from './campaign.ts'
 import { shrink } from './shrink.ts'
 import type { SimCluster } from './sim-cluster.ts'
 import { sometimes } from './sometimes.ts'
-import { type FaultKind, faultKinds } from './swarm.ts'
+import { type FaultKind, faultKinds, nextTransactionSeed, seedsPerTransactionRun } from './swarm.ts'
 
 /** A campaign with fewer seeds need not reach every state. */
 const seedsForAllSightings = 300
@@ -40,6 +40,7 @@ violates an invariant, or if a campaign of ${seedsForAllSightings} seeds or more
   --from N             first seed (default 1)
   --minutes N          run for this long instead of a number of seeds
   --jobs N             number of processes (default: one per core)
+  --transactions       run only the seeds about transactions across shards (9, 17, 25, …)
   --only KIND[,KIND]   inject only these kinds of faults:
 ${kindLines}
   --faults ID[,ID]     inject only these faults of one seed, or "none"
@@ -59,6 +60,7 @@ const values = parseCommandLine(help, {
   chaos: { type: 'string' },
   verbose: { type: 'boolean', default: false },
   brief: { type: 'boolean', default: false },
+  transactions: { type: 'boolean', default: false },
   shrink: { type: 'boolean', default: true },
   jobs: { type: 'string' },
   /** For a job: the stride between its seeds. */
@@ -130,7 +132,10 @@ async function report(options: RunOptions, result: RunResult): Promise<void> {
   )
 }
 
-const first = Number(values.seed ?? values.from)
+const stride = values.transactions ? seedsPerTransactionRun : 1
+const first = Number(
+  values.seed ?? (values.transactions ? nextTransactionSeed(Number(values.from)) : values.from),
+)
 const untilMs =
   values.minutes === undefined ? Number.POSITIVE_INFINITY : Date.now() + Number(values.minutes) * 60_000
 const count =
@@ -155,7 +160,7 @@ const summary: Summary = {
 
 async function runSeeds(step: number): Promise<void> {
   const { total } = summary
-  for (let seed = first; seed < first + count && Date.now() < untilMs; seed += step) {
+  for (let seed = first; seed < first + count * stride && Date.now() < untilMs; seed += step * stride) {
     const options: RunOptions = {
       seed,
       ...(values.verbose ? { logs } : {}),
@@ -181,9 +186,11 @@ async function runSeeds(step: number): Promise<void> {
 /** Runs every `step`th seed in a child process. Rejects if the child exits without sending its summary. */
 function runJob(from: number, step: number): Promise<void> {
   return new Promise((resolve, reject) => {
-    const left = String(Math.max(0, count - (from - first)))
+    const left = String(Math.max(0, count - (from - first) / stride))
     const range = values.minutes === undefined ? ['--seeds', left] : ['--minutes', values.minutes]
-    const flags = (['brief', 'verbose'] as const).filter(name => values[name]).map(name => `--${name}`)
+    const flags = (['brief', 'verbose', 'transactions'] as const)
+      .filter(name => values[name])
+      .map(name => `--${name}`)
     const given = (['chaos', 'only', 'faults'] as const).flatMap(name =>
       values[name] === undefined ? [] : [`--${name}`, values[name]],
     )
@@ -215,7 +222,7 @@ function runJob(from: number, step: number): Promise<void> {
 if (values.seed === undefined) Error.stackTraceLimit = 0
 const started = Date.now()
 const jobs = values.seed !== undefined ? 1 : Math.min(Number(values.jobs ?? availableParallelism()), count)
-if (jobs > 1) await Promise.all(Array.from({ length: jobs }, (_, i) => runJob(first + i, jobs)))
+if (jobs > 1) await Promise.all(Array.from({ length: jobs }, (_, i) => runJob(first + i * stride, jobs)))
 else await runSeeds(Number(values.step ?? 1))
 // The parent process evaluates a job's results.
 if (process.send !== undefined) process.send(summary, () => process.disconnect())
@@ -237,7 +244,7 @@ function conclude(): void {
   console.log(`${total.seeds - total.failed} passed, ${total.failed} failed`)
   const isMissed = ([name]: readonly [string, string]) =>
     total.seeds >= (seldom.includes(name) ? seedsForSeldom : seedsForAllSightings)
-  const isIncomplete = never.some(isMissed)
+  const isIncomplete = !values.transactions && never.some(isMissed)
   if (isIncomplete) console.log('failed: a campaign of this length must reach every required state')
   process.exitCode = total.failed > 0 || isIncomplete ? 1 : 0
 }

@@ -103,6 +103,8 @@ export interface Swarm {
   readonly isForked: boolean
   /** Whether the run ends with a leader that is partitioned while its connections stay open (cut.ts). */
   readonly isCut: boolean
+  /** Null unless the run is about transactions across shards. If they are quick, their time limits are short. */
+  readonly transactions: 'quick' | 'usual' | null
 }
 
 const stepMs = 250
@@ -212,12 +214,36 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
     isClockQuick: chance(0.4),
     isSessionShort: chance(0.4),
     lullMs: chance(0.4) ? 3_000 : 0,
+    transactions: null,
   }
   const cleanupIntervalMs = oneOf(1_000, 10_000)
   // Without rounds, reads take the path of feature levels below 4.
   const hostLimits = { ...settings.hostLimits, ...(chance(0.25) ? { readRoundsMax: oneOf(0, 0, 1) } : {}) }
   const all = { ...swarm, settings: { ...swarm.settings, cleanupIntervalMs, hostLimits } }
   return { ...all, faults: [...faults, ...drawLogFaults(random, lengthMs, only, faults.length)] }
+}
+
+/** One seed in this many is about transactions. The others do not spend their events on them. */
+export const seedsPerTransactionRun = 8
+
+/** The seeds 9, 17, 25 and so on. */
+export const isTransactionSeed = (seed: number) => seed > 1 && seed % seedsPerTransactionRun === 1
+
+/** Returns the first seed from `seed` on that is about transactions. */
+export function nextTransactionSeed(seed: number): number {
+  return isTransactionSeed(seed) ? seed : nextTransactionSeed(seed + 1)
+}
+
+/** Adapts a run to transactions, which need several shards and clients that contend. */
+export function withTransactions(swarm: Swarm, random: Prng): Swarm {
+  return {
+    ...swarm,
+    settings: { ...swarm.settings, shardCount: swarm.nodes > 5 || random.next() < 0.3 ? 2 : 4 },
+    clients: 8,
+    thinkMs: 15,
+    lullMs: 0,
+    transactions: random.next() < 0.8 ? 'quick' : 'usual',
+  }
 }
 
 /** In half of the runs, some logs are stuck for a while, which must not affect a node. */

@@ -24,6 +24,7 @@ import { nextCommand, nextRelease } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import { Streams } from './streams.ts'
 import { Things } from './things.ts'
+import { Transactions } from './transactions/transactions.ts'
 import { Watchers } from './watchers.ts'
 
 export interface LoadOptions {
@@ -38,6 +39,8 @@ export interface LoadOptions {
   readonly isTimely: boolean
   /** Whether the run includes the next release, which has a new command. */
   readonly hasNext: boolean
+  /** Whether most calls are transactions across shards. */
+  readonly hasTransactions: boolean
 }
 
 const isOfRedis = (name: string) => commands.get(name)?.redis !== undefined
@@ -50,6 +53,9 @@ const longestWord = 4_096
 
 /** The checker's search budget for all keys together. Beyond it, there is no verdict. */
 const searchStepsMax = 20_000
+
+/** The weights of all other families add up to about 8. */
+const transactionsWeight = 50
 
 /** A key that expires, as its owner knows it. */
 interface Lease {
@@ -88,6 +94,7 @@ export class Workload {
   private readonly watchers: Watchers
   private readonly databases = new Databases(text => this.violated(text))
   private readonly streamKey = new StreamKey(text => this.violated(text))
+  private readonly transactions: Transactions | null
   private isRunning = true
   private active = 0
   private tokens = 0
@@ -130,6 +137,11 @@ export class Workload {
       (act, i) => [i < 2 || this.random.next() < 0.6 ? 0.2 + this.random.next() : 0, act] as const,
     )
     if (options.hasNext) this.families.push([0.5, client => this.young(client)])
+    this.transactions = options.hasTransactions
+      ? new Transactions(cluster, text => this.violated(text))
+      : null
+    if (options.hasTransactions)
+      this.families.push([transactionsWeight, client => this.transactions!.act(client)])
     this.weights = this.families.reduce((sum, [weight]) => sum + weight, 0)
     let session: Session | null = null
     for (let i = 0; i < options.clients; i++) {
@@ -143,6 +155,7 @@ export class Workload {
         counters: this.counters,
         violations: this.violations,
       })
+      client.trustsRejections = options.hasTransactions
       this.next(client)
     }
   }
@@ -638,6 +651,7 @@ export class Workload {
       violations: this.violations,
     })
     await this.watchers.finish()
+    await this.transactions?.finish(client)
     const { keys } = this.options
     for (const { nodeId, node } of this.cluster.machines) {
       if (node === null) continue

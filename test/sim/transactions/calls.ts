@@ -1,0 +1,74 @@
+/** What the workloads of transactions share: building calls, reading replies, and reporting. */
+import type { Reply } from '../../../src/commands/command.ts'
+import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
+import { commands } from '../../../src/commands/table.ts'
+import type { ErrorCode } from '../../../src/errors.ts'
+import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import type { Prng } from '../../../src/lib/prng.ts'
+import { type Argument, type Client, itemsOf, type Outcome } from '../client.ts'
+import type { SimCluster } from '../sim-cluster.ts'
+
+export type Operation = readonly [command: string, ...args: Argument[]]
+
+export const oneOf = <T>(random: Prng, from: readonly T[]): T => from[random.below(from.length)]!
+
+/** The values in the reply of MGET or LRANGE. */
+export const valuesOf = (reply: Reply) => itemsOf(reply).map(({ key, value }) => value ?? key)
+
+const isRead = ([command]: Operation) => commands.get(command)!.access === 'read'
+const bytesOf = (arg: Argument) => (typeof arg === 'string' ? fromUtf8(arg) : arg)
+
+export class Calls {
+  readonly cluster: SimCluster
+  readonly violated: (text: string) => void
+
+  constructor(cluster: SimCluster, violated: (text: string) => void) {
+    this.cluster = cluster
+    this.violated = violated
+  }
+
+  /** A rejection that is not `expected` is a violation. In particular, no client may see LOCKED or CONFLICT. */
+  async one(client: Client, operation: Operation, ...expected: ErrorCode[]): Promise<Outcome> {
+    const [command, ...args] = operation
+    const outcome = await (isRead(operation) ? client.read(command, args) : client.write(command, args))
+    return this.checked(command, outcome, expected)
+  }
+
+  /** Sends the operations as ATOMIC or EXEC. The replies are empty unless the call is done. */
+  async together(
+    client: Client,
+    operations: readonly Operation[],
+    { isAtomic = client.random.next() < 0.5, expected = [] as ErrorCode[] } = {},
+  ): Promise<Outcome & { readonly replies: readonly Reply[] }> {
+    const command = isAtomic ? 'ATOMIC' : 'KEY.EXEC'
+    const encoded = operations.map(([command, ...args]) => ({ command, args: args.map(bytesOf) }))
+    const args = atomicArgs(encoded[0]!.args[0]!, encoded)
+    // A session need not repeat the replies of a transaction that only reads.
+    const outcome = await (operations.every(isRead)
+      ? client.read(command, args)
+      : client.write(command, args))
+    this.checked(`${command} ${operations.map(([name]) => name).join(' ')}`, outcome, expected)
+    return { ...outcome, replies: outcome.kind === 'done' ? repliesOf(outcome.reply) : [] }
+  }
+
+  /** Returns a guard that fails if the key changes from now on, or null if no node responds. */
+  async guardOf(client: Client, key: string): Promise<Operation | null> {
+    const revision = await this.one(client, ['KEY.REVISION', key])
+    const token =
+      revision.kind === 'done' && revision.text === '0'
+        ? await this.one(client, ['KEY.WATCH', key])
+        : revision
+    return token.kind === 'done' ? ['KEY.GUARD', key, token.text!] : null
+  }
+
+  pause(ms: number): Promise<void> {
+    return new Promise(resolve => this.cluster.world.at(ms, resolve))
+  }
+
+  private checked(what: string, outcome: Outcome, expected: readonly string[]): Outcome {
+    const error = outcome.kind === 'refused' ? outcome.error : null
+    if (error !== null && !error.code.startsWith('SESSION_') && !expected.includes(error.code))
+      this.violated(`${what}: ${error.message}`)
+    return outcome
+  }
+}

@@ -1,0 +1,80 @@
+/** Faults that strike a coordinator between two steps of a transaction, where a random crash would rarely fall. */
+import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
+import type { Prng } from '../../../src/lib/prng.ts'
+import type { SimCluster, SimMachine } from '../sim-cluster.ts'
+import type { Sometimes } from '../sometimes.ts'
+import type { Trouble } from '../trouble.ts'
+
+const sightingsByStep = {
+  locked: 'coordinatorLostAfterLock',
+  prepared: 'coordinatorLostAfterPrepare',
+  committed: 'coordinatorLostAfterCommit',
+  finished: 'coordinatorLostAfterFinish',
+} as const satisfies Record<string, Sometimes>
+
+const downMsMax = 2_000
+const duplicateMsMax = 1_000
+
+export class CoordinatorFaults {
+  private readonly cluster: SimCluster
+  private readonly trouble: Trouble
+  private readonly random: Prng
+  /** The probability of a fault at each step. Some runs have none, and so complete many transactions. */
+  private rate: number
+  private duplicationRate: number
+
+  constructor(cluster: SimCluster, trouble: Trouble, random: Prng) {
+    this.cluster = cluster
+    this.trouble = trouble
+    this.random = random
+    this.rate = [0, 0.01, 0.02, 0.04][random.below(4)]!
+    this.duplicationRate = [0, 0.02, 0.05][random.below(3)]!
+    for (const machine of cluster.machines) this.attach(machine)
+  }
+
+  /** Call it for each new process. */
+  attach(machine: SimMachine): void {
+    const { node, clock } = machine
+    if (node === null) return
+    const { coordinator, steps } = node.router.transactions
+    coordinator.onStage = step => this.strike(machine, step)
+    // The network duplicates messages only briefly. These copies also arrive after their transaction has ended.
+    const send = steps.send.bind(steps)
+    steps.send = (shard, command, args, deadline, session) => {
+      if (command.access === 'write' && this.random.next() < this.duplicationRate) {
+        const delayMs = this.random.next() ** 4 * duplicateMsMax
+        clock.soon(delayMs, () => void send(shard, command, args, undefined, session).catch(() => undefined))
+      }
+      return send(shard, command, args, deadline, session)
+    }
+  }
+
+  end(): void {
+    this.rate = 0
+    this.duplicationRate = 0
+  }
+
+  /** The coordinator continues when the result resolves. */
+  private strike(machine: SimMachine, step: keyof typeof sightingsByStep): Promise<void> | undefined {
+    const { random } = this
+    const { clock } = machine
+    if (random.next() >= this.rate) return undefined
+    const draw = random.next()
+    if (draw < 0.3) {
+      const downMs = random.next() * downMsMax
+      // The process cannot be crashed from within its own event.
+      return new Promise(resolve =>
+        this.cluster.world.at(0, () => {
+          if (!clock.isAlive) return
+          if (this.rate > 0 && this.trouble.crash(machine, downMs))
+            this.cluster.sightings.see(sightingsByStep[step])
+          else clock.soon(0, resolve)
+        }),
+      )
+    }
+    // A slow coordinator continues while others act: briefly, after its pieces were resolved, or after its deadline.
+    const { abandonedMs, attemptMs, forgetMs } = transactionLimits
+    const delayMsMax = draw < 0.65 ? 300 : draw < 0.85 ? 3 * abandonedMs : 2 * (attemptMs + forgetMs)
+    return new Promise(resolve => clock.soon(random.next() * delayMsMax, resolve))
+  }
+}

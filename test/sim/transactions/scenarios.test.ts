@@ -1,0 +1,105 @@
+/** Operations that meet a transaction whose coordinator has stopped at a chosen step. */
+import assert from 'node:assert/strict'
+import { afterEach, describe, it } from 'node:test'
+import { slotsOfShard, tagOfSlot } from '../../../src/api/slot.ts'
+import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
+import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import type { Node } from '../../../src/node/node.ts'
+import { plainCall } from '../../../src/node/ports.ts'
+import { textOf } from '../client.ts'
+import { SimCluster } from '../sim-cluster.ts'
+import { copyAll, valuesIn } from './backups.ts'
+
+const shardCount = 2
+/** Shard 0 prepares, and shard 1 is home. */
+const keys = [0, 1].map(shard => `{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}key`)
+const { abandonedMs } = transactionLimits
+afterEach(() => Object.assign(transactionLimits, { abandonedMs }))
+
+async function start(nodes: number) {
+  // The journal retains nothing, so a new replica needs a snapshot.
+  const hostLimits = { entriesKept: 0, entriesBetweenCheckpointsMax: 1 }
+  const cluster = new SimCluster(3, { isWatched: true, shardCount, hostLimits })
+  const { world } = cluster
+  assert.ok(await cluster.boot(nodes))
+  const first = cluster.machines[0]!.node!
+  async function finished<T>(work: Promise<T>): Promise<T> {
+    let isSettled = false
+    void Promise.allSettled([work]).then(() => (isSettled = true))
+    assert.ok(await world.run(world.nowMs + 20_000, () => isSettled), 'no response')
+    return await work
+  }
+  const call = (node: Node, command: string, ...args: string[]) =>
+    node.execute(plainCall(command, args.map(fromUtf8), 5_000))
+  const mset = (value: string) => call(first, 'MSET', ...keys.flatMap(key => [key, value]))
+  await finished(mset('old'))
+  await world.run(world.nowMs + 100)
+  return {
+    cluster,
+    first,
+    finished,
+    mset,
+    read: (node: Node) =>
+      finished(Promise.all(keys.map(async key => textOf((await call(node, 'GET', key)).reply)))),
+    /** Starts an MSET whose coordinator never gets past the step. */
+    async strand(at: 'prepared' | 'committed') {
+      const { coordinator } = first.router.transactions
+      await finished(
+        new Promise<void>(reached => {
+          coordinator.onStage = step => (step === at ? new Promise<void>(() => reached()) : undefined)
+          mset('new').catch(() => undefined)
+        }),
+      )
+      coordinator.onStage = () => undefined
+    },
+  }
+}
+
+for (const [step, value] of [
+  ['prepared', 'old'],
+  ['committed', 'new'],
+] as const)
+  describe(`a transaction whose coordinator stops once it is ${step}`, () => {
+    it('moves to new replicas in a snapshot, passes verify, and is resolved by them', async () => {
+      const { cluster, first, finished, read, strand } = await start(1)
+      const { world, machines } = cluster
+      transactionLimits.abandonedMs = Number.MAX_SAFE_INTEGER
+      await strand(step)
+      await world.run(world.nowMs + 500)
+      for (let i = 0; i < 2; i++) void cluster.add().start({ seeds: [machines[0]!.address] })
+      assert.ok(await world.runPatiently(world.nowMs + 20_000, () => cluster.isSettled(3)))
+      assert.ok(cluster.sightings.counts.has('snapshotInstalled'))
+      assert.deepEqual(
+        machines.map(({ node }) => node!.host.group(0)!.locks.size),
+        [1, 1, 1],
+      )
+      for (const shard of [0, 1]) assert.equal((await finished(first.verify(shard))).verdict, 'equal')
+
+      machines[0]!.crash()
+      transactionLimits.abandonedMs = abandonedMs
+      assert.deepEqual(await read(machines[1]!.node!), [value, value])
+      assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
+    })
+
+    it('makes a backup start over, and is resolved before a barrier', async () => {
+      const { cluster, finished, strand } = await start(3)
+      const other = cluster.machines[1]!.node!
+      await strand(step)
+      assert.equal(await finished(copyAll(cluster, other, false)), null)
+      const copies = await finished(copyAll(cluster, other, true))
+      assert.deepEqual(valuesIn(copies!, keys), [value, value])
+    })
+  })
+
+describe('a backup without a barrier', () => {
+  it('starts over only if a transaction commits while it copies', async () => {
+    const { cluster, first, finished, mset } = await start(3)
+    assert.deepEqual(valuesIn((await finished(copyAll(cluster, first, false)))!, keys), ['old', 'old'])
+    const make = first.copies.make.bind(first.copies)
+    first.copies.make = async (shard, cut) => {
+      if (shard === 1) await mset('new')
+      return await make(shard, cut)
+    }
+    assert.equal(await finished(copyAll(cluster, first, false)), null)
+  })
+})
