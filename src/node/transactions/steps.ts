@@ -26,6 +26,7 @@ import { decodeOutcome, type Outcome } from '../../keyspace/transactions/rows.ts
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
+import { requireJoined } from '../require.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 
 export interface TransactionOptions extends ShardCallsOptions {
@@ -107,7 +108,7 @@ export class Steps {
     const command = stepsByName.get(call.command)!
     if (
       shard === null ||
-      shard >= (this.options.shardCount() ?? 0) ||
+      shard >= requireJoined(this.options.shardCount()) ||
       args.length !== 1 ||
       call.read === 'stale'
     )
