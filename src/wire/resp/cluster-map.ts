@@ -12,6 +12,8 @@ import type { NodeView } from '../shared/options.ts'
 const settledMs = 2_000
 /** Minimum interval between reads of the cluster status. */
 const freshMs = 100
+/** The same for a command that this node serves itself, which is correct however old the map is. */
+const servedFreshMs = 500
 
 export interface MapNode {
   /** The Roundhouse node ID, and a Redis-style ID of 40 hexadecimal digits. */
@@ -58,7 +60,13 @@ export class ClusterMap {
 
   /** Returns the node to redirect to, or null if this node serves the slot. */
   elsewhere(slot: number): MapNode | null {
+    this.refresh(servedFreshMs)
+    if (this.redirectOf(slot) === null) return null
     this.refresh()
+    return this.redirectOf(slot)
+  }
+
+  private redirectOf(slot: number): MapNode | null {
     if (this.shardCount === 0) return null
     const lead = this.leads.get(shardOfSlot(slot, this.shardCount))
     if (lead === undefined || lead.next !== null || lead.shown === this.service.nodeId) return null
@@ -91,9 +99,9 @@ export class ClusterMap {
     return [...this.leads].flatMap(([shard, lead]) => (isWanted(lead) ? [shard] : []))
   }
 
-  private refresh(): void {
+  private refresh(ageMsMax = freshMs): void {
     const nowMs = this.clock.now()
-    if (nowMs - this.readMs < freshMs) return
+    if (nowMs - this.readMs < ageMsMax) return
     // The map is refreshed only on use. After a pause its leaders may be long gone, and it would disagree with other nodes.
     if (nowMs - this.readMs >= settledMs) this.leads.clear()
     this.readMs = nowMs
