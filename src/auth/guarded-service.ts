@@ -122,22 +122,28 @@ export function guardedService(service: Service, guard: Guard): Service {
     return found === undefined ? 'stream:*' : objectOf('stream', found.name)
   }
 
+  /** Makes the checks that every call needs. Returns true if they suffice, because only the first key needs rights. */
+  const authorizeFirstKey = (call: Call): boolean => {
+    const { database = 0 } = call
+    if (call.hops > 0 || call.shard !== null || call.isChecked === true) denyPeer('forward calls')
+    if (database !== 0) checkDatabase(database)
+    const known = firstKeyActions(call.command, call.args)
+    if (known === undefined) return false
+    const rights = guard.rights()
+    const key = call.args[0]!
+    for (const action of known)
+      if (!rights.mayOnKey(action, key, database)) deny(action, keyObject(database, key))
+    return true
+  }
+
   const guarded: Service = {
     nodeId: service.nodeId,
+    submit: (call, receiver) => authorizeFirstKey(call) && service.submit?.(call, receiver) === true,
     execute(call: Call): Promise<CallResult> {
       const { database = 0 } = call
       let needs: CommandNeeds | null
       try {
-        if (call.hops > 0 || call.shard !== null || call.isChecked === true) denyPeer('forward calls')
-        if (database !== 0) checkDatabase(database)
-        const known = firstKeyActions(call.command, call.args)
-        if (known !== undefined) {
-          const rights = guard.rights()
-          const key = call.args[0]!
-          for (const action of known)
-            if (!rights.mayOnKey(action, key, database)) deny(action, keyObject(database, key))
-          return service.execute(call)
-        }
+        if (authorizeFirstKey(call)) return service.execute(call)
         needs = needsOf(call.command, call.args, database)
         authorizeAll(needs, database)
         // These commands run on the guarded ports, which authorize each of their steps.

@@ -30,6 +30,7 @@ import { callPeer } from './peer-methods.ts'
 import { PeerRequests } from './peer-requests.ts'
 import type {
   Call,
+  CallReceiver,
   CallResult,
   ClusterStatus,
   Heartbeat,
@@ -474,6 +475,12 @@ export class Node implements Service, PeerService {
     if (call.hops > 0 && call.command === batchCommand) return this.router.shards.serveBatch(call)
     if (call.hops > 0 && stepsByName.has(call.command)) return this.router.transactions.steps.serve(call)
     return executeOnNode(this, call) ?? this.scripts.execute(call) ?? this.router.execute(call)
+  }
+
+  submit(call: Call, receiver: CallReceiver): boolean {
+    if (this.isStopping || call.hops > 0) return false
+    rejectWhileRestoring(this.controller.metadata, call.command)
+    return this.router.submit(call, receiver)
   }
 
   heartbeat(heartbeat: Heartbeat): Heartbeat {

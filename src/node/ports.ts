@@ -103,9 +103,19 @@ export interface Heartbeat {
 
 // --- Services for client protocols -----------------------------------------------------------------------------------
 
+/** Takes the outcome of a call, exactly once and never before `submit` has returned. It must not throw. */
+export interface CallReceiver {
+  receive(outcome: CallResult | Error): void
+}
+
 export interface Service {
   readonly nodeId: string
   execute(call: Call): Promise<CallResult>
+  /**
+   * Like `execute` without promises, for a command on one key. Returns false for any other call, which the caller must
+   * pass to `execute`. Throws if the call is rejected before it starts.
+   */
+  submit?(call: Call, receiver: CallReceiver): boolean
   /** Merges the sender's view and returns ours. An unregistered sender gets a response but is never added. */
   heartbeat(heartbeat: Heartbeat): Heartbeat
   /** Reads a chunk of a snapshot held by this node. Throws NO_SUCH_TRANSFER. */

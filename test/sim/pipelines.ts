@@ -5,7 +5,8 @@
  */
 import { hasCode } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { plainCall } from '../../src/node/ports.ts'
+import type { Node } from '../../src/node/node.ts'
+import { type Call, type CallResult, plainCall } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
 import { isUnknown } from '../../src/node/routing/failed-calls.ts'
 import { entryLimits } from '../../src/shard/entry-writer.ts'
@@ -25,6 +26,15 @@ interface Sent {
   readonly isRead: boolean
   outcome: 'done' | 'refused' | 'unknown'
   text: string
+}
+
+/** Starts a call as a Redis connection does. */
+function submit(node: Node, call: Call): Promise<CallResult> {
+  return new Promise((resolve, reject) => {
+    const receive = (outcome: CallResult | Error) =>
+      outcome instanceof Error ? reject(outcome) : resolve(outcome)
+    if (!node.submit(call, { receive })) node.execute(call).then(resolve, reject)
+  })
 }
 
 export class Pipelines {
@@ -63,7 +73,7 @@ export class Pipelines {
       const use = each.isRead ? null : session.begin()
       const args = each.isRead ? [key] : [key, `${place}${random.next() < 0.1 ? padding : ''}`]
       const call = plainCall(each.isRead ? 'GET' : 'APPEND', args.map(fromUtf8), timeoutMs)
-      const answer = node.execute({ ...call, session: use, order }).then(
+      const answer = submit(node, { ...call, session: use, order }).then(
         ({ reply }) => Object.assign(each, { outcome: 'done', text: textOf(reply) ?? '' }),
         (error: Error) => {
           if (!hasCode(error)) this.violated(`${key}: ${error.stack}`)

@@ -13,7 +13,7 @@ import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
 import { rejectEarlyDatabase } from '../../metadata/feature-level.ts'
-import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { type Call, type CallReceiver, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { Transactions } from '../transactions/transactions.ts'
@@ -39,6 +39,20 @@ export const callBytesMax = 256 * 1024 * 1024
 
 const empty = new Keyspace(new MemoryRows())
 
+interface AdmittedCall extends ParsedCall {
+  readonly call: Call
+  readonly bytes: number
+  readonly beganMs: number
+  /** Only for a call from `submit`. */
+  readonly receiver: CallReceiver | null
+  outcome: CallResult | Error | null
+}
+
+/** Whether `Router.run` would pass the command to the shard of its first argument, whatever the other arguments are. */
+function isOnOneKey({ keys, destination, plan, operations }: Command): boolean {
+  return keys === 'first' && destination === undefined && plan === undefined && operations === undefined
+}
+
 export class Router {
   private readonly options: RouterOptions
   readonly counters = { calls: 0, forwarded: 0, retried: 0, refused: 0 }
@@ -51,6 +65,8 @@ export class Router {
   readonly slotCalls = new Uint32Array(slotCount)
   private inFlight = 0
   private inFlightBytes = 0
+  /** Submitted calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
+  private finished: AdmittedCall[] = []
   readonly shards: ShardCalls
   readonly transactions: Transactions
 
@@ -62,33 +78,78 @@ export class Router {
 
   /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. */
   async execute(call: Call): Promise<CallResult> {
-    const parsed = parseSpanningCall(
+    const admitted = this.admit(call, null)
+    try {
+      return await this.run(admitted, call)
+    } catch (error) {
+      this.countFailure(admitted.command, call, error)
+      throw error
+    } finally {
+      this.release(admitted, this.options.clock.now())
+    }
+  }
+
+  /** See `Service.submit`. The calls that finish in one turn of the loop are delivered together after it. */
+  submit(call: Call, receiver: CallReceiver): boolean {
+    const command = this.options.commands.get(call.command)
+    const shardCount = this.options.shardCount()
+    if (command === undefined || !isOnOneKey(command) || shardCount === null) return false
+    if (call.shard !== null || (call.database ?? 0) !== 0) return false
+    const admitted = this.admit(call, receiver)
+    const slot = slotOf(call.args[0]!)
+    this.slotCalls[slot]!++
+    const done = (outcome: CallResult | Error) => {
+      if (admitted.outcome !== null) return
+      admitted.outcome = outcome
+      // A receiver must not run inside the replica that settled its call.
+      if (this.finished.push(admitted) === 1) void Promise.resolve().then(() => this.deliver())
+    }
+    try {
+      this.shards.start({ shard: shardOfSlot(slot, shardCount), command, args: call.args }, call, done)
+    } catch (error) {
+      done(error as Error)
+    }
+    return true
+  }
+
+  private deliver(): void {
+    const { finished } = this
+    this.finished = []
+    const nowMs = this.options.clock.now()
+    for (const admitted of finished) {
+      const { command, call, outcome, receiver } = admitted
+      if (outcome instanceof Error) this.countFailure(command, call, outcome)
+      this.release(admitted, nowMs)
+      receiver!.receive(outcome!)
+    }
+  }
+
+  /** Validates a call and counts it as in flight until `release`. */
+  private admit(call: Call, receiver: CallReceiver | null): AdmittedCall {
+    const { commands, clock } = this.options
+    const { command, args } = parseSpanningCall(
       call.command,
       call.args,
-      this.options.commands,
+      commands,
       call.isChecked,
       call.database,
     )
     checkSession(call)
-    const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
+    let bytes = 0
+    for (const { length } of args) bytes += length
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
     this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
-    const beganMs = this.options.clock.now()
-    try {
-      return await this.run(parsed, call)
-    } catch (error) {
-      // Only the node that the client called counts the failure.
-      if (call.hops === 0) this.countFailure(parsed.command, call, error)
-      throw error
-    } finally {
-      this.inFlight--
-      this.inFlightBytes -= bytes
-      if (call.hops === 0) this.durations.observe(parsed.command.name, this.options.clock.now() - beganMs)
-    }
+    return { command, args, call, bytes, beganMs: clock.now(), receiver, outcome: null }
+  }
+
+  private release({ command, call, bytes, beganMs }: AdmittedCall, nowMs: number): void {
+    this.inFlight--
+    this.inFlightBytes -= bytes
+    if (call.hops === 0) this.durations.observe(command.name, nowMs - beganMs)
   }
 
   /** The number of calls in flight. */
@@ -102,6 +163,8 @@ export class Router {
   }
 
   private countFailure(command: Command, call: Call, error: unknown): void {
+    // Only the node that the client called counts the failure.
+    if (call.hops > 0) return
     // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
     const isRepeatable = command.access === 'read' || call.session !== null
     if (!call.forward && error instanceof Error && mayResend(error, isRepeatable)) return

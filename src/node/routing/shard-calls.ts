@@ -89,6 +89,13 @@ export class ShardCalls {
 
   /** Runs a command whose keys all live in one shard. */
   run(part: Part, call: Call): Promise<CallResult> {
+    return new Promise((resolve, reject) =>
+      this.start(part, call, outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome))),
+    )
+  }
+
+  /** Like `run`. `done` may be called at once, or while a replica applies entries. */
+  start(part: Part, call: Call, done: (outcome: Outcome) => void): void {
     const located = locate(part, call, this.options)
     const replica = this.options.host.group(part.shard)
     const isLeader = replica?.isLeader === true
@@ -98,19 +105,19 @@ export class ShardCalls {
     const term = isLeader && !isRead ? replica.raft.term : null
     const turn = call.order?.enter(part.shard, term, isRead, isAtFollower) ?? null
     const isHere = replica !== undefined && (isLeader || isAtFollower)
-    if (!isHere || turn?.previous != null || (isRead && call.read === 'stale'))
-      return this.runInTurn(located, turn)
-    // Fast path with a single promise: the replica is local and there is nothing to wait for.
-    return new Promise(resolve => {
-      this.begin(replica, located, outcome => {
-        if (outcome instanceof Error) {
-          located.outcome = outcome
-          resolve(this.runInTurn(located, turn))
-        } else {
-          turn?.leave()
-          resolve(outcome)
-        }
-      })
+    if (!isHere || turn?.previous != null || (isRead && call.read === 'stale')) {
+      this.runInTurn(located, turn).then(done, done)
+      return
+    }
+    // Fast path without a promise: the replica is local and there is nothing to wait for.
+    this.begin(replica, located, outcome => {
+      if (outcome instanceof Error) {
+        located.outcome = outcome
+        this.runInTurn(located, turn).then(done, done)
+      } else {
+        turn?.leave()
+        done(outcome)
+      }
     })
   }
 

@@ -15,6 +15,7 @@ import {
 import type { ClientTracking } from './client-tracking.ts'
 import { isRejection } from './command-stats.ts'
 import type { Dispatcher } from './dispatcher.ts'
+import { KeyCall } from './key-call.ts'
 import { laneOf } from './lanes.ts'
 import type { RespReply } from './own-command.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
@@ -202,7 +203,8 @@ export class Conversation implements PipelineProtocol<Request> {
         this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs)
       respond(this.encode(value, isSilent))
     }
-    if (result instanceof Promise) result.then(reply, reply)
+    if (result instanceof KeyCall) result.onReply = reply
+    else if (result instanceof Promise) result.then(reply, reply)
     else reply(result)
   }
 
@@ -234,7 +236,9 @@ export class Conversation implements PipelineProtocol<Request> {
     )
   }
 
-  private run(request: Exclude<Request, { kind: 'malformed' }>): RespReply | Error | Promise<RespReply> {
+  private run(
+    request: Exclude<Request, { kind: 'malformed' }>,
+  ): RespReply | Error | Promise<RespReply> | KeyCall {
     try {
       if (request.kind === 'command') return this.dispatcher.run(this, request)
       this.transaction?.abort()

@@ -14,6 +14,7 @@ import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import { hasCode, isError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Call } from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { blockingCommands } from './blocking-commands.ts'
@@ -24,6 +25,7 @@ import { CommandStats } from './command-stats.ts'
 import type { Conversation, RedisRequest } from './conversation.ts'
 import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
 import { databaseCommands } from './databases.ts'
+import { KeyCall } from './key-call.ts'
 import { neverQueued } from './lanes.ts'
 import { checkArity, type OwnCommand, ownKeysOf, type RespReply } from './own-command.ts'
 import { pubsubCommands } from './pubsub-commands.ts'
@@ -96,7 +98,10 @@ export class Dispatcher {
   }
 
   /** Pass any error or rejection to `errorText`. */
-  run(conversation: Conversation, { name, written, args }: RedisRequest): RespReply | Promise<RespReply> {
+  run(
+    conversation: Conversation,
+    { name, written, args }: RedisRequest,
+  ): RespReply | Promise<RespReply> | KeyCall {
     this.commandCount++
     const { transaction, version, subscriptions, principal } = conversation
     if (!beforeLogin.includes(name)) {
@@ -117,60 +122,89 @@ export class Dispatcher {
       return own.run(conversation, args)
     }
     if (isListening && name === 'PING') return pongOf(args)
-    return runStreamForm(conversation, name, args) ?? this.execute(conversation, written, args)
+    if (isScan(name)) return this.execute(conversation, written, args)
+    return runStreamForm(conversation, name, args) ?? this.start(conversation, written, args)
+  }
+
+  /** Like `execute`, for a command without a cursor. */
+  private start(conversation: Conversation, name: string, args: readonly Bytes[]): KeyCall {
+    const command = this.findHere(conversation, name, args)
+    const shards = shardsCovered(conversation, command.name, args)
+    const sequence = command.access === 'read' ? null : this.takeSequence()
+    const started = new KeyCall(command, args, sequence, conversation.tracking?.calling(command.name))
+    return started.start(
+      conversation.principal.service,
+      this.callOf(conversation, command.name, args, sequence, shards),
+    )
+  }
+
+  /** Like `find`, but also throws the redirect of a command that belongs to another node. */
+  private findHere(conversation: Conversation, name: string, args: readonly Bytes[]): Command {
+    const command = this.find(name, args)
+    // Cluster clients cannot locate the keys of a non-Redis command, so it is forwarded instead of redirected.
+    if (conversation.mode === 'cluster' && command.redis !== undefined)
+      this.checkPlace(conversation, keysOf(command, args))
+    return command
   }
 
   /** `name` is the command as the client wrote it. */
   async execute(conversation: Conversation, name: string, given: readonly Bytes[]): Promise<RedisValue> {
     const upper = name.toUpperCase()
-    const command = this.find(name, given)
-    // Cluster clients cannot locate the keys of a non-Redis command, so it is forwarded instead of redirected.
-    if (conversation.mode === 'cluster' && command.redis !== undefined)
-      this.checkPlace(conversation, keysOf(command, given))
+    const command = this.findHere(conversation, name, given)
     const args = isScan(upper) ? await withPosition(conversation, upper, given) : given
     const reply = await this.call(conversation, command, args, shardsCovered(conversation, upper, args))
     const value = redisValue(command, args, reply)
     return isScan(upper) ? withCursor(conversation, upper, args, value) : value
   }
 
-  /**
-   * A connection's calls keep their order on each shard. Redis clients cannot retry a write safely, so writes use a
-   * session of this node, which lets the router retry them without applying them twice.
-   */
   async call(
     conversation: Conversation,
     { name, access }: Pick<Command, 'name' | 'access'>,
     args: readonly Bytes[],
     shards?: ReadonlySet<number>,
   ): Promise<Reply> {
-    const { messageTimeoutMs } = this.options
     if (conversation.mode === 'cluster' && name === exec.name) checkTransactionSlots(args)
     const sequence = access === 'read' ? null : this.takeSequence()
     const noteRevision = conversation.tracking?.calling(name)
     try {
-      const { reply, revision } = await conversation.principal.service.execute({
-        command: name,
-        args,
-        database: conversation.database,
-        session: sequence && {
-          id: sequence.id,
-          sequence: sequence.sequence,
-          ackedBelow: sequence.ackedBelow(),
-        },
-        isSessionOwn: true,
-        read: 'linearizable',
-        forward: true,
-        hops: 0,
-        shard: null,
-        shards,
-        order: conversation.order,
-        timeoutMs: messageTimeoutMs,
-        signal: conversation.signal,
-      })
+      const call = this.callOf(conversation, name, args, sequence, shards)
+      const { reply, revision } = await conversation.principal.service.execute(call)
       noteRevision?.(revision)
       return reply
     } finally {
       sequence?.settle()
+    }
+  }
+
+  /**
+   * A connection's calls keep their order on each shard. Redis clients cannot retry a write safely, so writes use a
+   * session of this node, which lets the router retry them without applying them twice.
+   */
+  private callOf(
+    conversation: Conversation,
+    name: string,
+    args: readonly Bytes[],
+    sequence: SequenceNumber | null,
+    shards: ReadonlySet<number> | undefined,
+  ): Call {
+    return {
+      command: name,
+      args,
+      database: conversation.database,
+      session: sequence && {
+        id: sequence.id,
+        sequence: sequence.sequence,
+        ackedBelow: sequence.ackedBelow(),
+      },
+      isSessionOwn: true,
+      read: 'linearizable',
+      forward: true,
+      hops: 0,
+      shard: null,
+      shards,
+      order: conversation.order,
+      timeoutMs: this.options.messageTimeoutMs,
+      signal: conversation.signal,
     }
   }
 

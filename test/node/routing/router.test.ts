@@ -8,7 +8,7 @@ import type { Clock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { NodeRecord } from '../../../src/metadata/metadata.ts'
-import type { Call, CallResult, Peers } from '../../../src/node/ports.ts'
+import { type Call, type CallResult, type Peers, plainCall } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { Router } from '../../../src/node/routing/router.ts'
 import { batchCommand, batchLimits } from '../../../src/node/routing/write-batch.ts'
@@ -279,6 +279,36 @@ describe('a call', () => {
     const startedMs = bench.clock.now()
     await assert.rejects(bench.run('GET', ['k'], { timeoutMs: 60_000 }), { code: 'NO_LEADER' })
     assert.ok(bench.clock.now() - startedMs <= 5_000)
+  })
+})
+
+describe('a submitted call', () => {
+  function submit(bench: Bench, outcomes: string[], command: string, ...args: string[]): boolean {
+    const receive = (outcome: CallResult | Error) =>
+      outcomes.push(outcome instanceof Error ? (outcome as RoundhouseError).code : text(outcome))
+    return bench.router.submit(plainCall(command, args.map(fromUtf8), 1_000), { receive })
+  }
+
+  it('is delivered after it was submitted, and is in flight until then', async () => {
+    const error = new RoundhouseError('WRONG_TYPE', { actual: 'set', wanted: 'string' })
+    const bench = new Bench()
+      .lead(0, () => answered('here'))
+      .lead(2, () => ({ ok: false, error, isDefinite: true }))
+    const outcomes: string[] = []
+    for (const shard of [0, 1, 2]) assert.ok(submit(bench, outcomes, 'APPEND', keyOn(shard), 'v'))
+    assert.deepEqual([outcomes, bench.router.callsInFlight], [[], 3])
+    await new Promise(resolve => setImmediate(resolve))
+    assert.deepEqual(outcomes.sort(), ['WRONG_TYPE', 'here', 'there'])
+    const { callsInFlight, callBytes, failuresByCommand } = bench.router
+    assert.deepEqual([callsInFlight, callBytes, [...failuresByCommand]], [0, 0, [['APPEND', 1]]])
+  })
+
+  it('does not start if it is invalid or may have several keys', () => {
+    const bench = new Bench().lead(0, () => answered('here'))
+    assert.throws(() => submit(bench, [], 'SET', keyOn(0)), { code: 'WRONG_ARITY' })
+    for (const command of ['DEL', 'DBSIZE', 'NOSUCH'])
+      assert.equal(submit(bench, [], command, keyOn(0)), false)
+    assert.deepEqual([bench.here, bench.router.callsInFlight], [[], 0])
   })
 })
 
