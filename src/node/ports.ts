@@ -112,7 +112,7 @@ export interface Service {
   readonly nodeId: string
   execute(call: Call): Promise<CallResult>
   /**
-   * Like `execute` without promises, for a command on one key. Returns false for any other call, which the caller must
+   * Like `execute` without promises, for a Redis command on one key. Returns false for any other call, which the caller must
    * pass to `execute`. Throws if the call is rejected before it starts.
    */
   submit?(call: Call, receiver: CallReceiver): boolean

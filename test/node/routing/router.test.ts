@@ -303,10 +303,10 @@ describe('a submitted call', () => {
     assert.deepEqual([callsInFlight, callBytes, [...failuresByCommand]], [0, 0, [['APPEND', 1]]])
   })
 
-  it('does not start if it is invalid or may have several keys', () => {
+  it('does not start if it is invalid or is not a Redis command on one key', () => {
     const bench = new Bench().lead(0, () => answered('here'))
     assert.throws(() => submit(bench, [], 'SET', keyOn(0)), { code: 'WRONG_ARITY' })
-    for (const command of ['DEL', 'DBSIZE', 'NOSUCH'])
+    for (const command of ['DEL', 'DBSIZE', 'EVAL', 'GEO.GET', 'NOSUCH'])
       assert.equal(submit(bench, [], command, keyOn(0)), false)
     assert.deepEqual([bench.here, bench.router.callsInFlight], [[], 0])
   })
