@@ -34,7 +34,8 @@ class Format {
     this.text = lua.text(1).split('\0', 1)[0]!
   }
 
-  next(): boolean {
+  /** `struct.size` skips letters and digits that are not options. */
+  next(isLenient = false): boolean {
     if (this.at === this.text.length) return false
     const option = this.text[this.at++]!
     this.option = option
@@ -49,7 +50,7 @@ class Format {
       this.alignment = this.count(8)
       if (this.alignment === 0 || (this.alignment & (this.alignment - 1)) !== 0)
         throw new LuaError(`alignment ${this.alignment} is not a power of 2`)
-    } else if (this.size === 0 && option !== 's' && option !== ' ')
+    } else if (this.size === 0 && option !== 's' && option !== ' ' && !(isLenient && /[a-z\d]/i.test(option)))
       throw new LuaError(`invalid format option '${option}'`, 1)
     this.lua.spend(costs.value * (option === 'c' ? 2 : 2 + this.size))
     return true
@@ -144,7 +145,7 @@ function integerOf(bytes: Bytes, isSigned: boolean): number {
 function size(lua: Lua): number {
   const format = new Format(lua)
   let total = 0
-  while (format.next()) {
+  while (format.next(true)) {
     const { option } = format
     if (option === 's' || (option === 'c' && format.size === 0))
       throw new LuaError(`option '${option === 's' ? 's' : 'c0'}' has no fixed size`, 1)

@@ -1,3 +1,4 @@
+import { scriptSteps, scriptStepsMax } from '../commands/scripts/engine.ts'
 import { Durations } from '../lib/durations.ts'
 import type { BackgroundBudget } from './background.ts'
 import type { HostOptions, Loop } from './host-options.ts'
@@ -88,8 +89,9 @@ export class Applier {
     // Clients wait behind the entries of leaders. Leaders and followers go first in alternate turns, so that a backlog
     // of followers delays a leader by one turn at most, and followers do not starve.
     const rank = (replica: Replica) => Number(replica.isLeader !== this.areLeadersFirst)
+    const stepsBefore = scriptSteps()
     for (const replica of [...this.deferred].sort((a, b) => rank(a) - rank(b))) {
-      if (this.budget.isSpent) break
+      if (this.budget.isSpent || scriptSteps() - stepsBefore >= scriptStepsMax) break
       this.deferred.delete(replica)
       if (replica.halted !== null || replica.isInstalling) continue
       this.finish(replica, this.apply(replica, this.options.clock.now() + applyBudgetMs, this.budget))

@@ -7,6 +7,7 @@ import {
   writeBatchHeader,
   writeEnvelope,
 } from '../commands/machine/envelope.ts'
+import { runsScript } from '../commands/scripts/run.ts'
 import type { Arena } from '../lib/arena.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -60,8 +61,9 @@ export class EntryWriter<Item> {
       this.open = null
       return data.length
     }
-    // Background work is scheduled by entry (background.ts), so it stays alone.
-    const mayShare = (envelope.level ?? 1) >= batchLevel && !isBackground(envelope)
+    // Background work is scheduled by entry (background.ts), so it stays alone. So does a script, which may be slow.
+    const mayShare =
+      (envelope.level ?? 1) >= batchLevel && !isBackground(envelope) && !envelope.operations.some(runsScript)
     const from = writer.written
     const { open } = this
     if (mayShare && open !== null && from - open.from + bytesMax <= this.batchBytesMax) {

@@ -1,4 +1,5 @@
 import type { ReadResult, StateMachine } from '../commands/machine/machine.ts'
+import { scriptSteps, scriptStepsMax } from '../commands/scripts/engine.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -50,6 +51,7 @@ export class Reads {
   lastBatch = 0
   /** The latest batch that Raft was asked to confirm. */
   private lastRaftBatch = 0
+  private scriptStepsBefore = 0
   private pausedUntilMs: number | null = null
 
   constructor(replica: Replica, options: ReadsOptions) {
@@ -119,6 +121,7 @@ export class Reads {
 
   /** Serves the reads whose index is applied. */
   serveApplied(): void {
+    this.scriptStepsBefore = scriptSteps()
     const { appliedIndex } = this.replica
     if (appliedIndex >= this.clockEntryIndex) {
       this.clockEntryIndex = 0
@@ -177,6 +180,14 @@ export class Reads {
   }
 
   private run({ command, args, database }: Read, wallNowMs: number): ReadResult {
+    // Reads are served without a pause, and many slow scripts would hold up the heartbeats.
+    if (command.touchesAnyKey === true && scriptSteps() - this.scriptStepsBefore >= scriptStepsMax) {
+      const error = new RoundhouseError('OVERLOADED', {
+        what: 'steps of read-only scripts',
+        max: scriptStepsMax,
+      })
+      return { kind: 'refused', error, revision: this.options.machine.revision }
+    }
     return this.options.machine.read(command, args, { wallNowMs, database })
   }
 

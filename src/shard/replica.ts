@@ -7,6 +7,7 @@ import {
   sweepEnvelope,
   verifyEnvelope,
 } from '../commands/machine/machine.ts'
+import { scriptSteps } from '../commands/scripts/engine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { MovementRing } from '../keyspace/geo/movements.ts'
 import type { SessionUsage } from '../keyspace/sessions.ts'
@@ -156,6 +157,7 @@ export class Replica {
   /** The last `applyCommitted` stopped in front of a background entry. */
   isAtBackground = false
   private readonly applyQueue: ApplyBatch[] = []
+  private checkedScriptSteps = scriptSteps()
   /** Total size of the entries queued since the apply queue was last empty. */
   private gatheredBytes = 0
   private marking: number | null = null
@@ -569,7 +571,10 @@ export class Replica {
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
       while (batch.next < batch.entries.length) {
-        if (this.appliedIndex + this.sharingWrites - checkedAt >= writesBetweenClockChecks) {
+        // One script, in any shard, may have used up the turn.
+        const hasScriptRun = scriptSteps() !== this.checkedScriptSteps
+        if (hasScriptRun || this.appliedIndex + this.sharingWrites - checkedAt >= writesBetweenClockChecks) {
+          this.checkedScriptSteps = scriptSteps()
           if (this.options.clock.now() > untilMs) return false
           checkedAt = this.appliedIndex + this.sharingWrites
         }

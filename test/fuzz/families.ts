@@ -7,6 +7,7 @@ import { http2Families } from './http2-families.ts'
 import { importFamilies } from './import-families.ts'
 import { loggerheadFamilies } from './loggerhead-families.ts'
 import { respFamilies } from './resp-families.ts'
+import { scriptFamilies } from './script-families.ts'
 import { stateFamilies } from './state-families.ts'
 import { streamFamilies } from './stream-families.ts'
 import { textFamilies } from './text-families.ts'
@@ -26,6 +27,7 @@ export const families: readonly Family[] = [
   ...streamFamilies,
   ...watchFamilies,
   ...commandFamilies,
+  ...scriptFamilies,
   ...textFamilies,
   ...importFamilies,
 ]

@@ -34,11 +34,18 @@ export class Budget {
 
 /** The fixed cost of a run, most of which is clearing the memory. */
 const runSteps = 5_000
-export const programCacheBytes = 16 * 1024 * 1024
+export const scriptStepsMax: number = luaLimits.stepsMax
+const programCacheBytes = 16 * 1024 * 1024
 const errorTextCharsMax = 64 * 1024
 
+let spentSteps = 0
 let sandbox: Sandbox | null = null
 let programs: LRUCache<string, Program> | null = null
+
+/** The steps that scripts have run in this process. The replica loop uses it to pace them; no result depends on it. */
+export function scriptSteps(): number {
+  return spentSteps
+}
 
 function loaded(): Sandbox {
   sandbox ??= createSandbox({
@@ -95,6 +102,8 @@ function compileAnew({ sha, body }: ScriptSource, budget: Budget): Program {
   } catch (error) {
     budget.steps = Math.max(0, budget.steps - spent())
     throw error instanceof LimitExceeded ? limitError(error) : error
+  } finally {
+    spentSteps += spent()
   }
 }
 
@@ -146,6 +155,7 @@ export function runScript(
 ): RedisValue {
   const { lua, state } = loaded()
   const run: Run = { host, protocol: 2 }
+  const { steps } = budget
   seedRandom(() => host.seed())
   const work = () => {
     lua.state = state
@@ -161,6 +171,8 @@ export function runScript(
     return withRun(run, () => lua.run(program.image, budget, work))
   } catch (error) {
     throw error instanceof LimitExceeded ? limitError(error) : error
+  } finally {
+    spentSteps += steps - budget.steps
   }
 }
 

@@ -24,6 +24,9 @@ export const internalNames = {
   clear: 'SCRIPT.CLEAR',
 } as const
 
+export const runsScript = ({ command }: { readonly command: string }): boolean =>
+  command === internalNames.run
+
 const internal = { since: 4, isInternal: true, isRouted: true } as const
 
 export function internalCommands(commands: Commands): Command[] {

@@ -118,6 +118,14 @@ describe('scripts on three nodes', () => {
     assert.equal(await nodes[0].exists('{app:1}x'), 0)
   })
 
+  it('end with an error if they never finish, and the shard continues', async () => {
+    const endless = [1, 2, 3].map(() =>
+      nodes[0].eval(`redis.call('set', KEYS[1], 1) while true do end`, 1, 'endless'),
+    )
+    await Promise.all(endless.map(call => assert.rejects(call, /nothing was changed/)))
+    assert.equal(await nodes[1].incr('endless'), 1)
+  })
+
   it('are available over HTTP and in other databases', async () => {
     assert.equal(
       await open(2, { db: 1 }).eval("redis.call('mset', 'a', 1, 'b', 2) return redis.call('dbsize')", 0),
