@@ -12,6 +12,7 @@ import type { CommandTable } from '../machine/machine.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { isRejection } from '../transactions/piece.ts'
 import type { Backend } from './calls.ts'
+import { computationOf } from './computation.ts'
 import { deciderOf, type ScriptNeed } from './grants.ts'
 import { type Detour, detourReply } from './outcome.ts'
 import type { Meter } from './redis-library.ts'
@@ -45,6 +46,7 @@ export class ShardBackend implements Backend, RowMeter {
   private readonly shardCount: number
   private readonly shard: number
   private meter: Meter | null = null
+  private stepsPerByte = 0
   /** True until the script sees something that could differ in another attempt. */
   private isPure = true
 
@@ -110,11 +112,16 @@ export class ShardBackend implements Backend, RowMeter {
   private runHere(command: Command, given: readonly Bytes[]): Reply {
     const { keyspace } = this
     const args = command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random }) ?? given
+    const { steps, stepsPerByte } = computationOf(command.name, args, keyspace)
+    this.meter!.spend(steps)
+    this.stepsPerByte = stepsPerByte
     return this.inner.run(keyspace, command, args, this)
   }
 
   read(bytes: number): void {
-    this.meter!.spend(rowCosts.read + Math.floor(bytes / costs.copiedBytesPerStep))
+    this.meter!.spend(
+      rowCosts.read + this.stepsPerByte * bytes + Math.floor(bytes / costs.copiedBytesPerStep),
+    )
   }
 
   write(bytes: number): void {

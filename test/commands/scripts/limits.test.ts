@@ -12,6 +12,11 @@ describe('a script that exceeds a limit', () => {
     ['an endless loop around pcall', 'while true do pcall(function() while true do end end) end', /steps/],
     ['a slow pattern', "return ('a'):rep(40):find(('a*'):rep(40) .. 'b')", /steps/],
     ['endless commands', "while true do redis.call('get', 'k') end", /steps/],
+    [
+      'a slow command',
+      "redis.call('set', 'a', ('a'):rep(2000)) while true do redis.call('lcs', 'a', 'a') end",
+      /steps/,
+    ],
     ['a growing string', "local s = 'x' while true do s = s .. s end", /memory/],
     ['a deep pattern', "return ('a'):rep(1e4):find(('a?'):rep(1e4))", /nested/],
     [
