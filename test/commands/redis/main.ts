@@ -2,10 +2,12 @@
  * `npm run compare-redis` sends random calls on random types to a real redis-server and to a Roundhouse state machine.
  * If the replies differ, it prints the shortest failing sequence that it finds and exits with status 1.
  */
+
 import { writeFileSync } from 'node:fs'
 import { commands } from '../../../src/commands/table.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { parseCommandLine, usage } from '../../command-line.ts'
+import { scriptDifferences } from '../scripts/compare.ts'
 import { inOneSlot } from './cases.ts'
 import { differs, transcriptPath } from './compare.ts'
 import { PureRedis } from './door.ts'
@@ -80,6 +82,11 @@ async function main(): Promise<number> {
       if (seen.has(name)) continue
       seen.add(name)
       console.log(`\n${await shortened(sequence.slice(0, found.at + 1))}`)
+    }
+    if (only?.includes('EVAL') ?? true) {
+      const differences = await scriptDifferences(real, random, Math.ceil(calls / 10))
+      for (const difference of differences.slice(0, differencesMax)) console.log(`\n${difference}`)
+      if (differences.length > 0) seen.add('EVAL')
     }
   } finally {
     real.close()
