@@ -67,6 +67,12 @@ export class Lua extends Vm {
     return c.lua_error(state)
   }
 
+  /** Raises an error without a position, as the interpreter does inside a C function. */
+  fail(message: string): never {
+    this.pushText(message)
+    throw new LuaError(null)
+  }
+
   get top(): number {
     return this.c.lua_gettop(this.state)
   }
@@ -244,8 +250,8 @@ export class Lua extends Vm {
   /** Pops a key and a value into the table below them. */
   setPair(): void {
     const type = this.type(-2)
-    if (type === luaTypes.nil) throw new LuaError('table index is nil')
-    if (type === luaTypes.number && Number.isNaN(this.number(-2))) throw new LuaError('table index is NaN')
+    if (type === luaTypes.nil) this.fail('table index is nil')
+    if (type === luaTypes.number && Number.isNaN(this.number(-2))) this.fail('table index is NaN')
     this.c.lua_rawset(this.state, -3)
   }
 

@@ -34,10 +34,7 @@ export function rejectWrite(): never {
 }
 
 function writing(lua: Lua): number {
-  if (!pushContents(lua)) return original(lua)
-  // Here Redis's message has no position.
-  lua.pushText(readOnlyMessage)
-  throw new LuaError(null)
+  return pushContents(lua) ? lua.fail(readOnlyMessage) : original(lua)
 }
 
 function reading(lua: Lua): number {
