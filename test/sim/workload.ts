@@ -27,6 +27,10 @@ import { Things } from './things.ts'
 import { Transactions } from './transactions/transactions.ts'
 import { Watchers } from './watchers.ts'
 
+/** Stores what could differ between replicas: a command's reply, an address and a random number. */
+const recordingScript =
+  "redis.call('set', KEYS[1], cmsgpack.pack(redis.pcall(unpack(ARGV)), tostring({}), math.random()))"
+
 export interface LoadOptions {
   /** The number of keys per family. */
   readonly keys: number
@@ -265,7 +269,15 @@ export class Workload {
     said: readonly string[] = args,
   ): Promise<Value | undefined> {
     const call = { process: client.process, f, key, args: said, calledAt: this.history.begin() }
-    const outcome = await this.run(client, command, [key, ...args], f === 'get')
+    const isScripted = f === 'incr' && client.random.next() < 0.2
+    const outcome = isScripted
+      ? await this.run(
+          client,
+          'EVAL',
+          ['return redis.call(unpack(ARGV))', '1', key, command, key, ...args],
+          false,
+        )
+      : await this.run(client, command, [key, ...args], f === 'get')
     const result = outcome.kind === 'done' ? resultOf(outcome) : undefined
     this.history.end(call, outcome, result)
     return outcome.kind === 'done' ? (result ?? null) : undefined
@@ -621,7 +633,8 @@ export class Workload {
     if (random.next() < 0.5) {
       // Uses realistic arguments, so that most calls are applied.
       const [name, ...args] = randomCall(random, isOfRedis) as [string, ...string[]]
-      if (commands.get(name)!.access === 'read') await client.read(name, args)
+      if (random.next() < 0.1) await client.write('EVAL', [recordingScript, '1', '{k}log', name, ...args])
+      else if (commands.get(name)!.access === 'read') await client.read(name, args)
       else await client.write(name, args)
       return
     }
