@@ -5,8 +5,10 @@
  *   has served before, even across restarts.
  * - A read is confirmed by a quorum of the leader's configuration that was in the leader's term after the read arrived.
  *   Earlier responses do not prove current leadership.
+ * - A follower expires keys by a time that its leader's clock has shown since the read arrived, or a later one.
  * - A write that was reported as rejected is never committed, whichever replica leads next.
  */
+import type { StateMachine } from '../../src/commands/machine/machine.ts'
 import { toLatin1 } from '../../src/lib/bytes.ts'
 import type { Node } from '../../src/node/node.ts'
 import type { ConfState, Message } from '../../src/raft/types.ts'
@@ -27,6 +29,8 @@ class Evidence {
   readonly byRound = new Map<number, number>()
   /** When a leader last sent a grant, for each configuration that it had. */
   readonly grants = new Map<ConfState, number>()
+  /** The leader's clock at each grant. */
+  readonly clocks: { readonly order: number; readonly ms: number }[] = []
 
   begin({ term, context }: Message, order: number): void {
     if (term !== this.term) {
@@ -119,11 +123,14 @@ export class Answers {
         this.books.violated(
           `${nodeId}: replica ${id} grants a read, and has not committed as leader of ${term}`,
         )
+      const ms = isGrant ? replica.stampMs()! : 0
       proofs.push(() => {
         const evidence = this.evidence.get(asker)
         if (evidence === undefined) return
         raise(evidence.byRound, id, order)
-        if (isGrant) raise(evidence.grants, config, order)
+        if (!isGrant) return
+        raise(evidence.grants, config, order)
+        evidence.clocks.push({ order, ms })
       })
     }
     this.proofs.set(frame, proofs)
@@ -133,6 +140,13 @@ export class Answers {
     const { group } = replica
     const enqueue = replica.enqueueRead.bind(replica)
     const stale = replica.readStale.bind(replica)
+    const { machine } = replica as unknown as { machine: StateMachine }
+    const run = machine.read.bind(machine)
+    let usedMs = 0
+    machine.read = (command, args, options) => {
+      usedMs = options.wallNowMs ?? 0
+      return run(command, args, options)
+    }
     replica.enqueueRead = read => {
       // Everything that was acknowledged so far is committed up to this index.
       const due = this.books.group(group).commit
@@ -140,13 +154,15 @@ export class Answers {
       if (replica.isLeader && log.term(log.committed) !== term)
         this.books.sightings.see('readBeforeFirstCommit')
       const isAtFollower = read.mayFollow === true && replica.reads.mayFollow
+      const arrival = ++this.order
       const settle: typeof read.settle = result => {
+        if (result.ok && !replica.isLeader && isAtFollower) this.checkClock(node, replica, arrival, usedMs)
         if (result.ok) this.showed(node, replica, due)
         if (isAtFollower) this.books.sightings.see(result.ok ? 'readAtFollower' : 'followerGaveUp')
         read.settle(result)
       }
       const watched = { ...read, settle }
-      this.arrivals.set(watched, ++this.order)
+      this.arrivals.set(watched, arrival)
       enqueue(watched)
     }
     replica.readStale = (command, args) => {
@@ -154,6 +170,14 @@ export class Answers {
       this.showed(node, replica, 0)
       return answer
     }
+  }
+
+  private checkClock(node: string, { id }: Replica, arrival: number, usedMs: number): void {
+    const clocks = this.evidence.get(id)?.clocks ?? []
+    if (clocks.findLast(({ order, ms }) => order > arrival && ms <= usedMs) === undefined)
+      this.books.violated(
+        `${node}: replica ${id} serves a read as of ${usedMs} ms, before its leader's clock`,
+      )
   }
 
   private showed(node: string, replica: Replica, due: number): void {
