@@ -167,6 +167,7 @@ const familyNames: Partial<Record<RedisGroup, string>> = {
   list: 'Lists',
   set: 'Sets',
   'sorted-set': 'Sorted sets',
+  stream: 'Stream keys',
   bitmap: 'Bitmaps',
   hyperloglog: 'HyperLogLog',
   scripting: 'Scripts',

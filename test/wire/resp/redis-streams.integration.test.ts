@@ -122,6 +122,17 @@ describe('stream keys on three nodes', () => {
     assert.equal(await last.reply, '-UNBLOCKED the stream key no longer exists')
   })
 
+  it('are read and written by scripts, which wake blocked readers', async () => {
+    const { reply } = await block('XREAD BLOCK 0 STREAMS s $')
+    const script = `
+      local none = redis.call('XREAD', 'STREAMS', KEYS[1], '$')
+      redis.call('XADD', KEYS[1], 'MAXLEN', '~', 10, '1', 'f', 'v')
+      return { tostring(none), redis.call('XREAD', 'STREAMS', KEYS[1], 0) }`
+    const found = [['s', [entry('1-0')]]]
+    assert.deepEqual(await writer.call(['EVAL', script, '1', 's']), ['false', found])
+    assert.deepEqual(await reply, found)
+  })
+
   it('block in their own database', async () => {
     const { reply } = await block('XREAD BLOCK 0 STREAMS d $', 3)
     await write('XADD d 1 f v', 'SELECT 3', 'XADD d 2 f v', 'SELECT 0')
