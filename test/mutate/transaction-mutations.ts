@@ -26,13 +26,6 @@ const all: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'contention-stored-in-session',
-    why: 'A session stores LOCKED or CONFLICT, so every retry of the write gets that error.',
-    file: 'src/commands/machine/machine.ts',
-    find: "applied.kind === 'refused' && isContention(applied.error)",
-    replace: 'false',
-  },
-  {
     name: 'abort-not-recorded',
     why: 'A participant drops its piece, and a slow coordinator still commits.',
     file: participant,

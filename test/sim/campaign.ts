@@ -24,7 +24,7 @@ import {
   withTransactions,
 } from './swarm.ts'
 import { CoordinatorFaults } from './transactions/coordinators.ts'
-import { quickTransactions } from './transactions/transactions.ts'
+import { timeLimits } from './transactions/transactions.ts'
 import { duplicationOf, Trouble } from './trouble.ts'
 import { Workload } from './workload.ts'
 
@@ -120,7 +120,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   if (swarm.isSessionShort && areClocksRight(faults)) Object.assign(limits, shortSessions)
   Object.assign(changeLimits, { changesMax: swarm.changesMax })
   if (swarm.isClockQuick) Object.assign(clockLimits, quickClock)
-  if (swarm.transactions === 'quick') Object.assign(transactionLimits, quickTransactions)
+  Object.assign(transactionLimits, timeLimits[swarm.transactions ?? 'usual'])
   try {
     const result = await run(seed, swarm, faults, logs)
     const isPlain = options.only === undefined && kept === undefined && result.violations.length === 0
@@ -202,9 +202,9 @@ async function run(
   beganMs = world.nowMs
   const isTimely = areClocksRight(faults)
   const hasNext = rolling !== undefined
-  const hasTransactions = swarm.transactions !== null
-  workload = new Workload(cluster, { keys, clients, thinkMs, lullMs, isTimely, hasNext, hasTransactions })
-  const coordinators = hasTransactions ? new CoordinatorFaults(cluster, trouble, world.random.fork()) : null
+  const coordinators =
+    swarm.transactions === null ? null : new CoordinatorFaults(cluster, trouble, world.random.fork())
+  workload = new Workload(cluster, { keys, clients, thinkMs, lullMs, isTimely, hasNext, coordinators })
   trouble.onStart = machine => {
     workload?.greet(machine)
     coordinators?.attach(machine)

@@ -248,6 +248,12 @@ export class Client {
         )
     } else if (outcome.kind === 'refused' && outcome.error?.code === 'SESSION_STALE')
       sightings.see('sessionStale')
+    else if (
+      outcome.kind === 'refused' &&
+      this.trustsRejections &&
+      outcome.error?.code === 'CONDITION_NOT_MET'
+    )
+      this.violations.push(`${command} was applied and, as a repetition, rejected: ${outcome.error.message}`)
   }
 
   /** Makes one attempt on one node. Rejects with the node's error, or with OUTCOME_UNKNOWN if there is no response. */

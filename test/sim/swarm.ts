@@ -103,8 +103,8 @@ export interface Swarm {
   readonly isForked: boolean
   /** Whether the run ends with a leader that is partitioned while its connections stay open (cut.ts). */
   readonly isCut: boolean
-  /** Null unless the run is about transactions across shards. If they are quick, their time limits are short. */
-  readonly transactions: 'quick' | 'usual' | null
+  /** Null unless the run is about transactions across shards. Otherwise it names their time limits. */
+  readonly transactions: 'usual' | 'early resolver' | 'early deadline' | null
 }
 
 const stepMs = 250
@@ -242,7 +242,7 @@ export function withTransactions(swarm: Swarm, random: Prng): Swarm {
     clients: 8,
     thinkMs: 15,
     lullMs: 0,
-    transactions: random.next() < 0.8 ? 'quick' : 'usual',
+    transactions: random.next() < 0.1 ? 'usual' : random.next() < 0.6 ? 'early resolver' : 'early deadline',
   }
 }
 

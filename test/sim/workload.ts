@@ -24,6 +24,7 @@ import { nextCommand, nextRelease } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import { Streams } from './streams.ts'
 import { Things } from './things.ts'
+import type { CoordinatorFaults } from './transactions/coordinators.ts'
 import { Transactions } from './transactions/transactions.ts'
 import { Watchers } from './watchers.ts'
 
@@ -43,8 +44,8 @@ export interface LoadOptions {
   readonly isTimely: boolean
   /** Whether the run includes the next release, which has a new command. */
   readonly hasNext: boolean
-  /** Whether most calls are transactions across shards. */
-  readonly hasTransactions: boolean
+  /** If not null, most calls are transactions across shards. */
+  readonly coordinators: CoordinatorFaults | null
 }
 
 const isOfRedis = (name: string) => commands.get(name)?.redis !== undefined
@@ -141,10 +142,11 @@ export class Workload {
       (act, i) => [i < 2 || this.random.next() < 0.6 ? 0.2 + this.random.next() : 0, act] as const,
     )
     if (options.hasNext) this.families.push([0.5, client => this.young(client)])
-    this.transactions = options.hasTransactions
-      ? new Transactions(cluster, text => this.violated(text))
-      : null
-    if (options.hasTransactions)
+    this.transactions =
+      options.coordinators !== null
+        ? new Transactions(cluster, options.coordinators, text => this.violated(text))
+        : null
+    if (options.coordinators !== null)
       this.families.push([transactionsWeight, client => this.transactions!.act(client)])
     this.weights = this.families.reduce((sum, [weight]) => sum + weight, 0)
     let session: Session | null = null
@@ -159,7 +161,7 @@ export class Workload {
         counters: this.counters,
         violations: this.violations,
       })
-      client.trustsRejections = options.hasTransactions
+      client.trustsRejections = options.coordinators !== null
       this.next(client)
     }
   }

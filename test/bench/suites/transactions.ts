@@ -15,6 +15,7 @@ import type { Context, Suite } from './suite.ts'
 const shardCount = 64
 const accounts = Array.from({ length: 10_000 }, (_, i) => `account:${i}`)
 const shards = accounts.map(account => shardOfSlot(slotOf(Buffer.from(account)), shardCount))
+const openedAtOnce = 1_000
 const busyClients = 64
 const hotClients = 30
 const multiKeys = 10
@@ -143,7 +144,8 @@ async function measureAll(
   try {
     connected = await connect({ addresses: cluster.nodes.map(({ address }) => address), timeout: '30s' })
     const client = connected.with({ signal })
-    await Promise.all(accounts.map(account => client.set(account, 100)))
+    for (let at = 0; at < accounts.length; at += openedAtOnce)
+      await client.mset(Object.fromEntries(accounts.slice(at, at + openedAtOnce).map(key => [key, 100])))
     for (const operation of warmUps)
       await measure(client, ['', busyClients, operation], firstWarmUps * options.warmUpMs, 0)
     const results: Measured[] = []

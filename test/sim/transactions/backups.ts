@@ -10,39 +10,60 @@ import { copyShard, withinTime } from '../backups.ts'
 import type { Client } from '../client.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import { accounts, type Bank } from './bank.ts'
-import { oneOf } from './calls.ts'
+import { type Calls, oneOf } from './calls.ts'
 
 /** The most backups per run. They cost more than other calls. */
 const backupsMax = 6
 const callMsMax = 2_000
+const stallMs = 400
 
 export class BankBackups {
-  private readonly cluster: SimCluster
+  private readonly calls: Calls
   private readonly bank: Bank
   private started = 0
 
-  constructor(cluster: SimCluster, bank: Bank) {
-    this.cluster = cluster
+  constructor(calls: Calls, bank: Bank) {
+    this.calls = calls
     this.bank = bank
   }
 
-  async act({ random }: Client): Promise<void> {
-    const { node, clock } = oneOf(random, this.cluster.machines)
-    if (node === null || clock.isPaused || ++this.started > backupsMax) return
-    const hasBarrier = random.next() < 0.5
+  async act(client: Client): Promise<void> {
+    if (++this.started <= backupsMax) await this.backUp(client, client.random.next() < 0.7)
+  }
+
+  /** Under load, some transaction always makes a backup without a barrier start over. Here each meets only one. */
+  async finish(client: Client): Promise<void> {
+    const transfer = () =>
+      this.bank.transfer(client, oneOf(client.random, accounts), oneOf(client.random, accounts))
+    if (client.random.next() < 0.5) return await this.backUp(client, false, transfer)
+    this.calls.coordinators.stallNextFinish(stallMs)
+    const stalled = transfer()
+    await this.calls.pause(stallMs / 4)
+    await Promise.all([this.backUp(client, false), stalled])
+  }
+
+  private async backUp(
+    { random }: Client,
+    hasBarrier: boolean,
+    between?: () => Promise<void>,
+  ): Promise<void> {
+    const { cluster } = this.calls
+    const { node, clock } = oneOf(random, cluster.machines)
+    if (node === null || clock.isPaused) return
     // A backup may fail while nodes do.
-    const copies = await withinTime(this.cluster, copyAll(this.cluster, node, hasBarrier)).catch(() => null)
+    const copies = await withinTime(cluster, copyAll(cluster, node, hasBarrier, between)).catch(() => null)
     if (copies === null) return
-    this.cluster.sightings.see(hasBarrier ? 'barrierCopied' : 'shardsCopied')
+    cluster.sightings.see(hasBarrier ? 'barrierCopied' : 'shardsCopied')
     this.bank.checkTotal(`a backup ${hasBarrier ? 'with' : 'without'} a barrier`, valuesIn(copies, accounts))
   }
 }
 
-/** Returns null if `backup` would start over. */
+/** Returns null if `backup` would start over. `between` runs after the first shard is copied. */
 export async function copyAll(
   cluster: SimCluster,
   node: Node,
   hasBarrier: boolean,
+  between = async () => {},
 ): Promise<RowStore[] | null> {
   const { shardCount } = cluster.settings
   const shards = Array.from({ length: shardCount }, (_, shard) => shard)
@@ -60,6 +81,7 @@ export async function copyAll(
       return null
     }
     copies.push(rows)
+    if (shard === 0) await between()
   }
   return copies
 }

@@ -39,7 +39,7 @@ export class Bank {
       this.calls.violated(`${view} has a total of ${total} instead of 0: ${balances.map(String).join(' ')}`)
   }
 
-  private async transfer(client: Client, from: string, to: string): Promise<void> {
+  async transfer(client: Client, from: string, to: string): Promise<void> {
     const amount = String(1 + client.random.below(1_000))
     const { kind } = await this.calls.together(client, [
       ['DECRBY', from, amount],

@@ -7,6 +7,7 @@ import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
 import { type Argument, type Client, itemsOf, type Outcome } from '../client.ts'
 import type { SimCluster } from '../sim-cluster.ts'
+import type { CoordinatorFaults } from './coordinators.ts'
 
 export type Operation = readonly [command: string, ...args: Argument[]]
 
@@ -20,10 +21,12 @@ const bytesOf = (arg: Argument) => (typeof arg === 'string' ? fromUtf8(arg) : ar
 
 export class Calls {
   readonly cluster: SimCluster
+  readonly coordinators: CoordinatorFaults
   readonly violated: (text: string) => void
 
-  constructor(cluster: SimCluster, violated: (text: string) => void) {
+  constructor(cluster: SimCluster, coordinators: CoordinatorFaults, violated: (text: string) => void) {
     this.cluster = cluster
+    this.coordinators = coordinators
     this.violated = violated
   }
 

@@ -22,13 +22,14 @@ export class CoordinatorFaults {
   /** The probability of a fault at each step. Some runs have none, and so complete many transactions. */
   private rate: number
   private duplicationRate: number
+  private stallMs = 0
 
   constructor(cluster: SimCluster, trouble: Trouble, random: Prng) {
     this.cluster = cluster
     this.trouble = trouble
     this.random = random
     this.rate = [0, 0.01, 0.02, 0.04][random.below(4)]!
-    this.duplicationRate = [0, 0.02, 0.05][random.below(3)]!
+    this.duplicationRate = [0.01, 0.03, 0.06][random.below(3)]!
     for (const machine of cluster.machines) this.attach(machine)
   }
 
@@ -49,6 +50,11 @@ export class CoordinatorFaults {
     }
   }
 
+  /** Delays the FINISH of the next transaction that commits. */
+  stallNextFinish(ms: number): void {
+    this.stallMs = ms
+  }
+
   end(): void {
     this.rate = 0
     this.duplicationRate = 0
@@ -58,6 +64,11 @@ export class CoordinatorFaults {
   private strike(machine: SimMachine, step: keyof typeof sightingsByStep): Promise<void> | undefined {
     const { random } = this
     const { clock } = machine
+    if (step === 'committed' && this.stallMs > 0) {
+      const { stallMs } = this
+      this.stallMs = 0
+      return new Promise(resolve => clock.soon(stallMs, resolve))
+    }
     if (random.next() >= this.rate) return undefined
     const draw = random.next()
     if (draw < 0.3) {
@@ -74,7 +85,8 @@ export class CoordinatorFaults {
     }
     // A slow coordinator continues while others act: briefly, after its pieces were resolved, or after its deadline.
     const { abandonedMs, attemptMs, forgetMs } = transactionLimits
-    const delayMsMax = draw < 0.65 ? 300 : draw < 0.85 ? 3 * abandonedMs : 2 * (attemptMs + forgetMs)
+    const delayMsMax =
+      draw < 0.65 ? 300 : draw < 0.85 ? 3 * abandonedMs : 2 * (attemptMs + forgetMs) + abandonedMs
     return new Promise(resolve => clock.soon(random.next() * delayMsMax, resolve))
   }
 }

@@ -10,6 +10,8 @@ const piles = namesOf('pile')
 const elements = ['a', 'b', 'c', 'd', 'e']
 /** One value is only renamed between these keys. */
 const spots = namesOf('spot')
+/** Long enough for a sweep. */
+const stallMsMax = 1_500
 
 export class MultiKey {
   private readonly calls: Calls
@@ -119,15 +121,16 @@ export class MultiKey {
    */
   private async expire(client: Client): Promise<void> {
     const key = `expiring:${++this.tokens}`
-    const ttlMs = 20 + client.random.below(200)
+    const ttlMs = 30 + client.random.below(70)
     if ((await this.calls.one(client, ['SET', key, 'old', 'PX', String(ttlMs)])).kind !== 'done') return
-    await this.calls.pause(ttlMs * (1 - client.random.next() ** 2))
+    await this.calls.pause(ttlMs * client.random.next())
+    if (client.random.next() < 0.4) this.calls.coordinators.stallNextFinish(client.random.next() * stallMsMax)
     const { kind, replies } = await this.calls.together(
       client,
       [
         ['APPEND', key, 'new'],
         ['PERSIST', key],
-        ...spots.map((spot): Operation => ['INCR', `beside:${spot}`]),
+        ...spots.map((spot): Operation => ['INCR', `${key}:${spot}`]),
       ],
       { isAtomic: false },
     )

@@ -95,11 +95,7 @@ describe('a backup without a barrier', () => {
   it('starts over only if a transaction commits while it copies', async () => {
     const { cluster, first, finished, mset } = await start(3)
     assert.deepEqual(valuesIn((await finished(copyAll(cluster, first, false)))!, keys), ['old', 'old'])
-    const make = first.copies.make.bind(first.copies)
-    first.copies.make = async (shard, cut) => {
-      if (shard === 1) await mset('new')
-      return await make(shard, cut)
-    }
-    assert.equal(await finished(copyAll(cluster, first, false)), null)
+    const between = async () => void (await mset('new'))
+    assert.equal(await finished(copyAll(cluster, first, false, between)), null)
   })
 })

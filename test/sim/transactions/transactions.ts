@@ -7,11 +7,16 @@ import type { SimCluster } from '../sim-cluster.ts'
 import { BankBackups } from './backups.ts'
 import { Bank } from './bank.ts'
 import { Calls } from './calls.ts'
+import type { CoordinatorFaults } from './coordinators.ts'
 import { ListAppend } from './list-append.ts'
 import { MultiKey } from './multi-key.ts'
 
-/** Short enough that deadlines pass and outcomes are removed while coordinators are still at work. */
-export const quickTransactions = { attemptMs: 2_500, abandonedMs: 600, forgetMs: 500 }
+/** Short limits let deadlines pass while coordinators are still at work. Safety must not depend on their order. */
+export const timeLimits = {
+  usual: {},
+  'early resolver': { attemptMs: 2_500, abandonedMs: 500, forgetMs: 500 },
+  'early deadline': { attemptMs: 600, abandonedMs: 1_200, forgetMs: 200 },
+}
 
 /** The time that a healed cluster gets beyond its own limits, because its processes may still be slow. */
 const slackMs = 10_000
@@ -26,13 +31,13 @@ export class Transactions {
   /** A run concentrates on some workloads, so that their transactions meet. */
   private readonly mix: readonly { act(client: Client): Promise<void> }[]
 
-  constructor(cluster: SimCluster, violated: (text: string) => void) {
-    this.calls = new Calls(cluster, violated)
+  constructor(cluster: SimCluster, coordinators: CoordinatorFaults, violated: (text: string) => void) {
+    this.calls = new Calls(cluster, coordinators, violated)
     this.lists = new ListAppend(this.calls)
     this.bank = new Bank(this.calls)
     this.multiKey = new MultiKey(this.calls)
-    this.backups = new BankBackups(cluster, this.bank)
-    const all = [this.lists, this.lists, this.bank, this.multiKey]
+    this.backups = new BankBackups(this.calls, this.bank)
+    const all = [this.lists, this.lists, this.bank, this.multiKey, this.multiKey]
     this.mix = [...all, ...Array(4).fill(all[cluster.world.random.below(all.length)])]
   }
 
@@ -45,6 +50,7 @@ export class Transactions {
   async finish(client: Client): Promise<void> {
     const { abandonedMs, attemptMs, forgetMs } = transactionLimits
     await this.awaitNone('prepared piece', abandonedMs)
+    await this.backups.finish(client)
     await this.lists.finish(client)
     await this.bank.finish(client)
     await this.multiKey.finish(client)
