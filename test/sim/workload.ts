@@ -271,7 +271,7 @@ export class Workload {
     said: readonly string[] = args,
   ): Promise<Value | undefined> {
     const call = { process: client.process, f, key, args: said, calledAt: this.history.begin() }
-    const isScripted = f === 'incr' && client.random.next() < 0.2
+    const isScripted = f === 'incr' && client.random.next() < 0.2 && command !== nextCommand
     const outcome = isScripted
       ? await this.run(
           client,
