@@ -138,11 +138,15 @@ export class Attempt {
     const participants = new Map(shards.map(shard => [shard, this.prepared.get(shard)!]))
     const args = encodeCommit({ ...request, id, participants })
     this.isDecided = true
+    const send = () => steps.send(home, commit, args, progress.deadline, session)
     let result: CallResult
     try {
-      result = await steps.send(home, commit, args, progress.deadline, session)
+      result = await send()
     } catch (error) {
-      return this.recover(error as Error, request.note)
+      const recovered = await this.recover(error as Error, request.note)
+      if (recovered === null || session === null || request.expected.length > 0) return recovered
+      // The outcome lacks the replies of the home piece. The session has stored them.
+      return send().catch(unknownOutcome)
     }
     if (committedIn(result.reply)?.id !== id) this.resolveInBackground()
     else {
@@ -161,9 +165,7 @@ export class Attempt {
       this.resolveInBackground()
       throw error
     }
-    const outcome = await this.steps.resolve(this.home, this.id).catch((cause: Error) => {
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: cause.message })
-    })
+    const outcome = await this.steps.resolve(this.home, this.id).catch(unknownOutcome)
     this.finish(outcome.participants)
     progress.homeClockMs = outcome.logClockMs
     progress.revisions.set(this.home, outcome.revision)
@@ -199,6 +201,10 @@ export class Attempt {
 
 /** With less time than this, another attempt is pointless. */
 const retryMsMin = 200
+
+function unknownOutcome(cause: Error): never {
+  throw new RoundhouseError('OUTCOME_UNKNOWN', { why: cause.message })
+}
 
 /** The leader that holds a piece resolves it when it has become old (resolver.ts). */
 function leaveToResolver(): void {}

@@ -140,9 +140,12 @@ export class Coordinator {
     if (committed.replies.length === 0 && pieces.every(each => this.writesOf(each.piece).length === 0))
       return null
     this.noteCommitted(attempt, pieces, result.revision)
-    const all =
-      committed.replies.length === 0 ? null : combine(split, replies.set(attempt.home, committed.replies))
-    return { replies: all, revision: result.revision }
+    if (committed.replies.length === 0)
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+    return {
+      replies: combine(split, replies.set(attempt.home, committed.replies)),
+      revision: result.revision,
+    }
   }
 
   private piecesOf(split: Split, isIndependent: boolean): ShardPiece[] {
