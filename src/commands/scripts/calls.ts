@@ -53,6 +53,7 @@ const failure = (message: string): RedisValue => ({ kind: 'error', text: `ERR ${
 const wrongArity = failure('Wrong number of args calling Redis command from script')
 const notFromScript = failure('This Redis command is not allowed from script')
 const notInReadOnly = failure('Write commands are not allowed from read-only scripts.')
+const flushesOthers = failure('a script cannot flush other databases: use FLUSHDB')
 
 export class ScriptCalls implements ScriptHost {
   private readonly backend: Backend
@@ -88,6 +89,9 @@ export class ScriptCalls implements ScriptHost {
       if (rejection !== null) return rejection
     }
     if (this.isReadOnly && command.access === 'write') return notInReadOnly
+    // A script's rows and grants are those of one database.
+    if (name === 'FLUSHALL' && (this.backend.database !== 0 || this.backend.may !== null))
+      return flushesOthers
     const cursorAt = cursorIndexes.get(name)
     if (cursorAt !== undefined) {
       meter.spend(callCosts.cursorDigit * args[cursorAt]!.length)

@@ -120,6 +120,22 @@ describe('the shard of a script', () => {
     assert.equal(await node.call(['GET', a]), null)
   })
 
+  it('keeps FLUSHALL from reaching the other databases of the shard', async () => {
+    const node = new ScriptedNode()
+    const callIn = (database: number, words: string[], rules?: Need[]) => {
+      const access = rules && scriptAccess(rightsFrom(rules), database, () => {})
+      node.options = { database, ...(access && { access }) }
+      return node.call(words)
+    }
+    for (const database of [0, 3]) await callIn(database, ['SET', a, 'v'])
+    const flush = (name: string) => ['EVAL', `return redis.call('${name}')`, '0']
+    const onlyDatabase0: Need[] = [{ action: 'write', object: 'key:*' }]
+    assert.match(String(await callIn(3, flush('flushall'))), /^-ERR .*use FLUSHDB/)
+    assert.match(String(await callIn(0, flush('flushall'), onlyDatabase0)), /^-ERR .*use FLUSHDB/)
+    assert.deepEqual([await callIn(0, ['GET', a]), await callIn(3, ['GET', a])], ['v', 'v'])
+    await callIn(3, flush('flushdb'))
+    assert.deepEqual([await callIn(0, ['GET', a]), await callIn(3, ['GET', a])], ['v', null])
+  })
   it('changes nothing if the script uses a key of another shard, even in pcall', async () => {
     const node = withSession(new ScriptedNode(4))
     const script =
