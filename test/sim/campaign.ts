@@ -11,6 +11,7 @@ import { cutLeader } from './cut.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { probeReads } from './probes.ts'
 import { nextRelease } from './releases.ts'
+import { checkRetries } from './retries.ts'
 import { returnLeader } from './return.ts'
 import { rollBack } from './rollback.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
@@ -273,6 +274,13 @@ async function run(
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('a cut')
+    if (isBroken()) return finish()
+  }
+  if (isWhole && violations.length === 0) {
+    const wrong = await checkRetries(cluster, new Prng(seed))
+    if (isBroken()) return finish()
+    if (wrong !== null) violations.push(wrong)
+    await settle('retries')
     if (isBroken()) return finish()
   }
   cluster.census()

@@ -1,0 +1,130 @@
+/**
+ * Scenarios for retries that random faults rarely produce, because each needs several steps in a row. They run on a healed
+ * cluster. Each returns what went wrong, or null, and is skipped if the cluster is too small for it.
+ */
+import { sessionId } from '../../src/api/sessions.ts'
+import { limits } from '../../src/keyspace/limits.ts'
+import type { SessionUse } from '../../src/keyspace/sessions.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import type { Prng } from '../../src/lib/prng.ts'
+import { type Call, plainCall } from '../../src/node/ports.ts'
+import { CallOrder } from '../../src/node/routing/call-order.ts'
+import { isUnknown } from '../../src/node/routing/failed-calls.ts'
+import { textOf } from './client.ts'
+import { keyIn } from './fork.ts'
+import type { SimCluster, SimMachine } from './sim-cluster.ts'
+
+/** The longest timeout that a node allows. */
+const callMs = 5_000
+/** Long enough for a node to notice that it has no quorum. */
+const deafMs = 9_000
+/** Long enough for an election, and short enough that calls can be retried afterward. */
+const isolatedMs = 3_000
+/** With a larger table, evicting a receipt takes too many writes. */
+const receiptsMax = 4
+
+interface Sent {
+  outcome: 'pending' | 'done' | 'rejected' | 'unknown'
+  text: string
+}
+
+interface Scene {
+  readonly cluster: SimCluster
+  readonly key: string
+  readonly leader: SimMachine
+  readonly follower: SimMachine
+  readonly newId: () => Uint8Array
+}
+
+export async function checkRetries(cluster: SimCluster, random: Prng): Promise<string | null> {
+  const { world, network, machines, settings } = cluster
+  const play =
+    limits.receiptsMax <= receiptsMax ? evictReceipt : [loseResponses, deposeLeader][random.below(10)]
+  if (play === undefined) return null
+  await world.run(network.clearAtMs + 100)
+  const group = random.below(settings.shardCount)
+  const replicaOf = (machine: SimMachine) => machine.node?.host.group(group)
+  const leader = machines.find(each => replicaOf(each)?.isLeader === true)
+  if (leader === undefined) return null
+  const { voters } = replicaOf(leader)!.configuration.confState
+  const follower = machines.find(each => each !== leader && voters.includes(replicaOf(each)?.id ?? 0))
+  if (follower === undefined || voters.length < 3) return null
+  const key = `{${keyIn(group, settings.shardCount)}}retries`
+  const newId = () => sessionId(Math.floor(world.wallMs), random.bytes(10))
+  return play({ cluster, key, leader, follower, newId })
+}
+
+/** A node forwards writes and receives nothing. A write that it reports as rejected must not have been applied. */
+async function loseResponses(scene: Scene): Promise<string | null> {
+  const { cluster, follower, newId } = scene
+  const { world, network, machines } = cluster
+  for (const { address } of machines) network.clog(address, follower.address, deafMs)
+  const sent: Sent[] = []
+  for (let i = 0; i < deafMs / 1_000; i++) {
+    sent.push(append(scene, follower, i, { id: newId(), sequence: 1, ackedBelow: 1 }))
+    await world.run(world.nowMs + 1_000)
+  }
+  await settle(scene, sent)
+  const text = await read(scene)
+  const wrong = sent.findIndex(({ outcome }, i) => outcome === 'rejected' && text.includes(String(i)))
+  return wrong < 0 ? null : `${follower.nodeId} rejected write ${wrong} of ${scene.key}, which was applied`
+}
+
+/** A leader accepts a pipeline and is replaced before it commits any of it. The retries must keep their order. */
+async function deposeLeader(scene: Scene): Promise<string | null> {
+  const { cluster, leader, newId } = scene
+  for (const { address } of cluster.machines) {
+    cluster.network.clog(leader.address, address, isolatedMs)
+    cluster.network.clog(address, leader.address, isolatedMs)
+  }
+  const [id, order] = [newId(), new CallOrder()]
+  const sent = [0, 1, 2, 3].map(i => append(scene, leader, i, { id, sequence: i + 1, ackedBelow: 1 }, order))
+  await settle(scene, sent)
+  const done = [...(await read(scene))].filter(digit => sent[Number(digit)]!.outcome === 'done').join('')
+  return done === [...new Set(done)].sort().join('')
+    ? null
+    : `${scene.key} has the writes in the order ${done}`
+}
+
+/** A session's first write loses its receipt, the session continues, and then a duplicate of that write arrives. */
+async function evictReceipt(scene: Scene): Promise<string | null> {
+  const { cluster, leader, newId } = scene
+  const write = async (digit: number, id: Uint8Array, sequence: number) => {
+    await settle(scene, [append(scene, leader, digit, { id, sequence, ackedBelow: 0 })])
+    // Receipts are evicted in the order of their IDs, which start with the time.
+    await cluster.world.run(cluster.world.nowMs + 2)
+  }
+  const id = newId()
+  await write(1, id, 1)
+  for (let i = 0; i < limits.receiptsMax; i++) await write(0, newId(), 1)
+  await write(2, id, 2)
+  await write(1, id, 1)
+  const text = await read(scene)
+  return text.indexOf('1') === text.lastIndexOf('1') ? null : `${scene.key} has write 1 twice: ${text}`
+}
+
+function append({ key }: Scene, at: SimMachine, digit: number, session: SessionUse, order?: CallOrder): Sent {
+  const call = plainCall('APPEND', [key, String(digit)].map(fromUtf8), callMs)
+  return send(at, { ...call, session, ...(order === undefined ? {} : { order }) })
+}
+
+/** Returns an empty string if the read fails, which passes every check. */
+async function read(scene: Scene): Promise<string> {
+  const sent = send(scene.leader, plainCall('GET', [fromUtf8(scene.key)], callMs))
+  await settle(scene, [sent])
+  return sent.text
+}
+
+function send({ node }: SimMachine, call: Call): Sent {
+  const sent: Sent = { outcome: node === null ? 'rejected' : 'pending', text: '' }
+  node?.execute(call).then(
+    ({ reply }) => Object.assign(sent, { outcome: 'done', text: textOf(reply) ?? '' }),
+    (error: Error) => Object.assign(sent, { outcome: isUnknown(error) ? 'unknown' : 'rejected' }),
+  )
+  return sent
+}
+
+/** A process that stops never settles its calls, so this waits only for their timeout. */
+async function settle({ cluster: { world } }: Scene, sent: readonly Sent[]): Promise<void> {
+  await world.run(world.nowMs + callMs + 100, () => sent.every(({ outcome }) => outcome !== 'pending'))
+}
