@@ -20,6 +20,7 @@ import { keys, nodes, shards, values } from './growth.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
 import { svgOf } from './plot.ts'
+import { queueParts, queues } from './queues.ts'
 import { quick, streams } from './quick.ts'
 import { redis } from './redis.ts'
 import { idle, move } from './rest.ts'
@@ -35,6 +36,7 @@ const suites: readonly Suite[] = [
     quick,
     streams,
     transactions,
+    queues,
     etcd,
     failover,
     nodes,
@@ -81,10 +83,13 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --memory-limits 256MiB,none   values of --memory; --memory-keys 1000000, --memory-nodes 3
   --shrink 1GiB                 data to write before deleting 90% of it; --shrink-values 1KiB,16KiB
   --move 100MiB                 data moved to a joining node, at --move-rate 500 writes per second; --move-quiet 10s before and after
+  --queue-parts rate,rate-sharded,failover,failover-redis
+                                parts of the queues suite; failover-sharded adds failovers in database 0
+  --queue-duration 4s           duration of each of the --rounds runs for a rate; --queue-jobs 10000 in the failover parts
   --limit 30m                   time limit for each suite
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-The areas, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
+The areas, queues, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
 The etcd, failover and backup
 suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
 Run benchmarks on an otherwise idle machine.
@@ -111,6 +116,9 @@ const { values: flags, positionals } = parseArgs({
     'memory-nodes': { type: 'string', default: '3' },
     shrink: { type: 'string', default: '1GiB' },
     'shrink-values': { type: 'string', default: '1KiB,16KiB' },
+    'queue-parts': { type: 'string', default: 'rate,rate-sharded,failover,failover-redis' },
+    'queue-duration': { type: 'string', default: '4s' },
+    'queue-jobs': { type: 'string', default: '10000' },
     'restart-keys': { type: 'string', default: '1000000' },
     'restart-streams': { type: 'string', default: '1GiB' },
     ...{ move: { type: 'string', default: '100MiB' }, 'move-rate': { type: 'string', default: '500' } },
@@ -154,6 +162,9 @@ function optionsOf(): SuiteOptions {
     restartStreamBytes: one('restart-streams', size, 0),
     ...{ moveBytes: one('move', size), moveRate: one('move-rate') },
     moveQuietMs: one('move-quiet', parseDuration),
+    queueParts: flags['queue-parts'].split(','),
+    queueMs: one('queue-duration', parseDuration),
+    queueJobs: one('queue-jobs', integer, 10),
   }
 }
 
@@ -165,6 +176,8 @@ async function main(): Promise<number> {
   const options = optionsOf()
   if (options.floorPath !== null && !existsSync(options.floorPath))
     mistakes.push(`--floor: ${options.floorPath} does not exist`)
+  for (const part of options.queueParts.filter(part => !queueParts.includes(part)))
+    mistakes.push(`--queue-parts: expected ${queueParts.join(', ')}, got ${JSON.stringify(part)}`)
   const limitMs = one('limit', parseDuration)
   const named = positionals.length === 0 ? ['quick'] : positionals
   const chosen = suites.filter(suite =>

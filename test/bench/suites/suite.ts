@@ -52,6 +52,12 @@ export interface SuiteOptions {
   readonly moveQuietMs: number
   /** Writes per second while data moves. */
   readonly moveRate: number
+  /** The parts of the queues suite to run. */
+  readonly queueParts: readonly string[]
+  /** Duration of each run that measures jobs per second. */
+  readonly queueMs: number
+  /** Number of jobs in each run with failovers. */
+  readonly queueJobs: number
 }
 
 export interface Context {

@@ -122,9 +122,11 @@ export class RealRedis {
     }
   }
 
-  async stop(): Promise<void> {
+  /** Does nothing if the server has already been stopped. */
+  async stop(signal: NodeJS.Signals = 'SIGTERM'): Promise<void> {
+    if (this.process.killed) return
     const gone = once(this.process, 'exit')
-    this.process.kill()
+    this.process.kill(signal)
     await gone
     rmSync(this.directory, { recursive: true })
   }

@@ -1,0 +1,116 @@
+/** Jobs per second through one BullMQ queue, from `add` to completion, in alternating runs on Roundhouse and Redis. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type Job, Queue, Worker } from 'bullmq'
+import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
+import { portOfAddress } from '../../lib/redis-failover.ts'
+import { cellText } from './markdown.ts'
+import { durableRedis, leaderOfQueue } from './queue-stores.ts'
+import { type Context, type SuiteResult, withCluster } from './suite.ts'
+
+export const rateParts = ['rate', 'rate-sharded']
+
+/** The number of jobs between `add` and completion. */
+const inFlight = 100
+const concurrency = 50
+const targets = { oneShardRatio: 0.3, shardedPerSecond: 100 }
+const queueName = 'rate'
+const payload = 'x'.repeat(128)
+
+interface Side {
+  readonly name: string
+  readonly port: number
+  readonly db: number
+  /** Jobs per second in each round. */
+  readonly rates: number[]
+}
+
+export async function measureRates(context: Context): Promise<SuiteResult> {
+  const { options, say } = context
+  const redis = await durableRedis()
+  const theirs: Side = { name: 'Redis, `appendfsync always`, no replica', port: redis.port, db: 0, rates: [] }
+  const sides = await withCluster(context, {}, async cluster => {
+    const all = [theirs, ...(await sidesOf(cluster, options.queueParts))]
+    // Round 0 only warms up the compilers of the nodes and the client.
+    for (let round = 0; round <= options.rounds; round++)
+      for (const side of all) {
+        const rate = await rateOf(context, side)
+        say(
+          `${round === 0 ? 'warm-up' : `round ${round}`}, ${side.name}: ${Math.round(rate)} jobs per second`,
+        )
+        if (round > 0) side.rates.push(rate)
+      }
+    return all
+  }).finally(() => redis.stop())
+  const mean = ({ rates }: Side) => rates.reduce((sum, rate) => sum + rate) / rates.length
+  return {
+    tables: [
+      {
+        caption:
+          `One BullMQ queue with default key names, ${inFlight} jobs in flight, one worker with concurrency ` +
+          `${concurrency}; means of ${options.rounds} alternating runs of ${cellText(options.queueMs / 1_000)} s`,
+        head: ['store', 'jobs/s', 'ratio to Redis'],
+        rows: sides.map(side => [side.name, mean(side), mean(side) / mean(theirs)]),
+      },
+    ],
+    charts: [],
+    notes: [
+      `Roundhouse has 3 nodes. The targets are ${targets.oneShardRatio} × Redis in one shard (database 1) and ` +
+        `${targets.shardedPerSecond} jobs per second across shards (database 0).`,
+    ],
+    data: sides.map(({ name, rates }) => ({ name, rates })),
+  }
+}
+
+async function sidesOf(cluster: OwnCluster, parts: readonly string[]): Promise<Side[]> {
+  const sides: Side[] = []
+  const add = (name: string, address: string, db: number) =>
+    sides.push({ name: `Roundhouse, ${name}`, port: portOfAddress(address), db, rates: [] })
+  if (parts.includes('rate')) {
+    const leader = await leaderOfQueue(cluster, 1, queueName)
+    add('database 1, through its leader', leader.address, 1)
+    add('database 1, through a follower', cluster.nodes.find(node => node !== leader)!.address, 1)
+  }
+  if (parts.includes('rate-sharded')) add('database 0', cluster.nodes[0]!.address, 0)
+  return sides
+}
+
+/** Runs a closed loop, in which each producer adds a job and waits for its completion. Any error fails the run. */
+async function rateOf({ options, signal }: Context, { port, db }: Side): Promise<number> {
+  const connection = { host: '127.0.0.1', port, db }
+  const queue = new Queue(queueName, { connection, defaultJobOptions: { removeOnComplete: true } })
+  const worker = new Worker(queueName, async () => {}, { connection, concurrency })
+  const wakers: (() => void)[] = []
+  let completed = 0
+  let isOver = false
+  worker.on('completed', (job: Job<{ producer: number }>) => {
+    completed++
+    wakers[job.data.producer]!()
+  })
+  const produce = async (producer: number) => {
+    while (!isOver) {
+      const done = new Promise<void>(resolve => (wakers[producer] = resolve))
+      await queue.add('job', { producer, payload })
+      await done
+    }
+  }
+  const count = async () => {
+    await sleep(options.warmUpMs)
+    const [before, startMs] = [completed, performance.now()]
+    await sleep(options.queueMs)
+    isOver = true
+    return (1_000 * (completed - before)) / (performance.now() - startMs)
+  }
+  const failed = new Promise<never>((_, reject) => {
+    queue.on('error', reject)
+    worker.on('error', reject)
+    signal.addEventListener('abort', () => reject(signal.reason as Error))
+  })
+  try {
+    const producers = Array.from({ length: inFlight }, (_, producer) => produce(producer))
+    const [rate] = await Promise.race([Promise.all([count(), ...producers]), failed])
+    return rate
+  } finally {
+    isOver = true
+    await Promise.all([worker.close(), queue.close()])
+  }
+}

@@ -1,0 +1,27 @@
+/** BullMQ on three nodes and on Redis: jobs per second, and jobs lost in failovers. */
+import { failoverParts, measureFailovers } from './queue-failover.ts'
+import { measureRates, rateParts } from './queue-rate.ts'
+import { roomOf } from './room.ts'
+import type { Suite } from './suite.ts'
+
+export const queueParts: readonly string[] = [...rateParts, ...failoverParts]
+
+export const queues: Suite = {
+  name: 'queues',
+  summary: 'BullMQ beside Redis: jobs per second, and jobs lost in failovers',
+  roomOf: () => roomOf(5),
+  async run(context) {
+    const isChosen = (part: string) => context.options.queueParts.includes(part)
+    const results = [
+      ...(rateParts.some(isChosen) ? [await measureRates(context)] : []),
+      ...(failoverParts.some(isChosen) ? [await measureFailovers(context)] : []),
+    ]
+    return {
+      tables: results.flatMap(({ tables }) => tables),
+      charts: [],
+      notes: results.flatMap(({ notes }) => notes),
+      missing: results.flatMap(({ missing = [] }) => missing),
+      data: results.map(({ data }) => data),
+    }
+  },
+}
