@@ -1,5 +1,6 @@
 import { describe, it } from 'node:test'
 import { commands } from '../../../src/commands/table.ts'
+import { ScriptedNode } from '../scripts/harness.ts'
 import { inOneSlot, redisCases, runCase, wordsOf } from './cases.ts'
 import { PureRedis } from './door.ts'
 
@@ -7,6 +8,7 @@ import { PureRedis } from './door.ts'
 const isHere = (line: string) => commands.get(wordsOf(line)[0]!.toUpperCase())?.redis !== undefined
 
 const isMove = (line: string) => inOneSlot.includes(wordsOf(line)[0]!.toUpperCase())
+const isScript = (line: string) => /^(eval|script)/i.test(line)
 
 for (const [mode, shardCount] of [
   ['cluster', 1],
@@ -20,5 +22,7 @@ for (const [mode, shardCount] of [
     }
     for (const each of cases.filter(({ command }) => command.every(isHere)))
       if (mode === 'cluster' || !(each.tags === mode && each.command.some(isMove)))
-        it(each.name, () => runCase(new PureRedis(shardCount), each))
+        it(each.name, () =>
+          runCase(new (each.command.some(isScript) ? ScriptedNode : PureRedis)(shardCount), each),
+        )
   })
