@@ -19,7 +19,7 @@ export interface RedisCase {
   readonly command_binary?: boolean
 }
 
-/** Redis allows these commands across slots, but Roundhouse requires their keys to be in one slot. */
+/** Across slots, these commands need the transaction coordinator of a node. */
 export const inOneSlot = ['COPY', 'LMOVE', 'MSETNX', 'RENAME', 'RENAMENX', 'RPOPLPUSH', 'SMOVE']
 
 const root = resolve(import.meta.dirname, '../../..')

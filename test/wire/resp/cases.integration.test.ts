@@ -1,12 +1,11 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
-import { inOneSlot, redisCases, runCase, wordsOf } from '../../commands/redis/cases.ts'
+import { redisCases, runCase, wordsOf } from '../../commands/redis/cases.ts'
 import { freePort, RedisConnection } from '../../commands/redis/real-redis.ts'
 
 /** Commands that are not implemented. They get Redis's reply to an unknown command. */
-const missing = /^(X[A-Z]+|EVAL(SHA)?(_RO)?|SCRIPT|FUNCTION|FCALL(_RO)?|RESTORE|DUMP)$/
-const moves = [...inOneSlot, 'BLMOVE', 'BRPOPLPUSH']
+const missing = /^(FUNCTION|FCALL(_RO)?|RESTORE|DUMP)$/
 
 const nameOf = (line: string) => wordsOf(line)[0]!.toUpperCase()
 
@@ -29,7 +28,6 @@ describe('the resp-compatibility cases over a connection', () => {
     // Cases that apply to both modes have no cross-slot keys, so one run is enough.
     const own = cases.filter(({ tags }) => mode === 'standalone' || tags === mode)
     for (const each of own.filter(({ command }) => !command.some(line => missing.test(nameOf(line))))) {
-      if (each.tags === 'standalone' && each.command.some(line => moves.includes(nameOf(line)))) continue
       it(`${each.name}, ${mode}`, async () => {
         const connection = await RedisConnection.open(ports[mode])
         try {
