@@ -15,7 +15,7 @@ after(async () => {
 })
 
 /** Returns the names of two keys in different shards. */
-const pair = (name: string) => [`{a}${name}`, `{a}${name}2`] as const
+const pair = (name: string) => [`{a}${name}`, `{b}${name}`] as const
 
 /** Runs `work`, and lets `interfere` change keys in the middle of its first run. Also returns the number of runs. */
 async function disturbed<Result>(
@@ -146,10 +146,10 @@ describe('client.transaction', () => {
 
   it('appends records once, to the partitions that `produce` chooses', async () => {
     const [a] = pair('outbox')
-    await client.streams.create('outbox{a}', { partitions: 4 })
+    await client.streams.create('outbox', { partitions: 4 })
     const keys = ['k1', 'k2', 'k3', 'k4', 'k5']
     const expected = await client.produce(
-      'outbox{a}',
+      'outbox',
       keys.map(key => ({ key, value: 'plain' })),
     )
     await disturbed(
@@ -157,11 +157,11 @@ describe('client.transaction', () => {
       async (tx, pause) => {
         const value = String(await tx.get(a))
         await pause()
-        for (const key of keys) tx.produce('outbox{a}', value, { key, headers: { from: 'tx' } })
+        for (const key of keys) tx.produce('outbox', value, { key, headers: { from: 'tx' } })
       },
     )
     const found = []
-    for await (const { key, value, partition, headers } of client.consume('outbox{a}'))
+    for await (const { key, value, partition, headers } of client.consume('outbox'))
       if (value !== 'plain') found.push([key, value, partition, headers])
     assert.deepEqual(
       found.sort(),

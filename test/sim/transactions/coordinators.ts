@@ -69,7 +69,8 @@ export class CoordinatorFaults {
       this.stallMs = 0
       return new Promise(resolve => clock.soon(stallMs, resolve))
     }
-    if (random.next() >= this.rate) return undefined
+    // Few transactions lock their keys in advance.
+    if (random.next() >= this.rate * (step === 'locked' ? 15 : 1)) return undefined
     const draw = random.next()
     if (draw < 0.3) {
       const downMs = random.next() * downMsMax
