@@ -294,7 +294,7 @@ export class StateMachine {
       this.rows.discard()
       if (error instanceof Withdrawal)
         return { kind: 'replies', replies: [error.reply], revision, isDuplicate: false, isWithdrawn: true }
-      if (!isRejection(error)) throw error
+      if (!isRejection(error) || isOfLaterRelease(error)) throw error
       return {
         kind: 'refused',
         error: this.participant.met ?? error,
@@ -383,6 +383,11 @@ export class StateMachine {
 /** A storage error is local to this replica, so it cannot be the command's result. The replica must stop instead. */
 function isRejection(error: unknown): error is RoundhouseError {
   return isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED'
+}
+
+/** A transaction's piece has an unknown command. Other replicas apply it, so this one must stop instead of rejecting it. */
+function isOfLaterRelease(error: unknown): boolean {
+  return isError(error, 'UNSUPPORTED_ENTRY') && error.facts.what.startsWith('command ')
 }
 
 /** Approximate size of a reply. */
