@@ -281,7 +281,8 @@ export class Node implements Service, PeerService {
     this.scripts = new Scripts({
       ...context,
       channels: this.channels,
-      execute: call => this.router.execute(call),
+      execute: (call, run) => this.router.execute(call, run),
+      interact: interaction => this.router.transactions.interact(interaction),
     })
     this.pops = new WaitingPops({
       execute: call => this.execute(call),

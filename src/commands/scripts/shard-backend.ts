@@ -3,16 +3,14 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import type { RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { costs } from '../../lua/budget.ts'
 import type { Command, Plan, Reply } from '../command.ts'
 import { type InnerCalls, Withdrawal } from '../machine/inner-calls.ts'
 import type { CommandTable } from '../machine/machine.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { isRejection } from '../transactions/piece.ts'
 import type { Backend } from './calls.ts'
-import { computationOf } from './computation.ts'
+import { computationOf, rowMeterOf } from './computation.ts'
 import { deciderOf, type ScriptNeed } from './grants.ts'
 import { type Detour, detourReply } from './outcome.ts'
 import type { Meter } from './redis-library.ts'
@@ -25,17 +23,11 @@ export interface Commands {
   readonly check: (command: Command, args: readonly Bytes[]) => void
 }
 
-/**
- * In steps (lua/budget.ts). The number of rows that a command touches decides where a script runs out of its budget, so
- * it is part of the feature level. A written byte stays in memory until the entry ends.
- */
-const rowCosts = { read: 150, range: 1_000, write: 400, writtenByte: 2, scanned: 4 } as const
-
 export function takeDetour(detour: Detour): never {
   throw new Withdrawal(detourReply(detour))
 }
 
-export class ShardBackend implements Backend, RowMeter {
+export class ShardBackend implements Backend {
   readonly table: CommandTable
   readonly level: number
   readonly database: number
@@ -46,7 +38,6 @@ export class ShardBackend implements Backend, RowMeter {
   private readonly shardCount: number
   private readonly shard: number
   private meter: Meter | null = null
-  private stepsPerByte = 0
   /** True until the script sees something that could differ in another attempt. */
   private isPure = true
 
@@ -112,23 +103,9 @@ export class ShardBackend implements Backend, RowMeter {
   private runHere(command: Command, given: readonly Bytes[]): Reply {
     const { keyspace } = this
     const args = command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random }) ?? given
-    const { steps, stepsPerByte } = computationOf(command.name, args, keyspace)
+    const lengthOf = (key: Bytes) => keyspace.getIfString(key)?.length ?? 0
+    const { steps, stepsPerByte } = computationOf(command.name, args, lengthOf)
     this.meter!.spend(steps)
-    this.stepsPerByte = stepsPerByte
-    return this.inner.run(keyspace, command, args, this)
-  }
-
-  read(bytes: number): void {
-    this.meter!.spend(
-      rowCosts.read + this.stepsPerByte * bytes + Math.floor(bytes / costs.copiedBytesPerStep),
-    )
-  }
-
-  write(bytes: number): void {
-    this.meter!.spend(rowCosts.write + rowCosts.writtenByte * bytes)
-  }
-
-  scan(rows: number): void {
-    this.meter!.spend(rowCosts.range + rowCosts.scanned * rows)
+    return this.inner.run(keyspace, command, args, rowMeterOf(this.meter!, stepsPerByte))
   }
 }

@@ -1,7 +1,7 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
-import { Overlay } from '../../keyspace/rows/overlay.ts'
+import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
@@ -171,7 +171,7 @@ export class PieceRunner {
     return writer.finish()
   }
 
-  run(piece: Omit<Piece, 'operations'>, operation: PieceOperation): Reply {
+  run(piece: Omit<Piece, 'operations'>, operation: PieceOperation, meter: RowMeter | null = null): Reply {
     const command = this.table.get(operation.command)
     if (command === undefined)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
@@ -185,6 +185,7 @@ export class PieceRunner {
     keys.useRandom(random)
     keys.onAccess = key => this.access(key, isExclusive)
     const savepoint = this.rows.savepoint()
+    this.rows.meter = meter
     try {
       const args = command.prepare?.(operation.args, { wallMs: piece.timeMs, random }) ?? operation.args
       const reply = command.run(this.keyspace, args)
@@ -197,6 +198,7 @@ export class PieceRunner {
       this.events?.refused()
       return refusedReply(error)
     } finally {
+      this.rows.meter = null
       keys.logNowMs = logNowMs
       keys.onAccess = onAccess
     }
@@ -211,7 +213,7 @@ export class PieceRunner {
 }
 
 /** In ATOMIC, an unmet condition such as that of SET NX fails the whole transaction. Throws CONDITION_NOT_MET. */
-export function checkCondition(reply: Reply, { position, command }: PieceOperation): void {
+export function checkCondition(reply: Reply, { position, command }: Omit<PieceOperation, 'args'>): void {
   if (reply.kind === 'success' && !reply.success && reply.integer === undefined)
     throw new RoundhouseError('CONDITION_NOT_MET', { operation: position + 1, command })
 }

@@ -80,11 +80,11 @@ export class Router {
     this.transactions = new Transactions(options, this.shards)
   }
 
-  /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. */
-  async execute(call: Call): Promise<CallResult> {
+  /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. `run` replaces only the routing of the call. */
+  async execute(call: Call, run?: () => Promise<CallResult>): Promise<CallResult> {
     const admitted = this.admit(call, null)
     try {
-      return await this.run(admitted, call)
+      return await (run?.() ?? this.run(admitted, call))
     } catch (error) {
       this.countFailure(admitted.command, call, error)
       throw error

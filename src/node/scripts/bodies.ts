@@ -1,13 +1,17 @@
 /** Moves script bodies between their home shards and the shards that run them (commands/scripts/store.ts). */
 import { LRUCache } from 'lru-cache'
 import { internalNames } from '../../commands/scripts/run.ts'
+import type { Evaluation } from '../../commands/scripts/scripts.ts'
+import { type ScriptSource, sourceOf } from '../../commands/scripts/source.ts'
 import { hasCode } from '../../errors.ts'
-import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, equalBytes, fromLatin1 } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { CallOrder } from '../routing/call-order.ts'
 
 /** Pairs of a shard and a script. */
 const knownMax = 20_000
+/** The bodies that a node caches for the scripts that it runs across shards. */
+export const sourceCacheBytes = 4 * 1024 * 1024
 const evaluated = fromLatin1('evaluated')
 
 export class ScriptBodies {
@@ -18,6 +22,7 @@ export class ScriptBodies {
   private readonly sent = new WeakMap<CallOrder, Set<string>>()
   /** The bodies of the EVAL calls in flight. A pipelined EVALSHA may need one before its home shard has it. */
   private readonly inFlight = new Map<string, { readonly body: Bytes; calls: number }>()
+  private sources: LRUCache<string, ScriptSource> | null = null
 
   constructor(execute: (call: Call) => Promise<CallResult>) {
     this.execute = execute
@@ -41,12 +46,57 @@ export class ScriptBodies {
   bring(shard: number, sha: string, body: Bytes | null, order: CallOrder | undefined): () => void {
     const sent = order === undefined ? null : (this.sent.get(order) ?? new Set<string>())
     if (order !== undefined) this.sent.set(order, sent!.add(shard + sha))
-    const held = body === null ? null : (this.inFlight.get(sha) ?? { body, calls: 0 })
-    if (held !== null && held.calls++ === 0) this.inFlight.set(sha, held)
+    const release = body === null ? null : this.hold(sha, body)
     return () => {
       sent?.delete(shard + sha)
-      if (held !== null && --held.calls === 0) this.inFlight.delete(sha)
+      release?.()
     }
+  }
+
+  private hold(sha: string, body: Bytes): () => void {
+    const held = this.inFlight.get(sha) ?? { body, calls: 0 }
+    if (held.calls++ === 0) this.inFlight.set(sha, held)
+    return () => {
+      if (--held.calls === 0) this.inFlight.delete(sha)
+    }
+  }
+
+  /**
+   * Returns a script for a run on this node, or null if it is not stored, and stores the body of an EVAL. It asks the
+   * script's home even if the body is cached, because another node may have flushed the scripts.
+   */
+  async source({ sha, body }: Evaluation, timeoutMs: number): Promise<ScriptSource | null> {
+    if (body !== null) {
+      const release = this.hold(sha, body)
+      try {
+        if (!(await this.isStored(sha, timeoutMs))) await this.store(sha, body, timeoutMs)
+      } finally {
+        release()
+      }
+      return this.cached(sha, body)
+    }
+    const known = this.inFlight.has(sha) ? undefined : this.sources?.get(sha)
+    if (known !== undefined) return (await this.isStored(sha, timeoutMs)) ? known : null
+    const fetched = await this.fetch(sha, timeoutMs)
+    return fetched && this.cached(sha, fetched)
+  }
+
+  private async isStored(sha: string, timeoutMs: number): Promise<boolean> {
+    const { reply } = await this.execute(plainCall(internalNames.has, [fromLatin1(sha)], timeoutMs))
+    return reply.kind === 'count' && reply.count === 1
+  }
+
+  private cached(sha: string, body: Bytes): ScriptSource {
+    this.sources ??= new LRUCache({
+      maxSize: sourceCacheBytes,
+      sizeCalculation: each => each.body().length + 512,
+    })
+    const known = this.sources.get(sha)
+    if (known !== undefined && equalBytes(known.body(), body)) return known
+    // The copy does not retain the buffer of a connection.
+    const source = sourceOf(Buffer.from(body))
+    this.sources.set(sha, source)
+    return source
   }
 
   /** Resolves with null if the script is not stored. */

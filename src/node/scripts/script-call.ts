@@ -2,10 +2,13 @@
 import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import type { CommandTable } from '../../commands/machine/machine.ts'
+import { detourIn } from '../../commands/scripts/outcome.ts'
 import { type Evaluation, evaluationOf, isEvaluation } from '../../commands/scripts/scripts.ts'
 import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
+import { committedIn, unwrapCommitted } from '../../commands/transactions/messages.ts'
+import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call } from '../ports.ts'
 
@@ -22,6 +25,8 @@ export class ScriptCall {
   readonly scripts: readonly Evaluation[]
   /** The keys that the call names, without empty ones. */
   readonly keys: readonly Bytes[]
+  /** The transaction depends on WATCH or another guard. */
+  readonly isGuarded: boolean
 
   /** Throws what `parseCall` throws. */
   constructor(call: Call, command: Command, operations: readonly Operation[] | null, table: CommandTable) {
@@ -37,11 +42,29 @@ export class ScriptCall {
     )
     this.scripts = this.steps.flatMap(({ script }) => script ?? [])
     this.keys = keys
+    this.isGuarded = this.steps.some(step => table.get(step.command)?.isGuard === true)
   }
 
-  /** Returns the reply of each step. */
+  /**
+   * Returns the reply of each step. A retry may get what its session stored for an attempt that took the other path: in
+   * one shard, or across shards.
+   */
   split(reply: Reply): Reply[] {
-    return this.transaction === null ? [reply] : repliesOf(reply)
+    const replies = this.repliesIn(reply)
+    const all =
+      committedIn(replies[0]!) === undefined ? replies : this.repliesIn(unwrapCommitted(replies[0]!))
+    const isComplete = this.steps.every(
+      ({ script }, i) => all[i] !== undefined && (script === null || all[i].kind !== 'success'),
+    )
+    if (isComplete || detourIn(all[0]!) !== null) return all
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the script was lost' })
+  }
+
+  /** TXN.COMMIT gets only the first reply of a stored entry. */
+  private repliesIn(reply: Reply): Reply[] {
+    return this.transaction !== null && reply.kind === 'list' && reply.cursor === undefined
+      ? repliesOf(reply)
+      : [reply]
   }
 
   join(replies: readonly Reply[]): Reply {

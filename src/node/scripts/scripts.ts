@@ -1,10 +1,12 @@
 /**
  * Runs clients' scripts. It translates EVAL and EVALSHA to SCRIPT.RUN in the shard of the first key, supplies what the
- * shard reports missing (commands/scripts/outcome.ts), and publishes the script's messages after the commit.
+ * shard reports missing (commands/scripts/outcome.ts), and publishes the script's messages after the commit. A script that
+ * uses keys of several shards runs on this node instead, as an interactive transaction (across.ts).
  *
  * All attempts of a call use its session. An attempt that ends in a detour leaves no trace there, and any other attempt is
- * recognized by the same shard, so the script is applied at most once.
+ * recognized by the same shard, which is also the home of the transaction. The script is therefore applied at most once.
  */
+import { LRUCache } from 'lru-cache'
 import { shardOfDatabase } from '../../api/databases.ts'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Reply } from '../../commands/command.ts'
@@ -15,6 +17,7 @@ import { detourIn, type Finished, finishedIn } from '../../commands/scripts/outc
 import { requestArgs } from '../../commands/scripts/request.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
 import { type Evaluation, isEvaluation, isScriptFlush } from '../../commands/scripts/scripts.ts'
+import type { ScriptSource } from '../../commands/scripts/source.ts'
 import { atomicArgs } from '../../commands/server/atomic.ts'
 import { refusedReply, rejectionIn } from '../../commands/server/exec.ts'
 import { count, nested, nil, valueOrNil } from '../../commands/shared/replies.ts'
@@ -24,18 +27,35 @@ import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { ChannelService } from '../pubsub/ports.ts'
 import { requireJoined } from '../require.ts'
+import type { CallOrder } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { Interaction } from '../transactions/transactions.ts'
+import { bodyOf } from './across.ts'
 import { ScriptBodies } from './bodies.ts'
 import { ScriptCall } from './script-call.ts'
+import { type Mode, ScriptOrder } from './script-order.ts'
 
 export interface ScriptsOptions
   extends Pick<NodeContext, 'commands' | 'shardCount' | 'metadata' | 'random' | 'clock'> {
-  readonly execute: (call: Call) => Promise<CallResult>
+  /** See `Router.execute`. */
+  readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
+  readonly interact: (interaction: Interaction) => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
 }
 
 /** The attempts of one call. Only a custom access model needs more than three. */
 const attemptsMax = 64
+/** The scripts whose behavior a node remembers. */
+const observedMax = 4_096
+
+/** The scripts of one connection. */
+interface Line {
+  readonly order: ScriptOrder
+  /** Its transactions claim this name in the node's queue as if it were a key, which keeps them in order. */
+  readonly name: Bytes
+  /** Settles once its transactions so far have entered that queue. */
+  queued: Promise<unknown>
+}
 
 /** What the attempts of a call have found out so far. */
 interface Progress {
@@ -52,6 +72,10 @@ interface Progress {
 export class Scripts {
   private readonly options: ScriptsOptions
   readonly bodies: ScriptBodies
+  private readonly lines = new WeakMap<CallOrder, Line>()
+  private lineCount = 0
+  /** By SHA-1: whether the script has ever left the shard of its declared keys. It is absent until the script has run. */
+  private strays: LRUCache<string, boolean> | null = null
 
   constructor(options: ScriptsOptions) {
     this.options = options
@@ -74,15 +98,74 @@ export class Scripts {
       // A node of an earlier release would not know the command that this one forwards.
       rejectAbove(requireJoined(this.options.metadata()), [{ command: scripting.name }], commands)
       if (isScriptFlush(command, call.args)) this.bodies.forgetAll()
-      return called.some(isEvaluation) ? this.run(new ScriptCall(call, command, operations, commands)) : null
+      return called.some(isEvaluation)
+        ? this.start(new ScriptCall(call, command, operations, commands))
+        : null
     } catch (error) {
       return Promise.reject(error)
     }
   }
 
-  /** The first attempt starts synchronously, or holds the call's place, so that a connection's calls keep their order. */
-  private async run(scriptCall: ScriptCall): Promise<CallResult> {
+  private start(scriptCall: ScriptCall): Promise<CallResult> {
+    const line = this.lineOf(scriptCall.call)
+    if (line === null) return this.runInStream(scriptCall)
+    return line.order.run(
+      () => this.modeOf(scriptCall),
+      () => this.run(scriptCall),
+    )
+  }
+
+  /** A gRPC stream mixes scripts with other commands, so a script holds its position in each shard that it names. */
+  private async runInStream(scriptCall: ScriptCall): Promise<CallResult> {
+    const { call, keys } = scriptCall
+    const { order } = call
+    if (order === undefined || this.modeOf(scriptCall) === 'in-shard') return this.run(scriptCall)
+    const shardCount = requireJoined(this.options.shardCount())
+    const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
+    const turns = [...shards].map(shard => order.enter(shard, null))
+    try {
+      for (const { previous } of turns) if (previous !== null) await previous
+      return await this.run(scriptCall, changedCall(unordered(call), { forward: call.forward }))
+    } finally {
+      for (const turn of turns) turn.leave()
+    }
+  }
+
+  /** Returns null unless the call is from a Redis connection, which runs no other commands while its scripts are in flight. */
+  private lineOf({ order, isSessionOwn }: Call): Line | null {
+    if (order === undefined || isSessionOwn !== true) return null
+    let line = this.lines.get(order)
+    if (line === undefined) {
+      const name = fromLatin1(`\0connection ${this.lineCount++}`)
+      line = { order: new ScriptOrder(), name, queued: Promise.resolve() }
+      this.lines.set(order, line)
+    }
+    return line
+  }
+
+  private modeOf(scriptCall: ScriptCall): Mode {
     const { call, scripts, keys } = scriptCall
+    if (this.spansShards(scriptCall)) return 'across'
+    const mayStray = (call.database ?? 0) === 0 && scripts.some(({ sha }) => this.strays?.get(sha) !== false)
+    return mayStray || call.access?.grants(keys).isComplete === false ? 'alone' : 'in-shard'
+  }
+
+  private spansShards({ call, keys }: ScriptCall): boolean {
+    if (keys.length < 2) return false
+    const shardCount = this.options.shardCount() ?? 1
+    const first = shardOf(keys[0]!, call, shardCount)
+    return keys.some(key => shardOf(key, call, shardCount) !== first)
+  }
+
+  private observe({ call, scripts }: ScriptCall, hasStrayed: boolean): void {
+    if ((call.database ?? 0) !== 0) return
+    this.strays ??= new LRUCache({ max: observedMax })
+    for (const { sha } of scripts) if (hasStrayed || !this.strays.has(sha)) this.strays.set(sha, hasStrayed)
+  }
+
+  /** The first attempt starts synchronously, or holds the call's place, so that a connection's calls keep their order. */
+  private async run(scriptCall: ScriptCall, call = scriptCall.call): Promise<CallResult> {
+    const { scripts, keys } = scriptCall
     const { clock, random } = this.options
     const shardCount = requireJoined(this.options.shardCount())
     const routingKey = keys[0] ?? fromLatin1(scripts[0]!.sha)
@@ -96,6 +179,7 @@ export class Scripts {
       grants: call.access?.grants(keys) ?? null,
       bodies: new Map(),
     }
+    if (this.spansShards(scriptCall)) return this.across(scriptCall, progress)
     const absent = scripts.filter(
       ({ sha, body }) => body !== null || !this.bodies.isAt(shard, sha, call.order),
     )
@@ -126,8 +210,6 @@ export class Scripts {
 
   private async attemptAll(scriptCall: ScriptCall, progress: Progress, first: Call): Promise<CallResult> {
     const { call, scripts, keys, steps } = scriptCall
-    if (steps.length > 1 && keys.some(key => shardOf(key, call, progress.shardCount) !== progress.shard))
-      return this.across(scriptCall, progress)
     let mayMove = keys.length === 0
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const next = attempt === 0 ? first : unordered(call)
@@ -135,7 +217,8 @@ export class Scripts {
       const replies = scriptCall.split(result.reply)
       const detour = detourIn(replies[0]!)
       if (detour === null) {
-        const reply = await this.finish(scriptCall, progress, replies)
+        this.observe(scriptCall, false)
+        const reply = await this.finish(scriptCall, progress, replies, true)
         return { ...result, reply }
       }
       if (detour.kind === 'script') {
@@ -149,7 +232,10 @@ export class Scripts {
         mayMove = false
         progress.routingKey = detour.key
         progress.shard = shardOf(detour.key, call, progress.shardCount)
-      } else return this.across(scriptCall, progress)
+      } else {
+        this.observe(scriptCall, true)
+        return this.across(scriptCall, progress)
+      }
     }
     throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'rights' })
   }
@@ -204,6 +290,7 @@ export class Scripts {
     scriptCall: ScriptCall,
     progress: Progress,
     replies: readonly Reply[],
+    isInShard: boolean,
   ): Promise<Reply> {
     const { call, steps, transaction } = scriptCall
     const pending: Promise<unknown>[] = []
@@ -214,7 +301,7 @@ export class Scripts {
       if (outcome.caller === progress.caller) pending.push(...this.deliver(outcome, call))
       if (outcome.isNew)
         pending.push(this.spread(script, progress, script.isReadOnly && transaction === null))
-      else this.bodies.noteAt(progress.shard, script.sha)
+      else if (isInShard) this.bodies.noteAt(progress.shard, script.sha)
       return replyOf(outcome.value)
     })
     if (pending.length > 0) await Promise.all(pending)
@@ -252,12 +339,49 @@ export class Scripts {
   }
 
   /** Runs a call that does not stay in `progress.shard`. No attempt so far has changed anything. */
-  private across(_scriptCall: ScriptCall, _progress: Progress): Promise<CallResult> {
-    throw new RoundhouseError('SCRIPT_ERROR', {
-      text: 'CROSSSLOT Script attempted to access keys of several shards: give the keys one hash tag',
+  private across(scriptCall: ScriptCall, progress: Progress): Promise<CallResult> {
+    // The router counts the call toward its limits while it waits in the queue of transactions.
+    return this.options.execute(scriptCall.call, async () => {
+      const result = await this.interact(scriptCall, progress)
+      return {
+        ...result,
+        reply: await this.finish(scriptCall, progress, scriptCall.split(result.reply), false),
+      }
     })
   }
+
+  private async interact(scriptCall: ScriptCall, progress: Progress): Promise<CallResult> {
+    const { call, scripts, transaction, isGuarded } = scriptCall
+    const line = this.lineOf(call)
+    const keys = scriptCall.keys.length > 0 ? [...scriptCall.keys] : [progress.routingKey]
+    if (line !== null) keys.push(line.name)
+    const session = transaction === null && scripts[0]!.isReadOnly ? null : call.session
+    const fetching = this.sourcesOf(scripts, progress)
+    const queued = Promise.allSettled([fetching, line?.queued]).then(async () => {
+      const body = bodyOf(scriptCall, { ...progress, sources: await fetching }, this.options)
+      const within = changedCall(call, { session, timeoutMs: this.timeLeft(progress) })
+      return { result: this.options.interact({ call: within, keys, home: progress.shard, body, isGuarded }) }
+    })
+    if (line !== null) line.queued = queued.then(ignore, ignore)
+    return (await queued).result
+  }
+
+  /** An EVALSHA also finds the script of an EVAL in the same transaction. */
+  private async sourcesOf(
+    scripts: readonly Evaluation[],
+    progress: Progress,
+  ): Promise<Map<string, ScriptSource | null>> {
+    const distinct = new Map<string, Evaluation>()
+    for (const script of scripts) if (distinct.get(script.sha)?.body == null) distinct.set(script.sha, script)
+    const timeoutMs = this.timeLeft(progress)
+    const found = [...distinct].map(
+      async ([sha, script]) => [sha, await this.bodies.source(script, timeoutMs)] as const,
+    )
+    return new Map(await Promise.all(found))
+  }
 }
+
+function ignore(): void {}
 
 function shardOf(key: Bytes, { database = 0 }: Call, shardCount: number): number {
   return database === 0 ? shardOfSlot(slotOf(key), shardCount) : shardOfDatabase(database, shardCount)

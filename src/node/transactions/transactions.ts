@@ -1,4 +1,5 @@
 import type { Command, Reply } from '../../commands/command.ts'
+import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
 import { done } from '../../commands/shared/replies.ts'
@@ -15,7 +16,6 @@ import type { LockGate } from './lock-gate.ts'
 import { type Queued, TransactionQueue } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Steps, type TransactionOptions } from './steps.ts'
-import type { Trial } from './trial.ts'
 
 export interface Interaction {
   /** Supplies the session, the timeout and the abort signal. */
@@ -25,10 +25,9 @@ export interface Interaction {
   /** The shard that checks the call's session. It must be the same whenever the call is sent again. */
   readonly home: number
   readonly body: Body
+  /** The body checks guards, which cannot see the writes of other members of a batch. */
+  readonly isGuarded: boolean
 }
-
-/** Runs a command that contains other commands, such as a script, inside an interactive transaction. */
-export type Runner = (trial: Trial, args: readonly Bytes[]) => Reply | Promise<Reply>
 
 type Job = Queued & {
   readonly call: Call
@@ -52,8 +51,6 @@ const operationsPerBody = 16
 /** The entry point for transactions whose keys are in several shards. */
 export class Transactions {
   static readonly reviewMs = 100
-  /** By command name. */
-  readonly runners = new Map<string, Runner>()
   readonly steps: Steps
   readonly coordinator: Coordinator
   readonly resolver: Resolver
@@ -108,9 +105,7 @@ export class Transactions {
     const turns = [...split.pieces.keys()].map(shard => call.order?.enter(shard, null, isRead))
     try {
       for (const turn of turns) if (turn?.previous != null) await turn.previous
-      const isInteractive =
-        split.hasDataFlow || split.steps.some(({ command }) => this.runners.has(command.name))
-      const run = isInteractive ? this.runInteractively : this.runSplit
+      const run = split.hasDataFlow ? this.runInteractively : this.runSplit
       return await run.call(this, parsed.command, split, call, deadline, isRead)
     } finally {
       for (const turn of turns) turn?.leave()
@@ -118,9 +113,9 @@ export class Transactions {
   }
 
   /** Runs a body that issues commands one at a time and sees their replies, as one transaction. */
-  interact({ call, keys, home, body }: Interaction): Promise<CallResult> {
+  interact({ call, keys, home, body, isGuarded }: Interaction): Promise<CallResult> {
     const locks = new Map(keys.map(key => [toLatin1(key), true]))
-    return this.enqueueBody(body, home, locks, call, this.deadlineOf(call))
+    return this.enqueueBody(body, home, locks, call, this.deadlineOf(call), isGuarded ? null : [])
   }
 
   private deadlineOf({ timeoutMs }: Call): number {
@@ -172,25 +167,16 @@ export class Transactions {
     deadline: number,
     isRead: boolean,
   ): Promise<CallResult> {
-    const body: Body = async trial => {
-      const replies: Reply[] = []
-      for (const [position, { command: each, args }] of steps.entries()) {
-        const reply = await (this.runners.get(each.name)?.(trial, args) ?? trial.call(each.name, args))
-        if (command.isIndependent !== true) orThrow(reply)
-        if (command.isIndependent !== true && steps.length > 1)
-          checkCondition(reply, { command: each.name, args, position })
-        replies.push(reply)
-      }
-      return command.operations === undefined ? replies[0]! : atomicReply(replies)
-    }
+    const operations = operationsOf(steps)
+    const transaction = command.operations === undefined ? null : command
+    const body: Body = trial => runSteps(transaction, operations, each => trial.call(each.command, each.args))
     const isGuarded = steps.some(step => step.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
     return this.enqueueBody(body, home, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
   }
 
   private locksOf(steps: readonly Step[]): Map<string, boolean> {
-    const operations = steps.map(({ command, args }) => ({ command: command.name, args }))
-    return addLocksOf(operations, this.options.commands)
+    return addLocksOf(operationsOf(steps), this.options.commands)
   }
 
   /** `steps` is null if the body must run alone. */
@@ -200,7 +186,7 @@ export class Transactions {
     locks: Queued['locks'],
     call: Call,
     deadline: number,
-    steps: readonly Step[] | null = [],
+    steps: readonly Step[] | null,
   ): Promise<CallResult> {
     const { operations, bytes } = sizeOf(steps ?? [], call)
     return new Promise((resolve, reject) =>
@@ -277,6 +263,27 @@ export class Transactions {
     const result = await this.coordinator.runBody({ body, retried: null, deadline })
     for (const [i, reply] of repliesOf(result.reply).entries()) jobs[i]!.resolve({ ...result, reply })
   }
+}
+
+/** Runs the commands of ATOMIC or KEY.EXEC in a body, or one command if `transaction` is null. */
+export async function runSteps<Each extends Operation>(
+  transaction: Command | null,
+  steps: readonly Each[],
+  run: (step: Each) => Reply | Promise<Reply>,
+): Promise<Reply> {
+  const replies: Reply[] = []
+  for (const [position, step] of steps.entries()) {
+    const reply = await run(step)
+    if (transaction?.isIndependent !== true) orThrow(reply)
+    if (transaction?.isIndependent !== true && steps.length > 1)
+      checkCondition(reply, { command: step.command, position })
+    replies.push(reply)
+  }
+  return transaction === null ? replies[0]! : atomicReply(replies)
+}
+
+function operationsOf(steps: readonly Step[]): Operation[] {
+  return steps.map(({ command, args }) => ({ command: command.name, args }))
 }
 
 /** Returns the call's session unless it is the node's own, under which nobody sends the call again. */

@@ -22,6 +22,7 @@ import { keysByShard, type Step } from '../../commands/transactions/split.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import type { RowMeter } from '../../keyspace/rows/overlay.ts'
 import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Replica } from '../../shard/replica.ts'
@@ -36,8 +37,9 @@ export interface Trial {
   /**
    * Runs a command on any keys and returns its reply, synchronously if this node has the replicas. The command's own error
    * is a reply (`rejectionIn`). Whatever is thrown ends the trial and must not be caught. Calls must not overlap.
+   * `meter` is told of the rows that the command touches, and must not throw.
    */
-  call(name: string, args: readonly Bytes[]): Reply | Promise<Reply>
+  call(name: string, args: readonly Bytes[], meter?: RowMeter): Reply | Promise<Reply>
 }
 
 /** What a trial did on one shard. */
@@ -88,6 +90,7 @@ export class TrialRun implements Trial {
   /** The ID under which this transaction holds locks, if it does. */
   private readonly holder: string | null
   private positions = 0
+  private meter: RowMeter | null = null
 
   constructor(steps: Steps, recent: RecentWrites, progress: Progress, holder: string | null) {
     this.steps = steps
@@ -98,7 +101,8 @@ export class TrialRun implements Trial {
     this.nowMs = steps.timeMs
   }
 
-  call(name: string, args: readonly Bytes[]): Reply | Promise<Reply> {
+  call(name: string, args: readonly Bytes[], meter?: RowMeter): Reply | Promise<Reply> {
+    this.meter = meter ?? null
     return this.drive(this.sequenceOf(name, args))
   }
 
@@ -197,7 +201,7 @@ export class TrialRun implements Trial {
     }
     try {
       piece.timeMs ||= Math.max(this.nowMs, replica.logClockMs)
-      return this.runnerOf(replica, piece).run(piece, operation)
+      return this.runnerOf(replica, piece).run(piece, operation, this.meter)
     } catch (error) {
       return this.fail(error as Error)
     }
@@ -236,6 +240,10 @@ export class TrialRun implements Trial {
     const response = readResponse(reply, 3)
     if (response instanceof Error) throw response
     piece.timeMs = response.numbers[0]!
+    // The leader does not report the rows, so the sizes of the reply and of the arguments stand in for them.
+    this.meter?.read(response.bytes.length)
+    if (isWriting(this.steps.options.commands.get(operation.command)!))
+      this.meter?.write(operation.args.reduce((sum, { length }) => sum + length, 0))
     return decodeReplies(response.bytes)[0]!
   }
 }

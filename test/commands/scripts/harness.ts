@@ -7,6 +7,7 @@ import { clockEnvelope } from '../../../src/commands/machine/machine.ts'
 import { redisCommand } from '../../../src/commands/redis/call.ts'
 import { redisError } from '../../../src/commands/redis/error.ts'
 import { redisValue } from '../../../src/commands/redis/reply.ts'
+import { scriptError } from '../../../src/commands/scripts/engine.ts'
 import { atomicArgs, atomicReply, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { rejectionIn } from '../../../src/commands/server/exec.ts'
 import { keysOf } from '../../../src/commands/shared/scatter.ts'
@@ -18,6 +19,7 @@ import { Prng } from '../../../src/lib/prng.ts'
 import type { ClusterMetadata } from '../../../src/metadata/metadata.ts'
 import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
 import { Scripts, type ScriptsOptions } from '../../../src/node/scripts/scripts.ts'
+import type { Interaction } from '../../../src/node/transactions/transactions.ts'
 import { type RedisDoor, type Seen, seen } from '../redis/door.ts'
 import { Shard } from '../shard.ts'
 
@@ -41,7 +43,9 @@ export class ScriptedNode implements RedisDoor {
       clock: { now: () => 0 } as Clock,
       shardCount: () => this.shards.length,
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
-      execute: async call => this.route(call),
+      execute: async (call, run) => run?.() ?? this.route(call),
+      // Transactions need a cluster: see test/wire/resp/scripts.integration.test.ts.
+      interact: (_: Interaction): Promise<CallResult> => Promise.reject(scriptError('ACROSS shards')),
       channels: {
         publish: async (channel, message) => this.published.push(`${toLatin1(channel)} ${toLatin1(message)}`),
       },

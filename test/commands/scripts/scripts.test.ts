@@ -136,11 +136,12 @@ describe('the shard of a script', () => {
     await callIn(3, flush('flushdb'))
     assert.deepEqual([await callIn(0, ['GET', a]), await callIn(3, ['GET', a])], ['v', null])
   })
-  it('changes nothing if the script uses a key of another shard, even in pcall', async () => {
+
+  it('leaves its shard unchanged if the script uses a key of another shard, even in pcall', async () => {
     const node = withSession(new ScriptedNode(4))
     const script =
       "redis.call('set', KEYS[1], 1) redis.call('publish', 'c', 'm') pcall(redis.pcall, 'get', ARGV[1])"
-    assert.match(String(await node.eval(script, [a], b)), /^-CROSSSLOT/)
+    assert.match(String(await node.eval(script, [a], b)), /^-ACROSS/)
     assert.deepEqual([await node.call(['GET', a]), node.published], [null, []])
     assert.equal(await node.eval(increment, [a]), 1, 'the session has not stored the attempt')
   })

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { until } from '../grpc/harness.ts'
@@ -17,6 +19,12 @@ p, app, key:app:*, read
 p, app, key:app:*, write
 `
 const increment = "return redis.call('incr', KEYS[1])"
+
+function inTwoShards(prefix: string): [string, string] {
+  const keys = Array.from({ length: 32 }, (_, i) => prefix + i)
+  const shardOf = (key: string) => shardOfSlot(slotOf(Buffer.from(key)), 4)
+  return [keys[0]!, keys.find(key => shardOf(key) !== shardOf(keys[0]!))!]
+}
 
 describe('scripts on three nodes', () => {
   const home = mkdtempSync(join(tmpdir(), 'roundhouse-scripts-'))
@@ -124,6 +132,112 @@ describe('scripts on three nodes', () => {
     )
     await Promise.all(endless.map(call => assert.rejects(call, /nothing was changed/)))
     assert.equal(await nodes[1].incr('endless'), 1)
+  })
+
+  const accounts = Array.from({ length: 8 }, (_, i) => `account${i}`)
+  const [a, b] = inTwoShards('key')
+  const total =
+    "local sum = 0 for _, key in ipairs(ARGV) do sum = sum + redis.call('get', key) end return sum"
+  const setBoth = "redis.call('set', KEYS[1], ARGV[1]) redis.call('set', KEYS[2], ARGV[1])"
+
+  it('across shards keep a total constant under concurrent transfers, with declared, undeclared and no keys', async () => {
+    await nodes[0].mset(accounts.flatMap(key => [key, '100']))
+    const transfer = `local from, to = ARGV[1], ARGV[2]
+      redis.call('set', from, redis.call('get', from) - 7) redis.call('set', to, redis.call('get', to) + 7)`
+    const expected = accounts.map(() => 100)
+    const clients = [0, 1, 2, 0, 1, 2].map(async (node, client) => {
+      const redis = open(node)
+      for (let i = 0; i < 8; i++) {
+        const [from, to] = [(client + i) % 8, (client + 2 * i + 3) % 8]
+        const keys = [accounts[from]!, accounts[to]!]
+        await redis.eval(transfer, i % 3, ...keys.slice(0, i % 3), ...keys)
+        expected[from]! -= 7
+        expected[to]! += 7
+        if (i % 2 === 0) assert.equal(await redis.eval_ro(total, 0, ...accounts), 800)
+      }
+    })
+    await Promise.all(clients)
+    assert.deepEqual((await nodes[1].mget(accounts)).map(Number), expected)
+  })
+
+  it('across shards keep the writes before an error, and change nothing at a limit', async () => {
+    await assert.rejects(nodes[0].eval(`${setBoth} error('late')`, 2, a, b, 'kept'), /late/)
+    const [endless, next] = await Promise.allSettled([
+      nodes[1].eval(`${setBoth} while true do end`, 2, a, b, 'lost'),
+      nodes[1].eval("return redis.call('mget', unpack(KEYS))", 2, a, b),
+    ])
+    assert.match(String(endless.status === 'rejected' && endless.reason), /nothing was changed/)
+    assert.deepEqual(next, { status: 'fulfilled', value: ['kept', 'kept'] })
+    await assert.rejects(nodes[0].eval("return redis.call('keys', '*')", 0), /select a database/)
+  })
+
+  it('across shards take effect in the order of a pipeline, among scripts in one shard', async () => {
+    const [list, other] = inTwoShards('order')
+    const push = "return redis.call('rpush', KEYS[1], 'x')"
+    const calls = Array.from({ length: 24 }, (_, i) =>
+      [
+        () => nodes[2].eval(`redis.call('incr', ARGV[1]) ${push}`, 1, list, other),
+        () => nodes[2].eval(push, 1, list),
+        () => nodes[2].eval(`redis.call('incr', KEYS[2]) ${push}`, 2, list, other),
+      ][(i >> 2) % 3]!(),
+    )
+    assert.deepEqual(
+      await Promise.all(calls),
+      calls.map((_, i) => i + 1),
+    )
+  })
+
+  it('across shards run inside MULTI, where an error fails only its script and WATCH applies', async () => {
+    const replies = await nodes[0]
+      .multi()
+      .eval(setBoth, 2, a, b, 1)
+      .evalsha('0'.repeat(40), 0)
+      .eval("return redis.call('incr', ARGV[1])", 0, a)
+      .incrby(b, 5)
+      .exec()
+    assert.deepEqual(
+      replies?.map(([error, reply]) => error?.message.split(' ')[0] ?? reply),
+      [null, 'NOSCRIPT', 2, 6],
+    )
+    await nodes[0].watch(b)
+    await nodes[1].set(b, 7)
+    assert.equal(await nodes[0].multi().eval(setBoth, 2, a, b, 9).exec(), null)
+    assert.deepEqual(await nodes[2].mget(a, b), ['2', '7'])
+  })
+
+  it('across shards commit the IDs, times and random numbers that they saw', async () => {
+    const [stream, copy] = inTwoShards('stream')
+    const script = `local id = redis.call('xadd', KEYS[1], '*', 'at', redis.call('time')[1], 'r', math.random(1e9))
+      redis.call('rpush', KEYS[2], id) return id`
+    const ids = await Promise.all([...nodes, ...nodes].map(redis => redis.eval(script, 2, stream, copy)))
+    const entries = await nodes[0].xrange(stream, '-', '+')
+    assert.deepEqual(
+      await nodes[0].lrange(copy, 0, -1),
+      entries.map(([id]) => id),
+    )
+    assert.deepEqual(ids.sort(), entries.map(([id]) => id).sort())
+    for (const [id, [, seconds]] of entries)
+      assert.ok(Math.abs(Number.parseInt(id, 10) / 1_000 - Number(seconds)) < 60)
+  })
+
+  it('across shards are stored by EVAL until any node flushes them', async () => {
+    const script = 'return #KEYS'
+    const sha = createHash('sha1').update(script).digest('hex')
+    assert.deepEqual(
+      await Promise.all([nodes[0].eval(script, 2, a, b), nodes[0].evalsha(sha, 2, a, b)]),
+      [2, 2],
+    )
+    assert.equal(await nodes[1].evalsha(sha, 2, a, b), 2)
+    await nodes[2].script('FLUSH')
+    await assert.rejects(nodes[1].evalsha(sha, 2, a, b), /NOSCRIPT/)
+  })
+
+  it('across shards apply the rules of the caller to each command', async () => {
+    const redis = open(2, { username: 'app', password, enableReadyCheck: false })
+    const keys = inTwoShards('app:')
+    const script = `${setBoth} return redis.call('set', 'secret', 1)`
+    await assert.rejects(redis.eval(script, 2, ...keys, 'mine'), /No permissions to access a key/)
+    assert.deepEqual(await nodes[0].mget(...keys, 'secret'), ['mine', 'mine', null])
   })
 
   it('are available over HTTP and in other databases', async () => {

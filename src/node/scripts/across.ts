@@ -1,0 +1,66 @@
+/** Builds the interactive transaction that runs a call whose scripts use keys of several shards. */
+import type { Reply } from '../../commands/command.ts'
+import { Budget, compile, type Program, scriptError } from '../../commands/scripts/engine.ts'
+import { finishedReply } from '../../commands/scripts/outcome.ts'
+import type { Evaluation } from '../../commands/scripts/scripts.ts'
+import type { ScriptSource } from '../../commands/scripts/source.ts'
+import { refusedReply } from '../../commands/server/exec.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Body } from '../transactions/coordinator.ts'
+import { runSteps } from '../transactions/transactions.ts'
+import type { Trial } from '../transactions/trial.ts'
+import type { ScriptCall } from './script-call.ts'
+import { runInTrial } from './trial-run.ts'
+
+/**
+ * The scripts of a trial share one budget, also those of a batch. That bounds how long the trial blocks this node and the
+ * work in each shard's entry. If a batch exceeds the budget, its members run again alone.
+ */
+const budgets = new WeakMap<Trial, Budget>()
+
+export interface AcrossRun {
+  /** By SHA-1. Null marks a script that is not stored. */
+  readonly sources: ReadonlyMap<string, ScriptSource | null>
+  readonly caller: number
+  readonly deadline: number
+}
+
+/** The body's reply has the same form as that of an attempt in one shard, because a retry can get either from its session. */
+export function bodyOf(
+  { call, steps, transaction }: ScriptCall,
+  { sources, caller, deadline }: AcrossRun,
+  { commands, random, clock }: Pick<NodeContext, 'commands' | 'random' | 'clock'>,
+): Body {
+  const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
+  const checkTime = () => {
+    if (clock.now() >= deadline)
+      throw new RoundhouseError('NOT_READY', { why: 'the script timed out reading keys at other nodes' })
+  }
+  const evaluate = async (trial: Trial, script: Evaluation): Promise<Reply> => {
+    const budget = budgets.get(trial) ?? new Budget()
+    budgets.set(trial, budget)
+    const program = programOf(sources.get(script.sha) ?? null, budget)
+    if (program instanceof Error) return refusedReply(program)
+    const seed = random.below(2 ** 32)
+    const context = { trial, table: commands, budget, seed, access: call.access, checkTime }
+    const outcome = await runInTrial(program, script, context)
+    if (outcome.value.kind === 'error' && isAllOrNothing) throw scriptError(outcome.value.text)
+    return finishedReply({ ...outcome, isNew: false, caller })
+  }
+  return trial =>
+    runSteps(transaction, steps, ({ command, args, script }) =>
+      script === null ? trial.call(command, args) : evaluate(trial, script),
+    )
+}
+
+/** A missing or invalid script fails only its own step. */
+function programOf(source: ScriptSource | null, budget: Budget): Program | RoundhouseError {
+  if (source === null) return new RoundhouseError('NO_SCRIPT', {})
+  try {
+    return compile(source, budget)
+  } catch (error) {
+    if (!isError(error, 'SCRIPT_ERROR')) throw error
+    return error
+  }
+}
