@@ -26,7 +26,7 @@ export interface Interaction {
   readonly home: number
   readonly body: Body
   /** The body checks guards, which cannot see the writes of other members of a batch. */
-  readonly isGuarded: boolean
+  readonly isGuarded?: boolean
 }
 
 type Job = Queued & {

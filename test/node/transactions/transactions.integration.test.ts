@@ -387,6 +387,25 @@ describe('transactions across shards', () => {
       }
   })
 
+  it('applies and publishes a script once, also if its retry at another node would take the other path', async () => {
+    const script = `if redis.call('incr', KEYS[1]) == 1 then redis.call('incr', ARGV[1]) end
+      redis.call('publish', 'once', 'm') return redis.call('get', KEYS[1])`
+    const published = nodes().map(node => mock.method(node.channels, 'publish'))
+    const send = await open()
+    for (const declared of ['1', '2']) {
+      const [a, b] = keysInAll()
+      const session = { id: sessionId(Date.now()), sequence: 1, ackedBelow: 1 }
+      const args = [script, declared, a, ...(declared === '2' ? [b] : []), b].map(fromUtf8)
+      const run = async (node: Node) =>
+        plain((await node.execute({ ...plainCall('EVAL', args, 10_000), session })).reply)
+      assert.deepEqual(await Promise.all([run(nodeOf(0)), run(nodeOf(1))]), ['1', '1'])
+      assert.equal(await run(nodeOf(2)), '1')
+      assert.deepEqual(await send(`MGET ${a} ${b}`), [['1', '1']])
+    }
+    assert.equal(published.flatMap(each => each.mock.calls).length, 2)
+    for (const each of published) each.mock.restore()
+  })
+
   it('repeats a rejection to a retry that would now succeed', async () => {
     const [a, b] = keysInAll()
     const send = await open()

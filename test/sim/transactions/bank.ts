@@ -7,8 +7,18 @@ import { type Calls, type Operation, oneOf, valuesOf } from './calls.ts'
 
 export const accounts = Array.from({ length: 6 }, (_, i) => `account:${i}`)
 
+/** It writes values that it has read, so a lost update or a torn read changes the total. */
+const transferScript = `local from, to, amount = unpack(ARGV)
+  redis.call('set', from, (redis.call('get', from) or 0) - amount)
+  redis.call('set', to, (redis.call('get', to) or 0) + amount)
+  return redis.call('incr', ARGV[4])`
+const auditScript = `local total = 0
+  for _, key in ipairs(ARGV) do total = total + (redis.call('get', key) or 0) end
+  return tostring(total)`
+
 export class Bank {
   private readonly calls: Calls
+  private scripts = 0
 
   constructor(calls: Calls) {
     this.calls = calls
@@ -22,8 +32,10 @@ export class Bank {
       random,
       accounts.filter(each => each !== from),
     )
-    if (draw < 0.35) await this.transfer(client, from, to)
+    if (draw < 0.25) await this.transfer(client, from, to)
+    else if (draw < 0.4) await this.transferByScript(client, from, to)
     else if (draw < 0.6) await this.emptyInto(client, from, to)
+    else if (draw < 0.68) await this.auditByScript(client)
     else await this.audit(client)
   }
 
@@ -46,6 +58,26 @@ export class Bank {
       ['INCRBY', to, amount],
     ])
     if (kind === 'done') this.calls.cluster.sightings.see('transferApplied')
+  }
+
+  /** Declares none, one or both of the accounts. A counter of its own shows whether a retry ran it again. */
+  private async transferByScript(client: Client, from: string, to: string): Promise<void> {
+    const keys = [from, to].slice(0, client.random.below(3))
+    const args = [from, to, String(1 + client.random.below(1_000)), `script:${this.scripts++}`]
+    const outcome = await this.calls.one(client, [
+      'EVAL',
+      transferScript,
+      String(keys.length),
+      ...keys,
+      ...args,
+    ])
+    if (outcome.kind === 'done' && outcome.text !== '1')
+      this.calls.violated(`a script ran ${outcome.text} times`)
+  }
+
+  private async auditByScript(client: Client): Promise<void> {
+    const outcome = await this.calls.one(client, ['EVAL_RO', auditScript, '0', ...accounts])
+    if (outcome.kind === 'done') this.checkTotal('a script', [outcome.text])
   }
 
   /** Reads one balance and moves all of it, so that accounts also disappear and reappear. */
