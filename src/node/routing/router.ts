@@ -80,9 +80,10 @@ export class Router {
     this.transactions = new Transactions(options, this.shards)
   }
 
-  /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. `run` replaces only the routing of the call. */
+  /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. With `run`, the caller validates and runs it. */
   async execute(call: Call, run?: () => Promise<CallResult>): Promise<CallResult> {
-    const admitted = this.admit(call, null)
+    const command = run && this.options.commands.get(call.command.toUpperCase())
+    const admitted = this.admit(call, null, command && { command, args: call.args })
     try {
       return await (run?.() ?? this.run(admitted, call))
     } catch (error) {
@@ -129,15 +130,10 @@ export class Router {
   }
 
   /** Validates a call and counts it as in flight until `release`. */
-  private admit(call: Call, receiver: CallReceiver | null): AdmittedCall {
+  private admit(call: Call, receiver: CallReceiver | null, parsed?: ParsedCall): AdmittedCall {
     const { commands, clock } = this.options
-    const { command, args } = parseSpanningCall(
-      call.command,
-      call.args,
-      commands,
-      call.isChecked,
-      call.database,
-    )
+    const { command, args } =
+      parsed ?? parseSpanningCall(call.command, call.args, commands, call.isChecked, call.database)
     checkSession(call)
     let bytes = 0
     for (const { length } of args) bytes += length
