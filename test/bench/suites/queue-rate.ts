@@ -100,10 +100,11 @@ async function rateOf({ options, signal }: Context, { port, db }: Side): Promise
     isOver = true
     return (1_000 * (completed - before)) / (performance.now() - startMs)
   }
+  const finished = new AbortController()
   const failed = new Promise<never>((_, reject) => {
     queue.on('error', reject)
     worker.on('error', reject)
-    signal.addEventListener('abort', () => reject(signal.reason as Error))
+    signal.addEventListener('abort', () => reject(signal.reason as Error), { signal: finished.signal })
   })
   try {
     const producers = Array.from({ length: inFlight }, (_, producer) => produce(producer))
@@ -111,6 +112,7 @@ async function rateOf({ options, signal }: Context, { port, db }: Side): Promise
     return rate
   } finally {
     isOver = true
+    finished.abort()
     await Promise.all([worker.close(), queue.close()])
   }
 }
