@@ -160,7 +160,7 @@ async function runJobs({ options, say, signal }: Context, { db, portOf, faults }
   const queue = new Queue(queueName, { connection }).on('error', () => {})
   const worker = new Worker(queueName, record, { connection, ...workerOptions }).on('error', () => {})
   const acknowledged: string[] = []
-  let rejected = 0
+  const rejections: string[] = []
   let next = 0
   const startMs = performance.now()
   try {
@@ -179,7 +179,7 @@ async function runJobs({ options, say, signal }: Context, { db, portOf, faults }
           const jobId = `job-${next++}`
           await queue.add('job', {}, { jobId }).then(
             () => acknowledged.push(jobId),
-            () => rejected++,
+            (error: Error) => rejections.push(error.message),
           )
         }
       }
@@ -188,6 +188,7 @@ async function runJobs({ options, say, signal }: Context, { db, portOf, faults }
       signal.throwIfAborted()
       say(`${acknowledged.length} jobs acknowledged, ${runs.size} run`)
     }
+    for (const message of new Set(rejections)) say(`add failed: ${message}`)
     await drained(queue, signal)
     const completed = new Set(await queue.getRanges(['completed'], 0, -1))
     return {
@@ -195,7 +196,7 @@ async function runJobs({ options, say, signal }: Context, { db, portOf, faults }
       notCompleted: acknowledged.filter(id => !completed.has(id)).length,
       neverRun: acknowledged.filter(id => !runs.has(id)).length,
       runAgain: [...runs.values()].filter(count => count > 1).length,
-      rejected,
+      rejected: rejections.length,
       seconds: (performance.now() - startMs) / 1_000,
     }
   } finally {

@@ -12,6 +12,9 @@ export const rateParts = ['rate', 'rate-sharded']
 /** The number of jobs between `add` and completion. */
 const inFlight = 100
 const concurrency = 50
+/** A new node runs slowly until its code is compiled. Later runs only wait until the worker has filled its slots. */
+const firstWarmUpJobs = 1_500
+const pollMs = 50
 const targets = { oneShardRatio: 0.3, shardedPerSecond: 100 }
 const queueName = 'rate'
 const payload = 'x'.repeat(128)
@@ -30,14 +33,11 @@ export async function measureRates(context: Context): Promise<SuiteResult> {
   const theirs: Side = { name: 'Redis, `appendfsync always`, no replica', port: redis.port, db: 0, rates: [] }
   const sides = await withCluster(context, {}, async cluster => {
     const all = [theirs, ...(await sidesOf(cluster, options.queueParts))]
-    // Round 0 only warms up the compilers of the nodes and the client.
-    for (let round = 0; round <= options.rounds; round++)
+    for (let round = 1; round <= options.rounds; round++)
       for (const side of all) {
-        const rate = await rateOf(context, side)
-        say(
-          `${round === 0 ? 'warm-up' : `round ${round}`}, ${side.name}: ${Math.round(rate)} jobs per second`,
-        )
-        if (round > 0) side.rates.push(rate)
+        const rate = await rateOf(context, side, round === 1 ? firstWarmUpJobs : inFlight)
+        say(`round ${round}, ${side.name}: ${Math.round(rate)} jobs per second`)
+        side.rates.push(rate)
       }
     return all
   }).finally(() => redis.stop())
@@ -75,7 +75,7 @@ async function sidesOf(cluster: OwnCluster, parts: readonly string[]): Promise<S
 }
 
 /** Runs a closed loop, in which each producer adds a job and waits for its completion. Any error fails the run. */
-async function rateOf({ options, signal }: Context, { port, db }: Side): Promise<number> {
+async function rateOf({ options, signal }: Context, { port, db }: Side, warmUpJobs: number): Promise<number> {
   const connection = { host: '127.0.0.1', port, db }
   const queue = new Queue(queueName, { connection, defaultJobOptions: { removeOnComplete: true } })
   const worker = new Worker(queueName, async () => {}, { connection, concurrency })
@@ -94,7 +94,7 @@ async function rateOf({ options, signal }: Context, { port, db }: Side): Promise
     }
   }
   const count = async () => {
-    await sleep(options.warmUpMs)
+    while (completed < warmUpJobs && !isOver) await sleep(pollMs)
     const [before, startMs] = [completed, performance.now()]
     await sleep(options.queueMs)
     isOver = true
