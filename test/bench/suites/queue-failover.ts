@@ -16,8 +16,11 @@ export const failoverParts = ['failover', 'failover-sharded', 'failover-redis']
 
 const queueName = 'failover'
 const producers = 50
-/** A job whose delivery was lost returns to the queue when its lock expires. BullMQ's default lock lasts 30 s. */
-const workerOptions = { concurrency: 50, lockDuration: 5_000, stalledInterval: 1_000, maxStalledCount: 100 }
+/**
+ * A job whose delivery was lost returns to the queue when its lock expires. A worker fills its slots one by one before it
+ * starts any job, so the lock must outlast that many calls, also while they are slow.
+ */
+const workerOptions = { concurrency: 20, lockDuration: 15_000, stalledInterval: 1_000, maxStalledCount: 100 }
 const pollMs = 200
 /** Counting starts when the queue is empty, or when no job has finished for this long. */
 const stuckMs = 30_000
