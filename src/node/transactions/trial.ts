@@ -3,7 +3,7 @@ import type { Reply } from '../../commands/command.ts'
 import { refusedReply } from '../../commands/server/exec.ts'
 import { revision as keyRevision } from '../../commands/server/guard.ts'
 import { checkOneSlot, maySpanShards } from '../../commands/shared/one-slot.ts'
-import { done } from '../../commands/shared/replies.ts'
+import { count, done } from '../../commands/shared/replies.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
 import { readPiece } from '../../commands/transactions/commands.ts'
@@ -71,6 +71,8 @@ export class TrialPiece {
 
 /** Beyond this size of a piece, a value is validated by its revision, so that it need not be read and sent again. */
 const repeatedBytesMax = 64 * 1024
+/** No leader repeats this reply, so the trial is run again. */
+const noRevision = count(-1)
 const noId = '\0'.repeat(16)
 const empty = new Keyspace(new MemoryRows())
 
@@ -162,14 +164,19 @@ export class TrialRun implements Trial {
       return then(this.run(shard, piece, operation), reply => record(operation, reply))
     // The revision is read first: if it is still current at commit, the value that was read after it is current too.
     const check = { ...operation, command: keyRevision.name, args: [keys[0]!] }
-    return then(this.run(shard, piece, check), revision =>
-      then(this.run(shard, piece, operation), reply => {
+    const checked = this.run(shard, piece, check)
+    // Null if the leader gives the revision. It must then give the value too, because the replica may be behind it.
+    const local = checked instanceof Promise ? null : piece.local
+    return then(checked, revision =>
+      then(this.run(shard, piece, operation, local !== null), reply => {
         const encoded = encodeReplies([reply])
         // A missing key has no revision that could tell that it existed in between.
         const isMissing = revision.kind !== 'count' || revision.count === 0
         if (isMissing || piece.bytes + encoded.length <= repeatedBytesMax)
           return record(operation, reply, encoded)
-        record(check, revision)
+        // A recent write that was replayed here has a made-up revision, which another value may have at the leader.
+        const isMadeUp = local !== null && revision.count > local.revision
+        record(check, isMadeUp ? noRevision : revision)
         return reply
       }),
     )
@@ -193,8 +200,13 @@ export class TrialRun implements Trial {
     piece.replies.push(reply)
   }
 
-  private run(shard: number, piece: TrialPiece, operation: PieceOperation): Reply | Promise<Reply> {
-    const replica = usableReplica(this.steps, shard)
+  private run(
+    shard: number,
+    piece: TrialPiece,
+    operation: PieceOperation,
+    mayBeLocal = true,
+  ): Reply | Promise<Reply> {
+    const replica = mayBeLocal ? usableReplica(this.steps, shard) : null
     if (replica === null || replica.revision < (this.progress.revisions.get(shard) ?? 0)) {
       piece.local = null
       return this.runAtLeader(shard, piece, operation).catch((error: Error) => this.fail(error))

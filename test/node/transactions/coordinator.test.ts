@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import type { Reply } from '../../../src/commands/command.ts'
 import { encodeEnvelope } from '../../../src/commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { count } from '../../../src/commands/shared/replies.ts'
 import { commands, parseSpanningCall } from '../../../src/commands/table.ts'
-import { commit } from '../../../src/commands/transactions/commands.ts'
+import { commit, prepare } from '../../../src/commands/transactions/commands.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
@@ -14,54 +15,133 @@ import type { Part } from '../../../src/node/routing/parts.ts'
 import type { ShardCalls } from '../../../src/node/routing/shard-calls.ts'
 import type { TransactionOptions } from '../../../src/node/transactions/steps.ts'
 import { Transactions } from '../../../src/node/transactions/transactions.ts'
+import type { Replica } from '../../../src/shard/replica.ts'
 import { Shard, sessionId } from '../../commands/shard.ts'
 
 /** One key in each of two shards. */
 const keys = [0, 1].map(
   shard => [...'abcdefgh'].find(key => shardOfSlot(slotOf(fromLatin1(key)), 2) === shard)!,
 )
+const [a, b] = keys as [string, string]
 
-/** Increments both keys in one EXEC. The first `lostCommits` responses to COMMIT are lost after it was applied. */
-function incrementBoth(lostCommits: number) {
-  const shards = keys.map(() => new Shard())
-  for (const [i, key] of keys.entries()) shards[i]!.call('SET', key, '41')
-  const { nowMs } = shards[0]!
-  const run = async ({ shard, command, args }: Part, { session }: Call): Promise<CallResult> => {
+/** A coordinator whose steps are applied at once to two state machines. */
+class TwoShards {
+  readonly shards = keys.map(() => new Shard())
+  readonly transactions: Transactions
+  /** The number of responses to COMMIT that are still to be lost after it was applied. */
+  lostCommits = 0
+  /** This node's replica of the first shard. */
+  replica: Replica | null = null
+  /** The replica is dropped at the next PREPARE, so that a retry reads at the leader. */
+  isCatchingUp = false
+  onRead = () => {}
+  private sequence = 1
+
+  constructor() {
+    const options = {
+      commands,
+      clock: {
+        now: () => 0,
+        wall: () => this.shards[0]!.nowMs,
+        after: (_: number, run: () => void) => run(),
+      },
+      random: new Prng(1),
+      host: {
+        group: () => this.replica ?? undefined,
+        readable: (shard: number) => (shard === 0 ? this.replica : null),
+      },
+      shardCount: () => this.shards.length,
+      timeoutMsMax: 5_000,
+    }
+    const shards = { run: async (part, call) => this.step(part, call) } as ShardCalls
+    this.transactions = new Transactions(options as unknown as TransactionOptions, shards)
+  }
+
+  /** Returns a replica that has the current state of the first shard and then falls behind. */
+  laggingReplica(): Replica {
+    const copy = new Shard()
+    for (const entry of this.shards[0]!.entries) copy.apply(entry)
+    const { revision, logClockMs, locks } = copy.machine
+    return { group: 0, state: copy.rows, isFresh: true, revision, logClockMs, locks } as unknown as Replica
+  }
+
+  async exec(...lines: string[][]): Promise<Reply[]> {
+    const operations = lines.map(([command, ...words]) => ({
+      command: command!,
+      args: words.map(fromLatin1),
+    }))
+    const args = atomicArgs(operations[0]!.args[0]!, operations)
+    const session = { id: sessionId(this.shards[0]!.nowMs), sequence: ++this.sequence, ackedBelow: 0 }
+    const call: Call = { ...plainCall('KEY.EXEC', args, 5_000), session, isSessionOwn: true }
+    return repliesOf((await this.transactions.execute(parseSpanningCall(call.command, args), call)).reply)
+  }
+
+  private step({ shard, command, args }: Part, { session }: Call): CallResult {
+    const { machine, nowMs } = this.shards[shard]!
+    if (command.access === 'read') {
+      const result = machine.read(command, args, { wallNowMs: nowMs })
+      assert.equal(result.kind, 'reply')
+      if (shard === 0) this.onRead()
+      return { ...result, lagMs: 0 }
+    }
     const operations = [{ command: command.name, args }]
-    const applied = shards[shard]!.apply(
+    const applied = this.shards[shard]!.apply(
       encodeEnvelope({ timestampMs: nowMs, session, operations, level: 4 }),
     )
     if (applied.kind === 'refused') throw applied.error
-    if (command === commit && lostCommits-- > 0) throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'lost' })
+    if (command === commit && this.lostCommits-- > 0)
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'lost' })
+    if (command === prepare && this.isCatchingUp) this.replica = null
     return { reply: applied.replies[0]!, revision: applied.revision, lagMs: 0 }
   }
-  const options = {
-    commands,
-    clock: { now: () => 0, wall: () => nowMs },
-    random: new Prng(1),
-    host: { group: () => undefined },
-    shardCount: () => shards.length,
-    timeoutMsMax: 5_000,
-  }
-  const transactions = new Transactions(options as unknown as TransactionOptions, { run } as ShardCalls)
-  const increments = keys.map(key => ({ command: 'INCR', args: [fromLatin1(key)] }))
-  const args = atomicArgs(fromLatin1(keys[0]!), increments)
-  const session = { id: sessionId(nowMs), sequence: 2, ackedBelow: 0 }
-  const call: Call = { ...plainCall('KEY.EXEC', args, 5_000), session, isSessionOwn: true }
-  return { shards, result: transactions.execute(parseSpanningCall(call.command, args), call) }
 }
 
 describe('a transaction whose response to COMMIT is lost', () => {
+  const incrementBoth = (lostCommits: number) => {
+    const cluster = new TwoShards()
+    for (const [i, key] of keys.entries()) cluster.shards[i]!.call('SET', key, '41')
+    cluster.lostCommits = lostCommits
+    return { ...cluster, replies: cluster.exec(['INCR', a], ['INCR', b]) }
+  }
+
   it('returns the replies that its session has stored', async () => {
-    const { shards, result } = incrementBoth(1)
-    assert.deepEqual(repliesOf((await result).reply), [count(42), count(42)])
-    assert.deepEqual(
-      keys.map((key, i) => shards[i]!.call('GET', key)),
-      ['42', '42'],
-    )
+    const { shards, replies } = incrementBoth(1)
+    assert.deepEqual(await replies, [count(42), count(42)])
+    assert.deepEqual([shards[0]!.call('GET', a), shards[1]!.call('GET', b)], ['42', '42'])
   })
 
   it('reports an unknown outcome if they cannot be fetched', async () => {
-    await assert.rejects(incrementBoth(2).result, { code: 'OUTCOME_UNKNOWN' })
+    await assert.rejects(incrementBoth(2).replies, { code: 'OUTCOME_UNKNOWN' })
+  })
+})
+
+describe('a long value that is validated by its revision', () => {
+  const [current, other] = ['c', 'o'].map(letter => letter.repeat(100_000)) as [string, string]
+  const copied = async (cluster: TwoShards) => {
+    cluster.isCatchingUp = true
+    await cluster.exec(['COPY', a, b, 'REPLACE'])
+    return String(cluster.shards[1]!.call('GET', b))[0]
+  }
+
+  it('is not read from a replica that is behind the leader that gave the revision', async () => {
+    const cluster = new TwoShards()
+    cluster.shards[0]!.call('SET', a, other)
+    const replica = cluster.laggingReplica()
+    cluster.shards[0]!.call('SET', a, current)
+    let reads = 0
+    // The replica becomes usable after the reads of the type and the revision.
+    cluster.onRead = () => {
+      if (++reads === 2) cluster.replica = replica
+    }
+    assert.equal(await copied(cluster), 'c')
+  })
+
+  it('is not taken from a recent write that had no effect at the leader', async () => {
+    const cluster = new TwoShards()
+    cluster.shards[0]!.call('DEL', a)
+    cluster.replica = cluster.laggingReplica()
+    cluster.shards[0]!.call('SET', a, current)
+    await cluster.exec(['SETNX', a, other], ['DEL', b])
+    assert.equal(await copied(cluster), 'c')
   })
 })
