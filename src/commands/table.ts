@@ -151,9 +151,9 @@ function checkOperations(operations: readonly Operation[], table: CommandTable, 
 }
 
 /** Throws what `parseCall` throws. */
-function checkInScript(command: Command, args: readonly Bytes[]): void {
+function checkInScript(command: Command, args: readonly Bytes[], database: number): void {
   command.redis?.check?.(args)
-  parseSpanningCall(command.name, args)
+  parseSpanningCall(command.name, args, commands, false, database)
 }
 
 function checkSize(what: string, bytes: number, max: number): void {

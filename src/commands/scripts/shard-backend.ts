@@ -20,7 +20,7 @@ import type { ScriptRequest } from './request.ts'
 export interface Commands {
   readonly table: () => CommandTable
   /** Throws RoundhouseError if the call is invalid. Its keys are known to be in one shard. */
-  readonly check: (command: Command, args: readonly Bytes[]) => void
+  readonly check: (command: Command, args: readonly Bytes[], database: number) => void
 }
 
 export function takeDetour(detour: Detour): never {
@@ -67,7 +67,7 @@ export class ShardBackend implements Backend {
   run(command: Command, args: readonly Bytes[], meter: Meter): Reply | RoundhouseError {
     this.meter = meter
     try {
-      this.commands.check(command, args)
+      this.commands.check(command, args, this.database)
       if (this.shardCount > 1) this.checkShard(command, args)
       if (command.keys !== 'none') this.isPure = false
       if (command.plan === undefined) return this.runHere(command, args)

@@ -137,6 +137,17 @@ describe('the shard of a script', () => {
     assert.deepEqual([await callIn(0, ['GET', a]), await callIn(3, ['GET', a])], ['v', null])
   })
 
+  it('validates commands for the database of the script', async () => {
+    const node = new ScriptedNode(4)
+    node.options = { database: 3 }
+    const run = (...words: string[]) => node.eval('return redis.call(unpack(ARGV))', [], ...words)
+    await run('RPUSH', 'list', 'x', 'y')
+    await run('MSET', 'weight_x', '2', 'weight_y', '1')
+    assert.match(String(await run('COPY', 'list', 'copy', 'DB', '0')), /another database/)
+    assert.equal(await run('COPY', 'list', 'copy', 'DB', '3'), 1)
+    assert.deepEqual(await run('SORT', 'list', 'BY', 'weight_*'), ['y', 'x'])
+  })
+
   it('leaves its shard unchanged if the script uses a key of another shard, even in pcall', async () => {
     const node = withSession(new ScriptedNode(4))
     const script =
