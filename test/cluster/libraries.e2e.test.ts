@@ -58,7 +58,7 @@ const isAllowed = (limiter: RateLimiterRedis, key: string): Promise<boolean> =>
 describe('Redis libraries on three nodes', () => {
   const shared = Cluster.shared({ shardCount })
   // BullMQ's default key names have no hash tag, so its scripts cross shards in database 0.
-  const databases = [1]
+  const databases = [1, 0]
 
   for (const db of databases) {
     it(
