@@ -234,7 +234,7 @@ describe('streams in the client', () => {
     assert.equal(count, 192)
   })
 
-  it('are updated atomically with the keys that share their hash tag', async () => {
+  it('are updated atomically with keys', async () => {
     await client.streams.create('orders{u1}')
     const both = [
       ['SET', '{u1}order:7', 'new', 'NX'],
@@ -245,13 +245,8 @@ describe('streams in the client', () => {
     assert.ok(revision > 0)
     await assert.rejects(client.atomic(both), { code: 'CONDITION_NOT_MET', outcome: 'refused' })
     assert.deepEqual(await values('orders{u1}'), ['7 is new', 'again'])
-    await assert.rejects(
-      client.atomic([
-        ['SET', 'a', 1],
-        ['SET', 'b', 2],
-      ]),
-      (error: CallError) => error.outcome === 'refused' && /slot/.test(error.message),
-    )
+    await client.atomic([['SET', 'a', 1], { stream: 'orders{u1}', records: ['from another slot'] }])
+    assert.deepEqual(await values('orders{u1}'), ['7 is new', 'again', 'from another slot'])
     await assert.rejects(client.atomic([]), TypeError)
   })
 

@@ -113,10 +113,13 @@ describe('Atomic on a node', () => {
     assert.deepEqual(response, { $case: 'value', value: bytes('7') })
   })
 
-  it('names both slots if its keys span two, and says what is expected if it cannot be one entry', async () => {
-    const crossing = await refusal([command('SET', 'a', '1'), command('SET', 'b', '2')])
-    assert.equal(crossing.code, status.INVALID_ARGUMENT)
-    assert.match(crossing.details, /"a" is in 15495, "b" in 3300/)
+  it('applies nothing in either slot if a condition fails in one', async () => {
+    const error = await refusal([command('SET', 'a', '1'), command('SET', 'b', '2', 'XX')])
+    assert.equal(errorInfoOf(error.metadata)?.reason, 'CONDITION_NOT_MET')
+    assert.notEqual((await get('a')).response?.$case, 'value')
+  })
+
+  it('rejects operations that cannot be part of a transaction', async () => {
     for (const operations of [[], [command('PING', '')], [{ operation: undefined }], [command('SET', 'a')]])
       assert.equal((await refusal(operations)).code, status.INVALID_ARGUMENT)
   })
@@ -129,7 +132,7 @@ describe('Atomic on a node', () => {
       const value: CommandRequest = { ...plain, ...more }
       const refused = await refusal([{ operation: { $case: 'command', value } }])
       assert.equal(refused.code, status.INVALID_ARGUMENT)
-      assert.match(refused.details, /set the session on the atomic request/)
+      assert.match(refused.details, /set the session and the database on the atomic request/)
     }
   })
 })
