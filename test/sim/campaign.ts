@@ -25,6 +25,7 @@ import {
   withTransactions,
 } from './swarm.ts'
 import { CoordinatorFaults } from './transactions/coordinators.ts'
+import { checkRaces } from './transactions/races.ts'
 import { timeLimits } from './transactions/transactions.ts'
 import { duplicationOf, Trouble } from './trouble.ts'
 import { Workload } from './workload.ts'
@@ -277,7 +278,8 @@ async function run(
     if (isBroken()) return finish()
   }
   if (isWhole && violations.length === 0) {
-    const wrong = await checkRetries(cluster, new Prng(seed))
+    const race = swarm.transactions === null ? null : await checkRaces(cluster)
+    const wrong = race ?? (await checkRetries(cluster, new Prng(seed)))
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('retries')

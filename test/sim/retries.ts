@@ -5,28 +5,18 @@
 import { sessionId } from '../../src/api/sessions.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { type Call, plainCall } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
-import { isUnknown } from '../../src/node/routing/failed-calls.ts'
-import { textOf } from './client.ts'
 import { keyIn } from './fork.ts'
+import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
-/** The longest timeout that a node allows. */
-const callMs = 5_000
 /** Long enough for a node to notice that it has no quorum. */
 const deafMs = 9_000
 /** Long enough for an election, and short enough that calls can be retried afterward. */
 const isolatedMs = 3_000
 /** With a larger table, evicting a receipt takes too many writes. */
 const receiptsMax = 4
-
-interface Sent {
-  outcome: 'pending' | 'done' | 'rejected' | 'unknown'
-  text: string
-}
 
 interface Scene {
   readonly cluster: SimCluster
@@ -64,7 +54,7 @@ async function loseResponses(scene: Scene): Promise<string | null> {
     sent.push(append(scene, follower, i, { id: newId(), sequence: 1, ackedBelow: 1 }))
     await world.run(world.nowMs + 1_000)
   }
-  await settle(scene, sent)
+  await settle(scene.cluster, sent)
   const text = await read(scene)
   const wrong = sent.findIndex(({ outcome }, i) => outcome === 'rejected' && text.includes(String(i)))
   return wrong < 0 ? null : `${follower.nodeId} rejected write ${wrong} of ${scene.key}, which was applied`
@@ -79,7 +69,7 @@ async function deposeLeader(scene: Scene): Promise<string | null> {
   }
   const [id, order] = [newId(), new CallOrder()]
   const sent = [0, 1, 2, 3].map(i => append(scene, leader, i, { id, sequence: i + 1, ackedBelow: 1 }, order))
-  await settle(scene, sent)
+  await settle(scene.cluster, sent)
   const done = [...(await read(scene))].filter(digit => sent[Number(digit)]!.outcome === 'done').join('')
   return done === [...new Set(done)].sort().join('')
     ? null
@@ -90,7 +80,7 @@ async function deposeLeader(scene: Scene): Promise<string | null> {
 async function evictReceipt(scene: Scene): Promise<string | null> {
   const { cluster, leader, newId } = scene
   const write = async (digit: number, id: Uint8Array, sequence: number) => {
-    await settle(scene, [append(scene, leader, digit, { id, sequence, ackedBelow: 0 })])
+    await settle(scene.cluster, [append(scene, leader, digit, { id, sequence, ackedBelow: 0 })])
     // Receipts are evicted in the order of their IDs, which start with the time.
     await cluster.world.run(cluster.world.nowMs + 2)
   }
@@ -104,27 +94,13 @@ async function evictReceipt(scene: Scene): Promise<string | null> {
 }
 
 function append({ key }: Scene, at: SimMachine, digit: number, session: SessionUse, order?: CallOrder): Sent {
-  const call = plainCall('APPEND', [key, String(digit)].map(fromUtf8), callMs)
+  const call = callOf('APPEND', key, String(digit))
   return send(at, { ...call, session, ...(order === undefined ? {} : { order }) })
 }
 
 /** Returns an empty string if the read fails, which passes every check. */
 async function read(scene: Scene): Promise<string> {
-  const sent = send(scene.leader, plainCall('GET', [fromUtf8(scene.key)], callMs))
-  await settle(scene, [sent])
+  const sent = send(scene.leader, callOf('GET', scene.key))
+  await settle(scene.cluster, [sent])
   return sent.text
-}
-
-function send({ node }: SimMachine, call: Call): Sent {
-  const sent: Sent = { outcome: node === null ? 'rejected' : 'pending', text: '' }
-  node?.execute(call).then(
-    ({ reply }) => Object.assign(sent, { outcome: 'done', text: textOf(reply) ?? '' }),
-    (error: Error) => Object.assign(sent, { outcome: isUnknown(error) ? 'unknown' : 'rejected' }),
-  )
-  return sent
-}
-
-/** A process that stops never settles its calls, so this waits only for their timeout. */
-async function settle({ cluster: { world } }: Scene, sent: readonly Sent[]): Promise<void> {
-  await world.run(world.nowMs + callMs + 100, () => sent.every(({ outcome }) => outcome !== 'pending'))
 }

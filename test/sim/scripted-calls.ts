@@ -1,0 +1,34 @@
+/** Calls for scenarios that advance the simulated time themselves. */
+import type { Reply } from '../../src/commands/command.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { type Call, plainCall } from '../../src/node/ports.ts'
+import { isUnknown } from '../../src/node/routing/failed-calls.ts'
+import { textOf } from './client.ts'
+import type { SimCluster, SimMachine } from './sim-cluster.ts'
+
+/** The longest timeout that a node allows. */
+const callMs = 5_000
+
+export interface Sent {
+  outcome: 'pending' | 'done' | 'rejected' | 'unknown'
+  reply: Reply | null
+  text: string
+}
+
+export function callOf(command: string, ...args: readonly string[]): Call {
+  return plainCall(command, args.map(fromUtf8), callMs)
+}
+
+export function send({ node }: SimMachine, call: Call): Sent {
+  const sent: Sent = { outcome: node === null ? 'rejected' : 'pending', reply: null, text: '' }
+  node?.execute(call).then(
+    ({ reply }) => Object.assign(sent, { outcome: 'done', reply, text: textOf(reply) ?? '' }),
+    (error: Error) => Object.assign(sent, { outcome: isUnknown(error) ? 'unknown' : 'rejected' }),
+  )
+  return sent
+}
+
+/** A process that stops never settles its calls, so this waits only for their timeout. */
+export async function settle({ world }: SimCluster, sent: readonly Sent[]): Promise<void> {
+  await world.run(world.nowMs + callMs + 100, () => sent.every(({ outcome }) => outcome !== 'pending'))
+}

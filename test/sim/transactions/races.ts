@@ -1,0 +1,64 @@
+/** Races between a transaction and other work on its keys that random faults rarely produce. They run on a healed cluster. */
+import { repliesOf } from '../../../src/commands/server/atomic.ts'
+import { textOf } from '../client.ts'
+import { keyIn } from '../fork.ts'
+import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
+import type { SimCluster, SimMachine } from '../sim-cluster.ts'
+
+const expiryMs = 100
+
+interface Scene {
+  readonly cluster: SimCluster
+  /** The leader of shard 0. Transactions have their home in a higher shard, so it holds a prepared piece. */
+  readonly leader: SimMachine
+  readonly key: (shard: number, name: string) => string
+  readonly run: (command: string, ...args: readonly string[]) => Promise<Sent>
+}
+
+/** Returns what went wrong, or null. */
+export async function checkRaces(cluster: SimCluster): Promise<string | null> {
+  const { shardCount } = cluster.settings
+  const leader = cluster.machines.find(each => each.node?.host.group(0)?.isLeader === true)
+  if (leader === undefined || shardCount < 2) return null
+  const key = (shard: number, name: string) => `{${keyIn(shard, shardCount)}}race-${name}`
+  const run = async (command: string, ...args: readonly string[]) => {
+    const sent = send(leader, callOf(command, ...args))
+    await settle(cluster, [sent])
+    return sent
+  }
+  const scene = { cluster, leader, key, run }
+  return (await pushDuringTrial(scene)) ?? (await sweepWhilePrepared(scene))
+}
+
+/** The source of a move changes between the trial and PREPARE. */
+async function pushDuringTrial({ cluster, leader, key, run }: Scene): Promise<string | null> {
+  const [source, destination] = [key(0, 'source'), key(1, 'destination')]
+  await run('RPUSH', source, 'first')
+  const push = send(leader, callOf('RPUSH', source, 'second'))
+  await settle(cluster, [push, send(leader, callOf('RPOPLPUSH', source, destination))])
+  // The destination is read first, so an element that is moved late is not seen twice.
+  const [moved, left] = [await run('LINDEX', destination, '0'), await run('LINDEX', source, '0')]
+  return moved.text === 'first' && left.text === 'first' ? `${source} was copied instead of moved` : null
+}
+
+/** A key expires, and a sweep runs, between PREPARE and FINISH. The increment must keep the expiry. */
+async function sweepWhilePrepared({ cluster, leader, key, run }: Scene): Promise<string | null> {
+  const { world } = cluster
+  const { node, clock } = leader
+  const [counter, other] = [key(0, 'counter'), key(1, 'other')]
+  if (node === null || (await run('SET', counter, '5', 'PX', String(expiryMs))).outcome !== 'done')
+    return null
+  const { coordinator } = node.router.transactions
+  const { onStage } = coordinator
+  coordinator.onStage = step =>
+    step === 'committed' ? new Promise(resolve => clock.soon(3 * expiryMs, resolve)) : undefined
+  const sent = send(leader, callOf('ATOMIC', counter, 'INCR', '1', counter, 'INCR', '1', other))
+  await world.run(world.nowMs + 1.5 * expiryMs)
+  if (leader.node === node) node.host.sweep()
+  await settle(cluster, [sent])
+  coordinator.onStage = onStage
+  // If the key had expired before PREPARE, the transaction started it again from 0.
+  const [incremented] = sent.reply === null ? [] : repliesOf(sent.reply)
+  if (incremented === undefined || textOf(incremented) !== '6') return null
+  return (await run('GET', counter)).text === '1' ? `${counter} was incremented from 5 to 1` : null
+}
