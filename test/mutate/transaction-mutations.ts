@@ -65,7 +65,8 @@ const all: readonly Mutation[] = [
     why: 'The sweeper removes an expired key that a prepared piece still needs.',
     file: 'src/keyspace/sweep.ts',
     find: "if ((kind === 'key' || kind === 'fields') && keys.isLocked(name)) continue",
-    replace: '',
+    // Without the replacement, the general lock check would still reject the whole sweep.
+    replace: 'if (keys.isLocked(name)) keys.onAccess = null',
   },
   {
     name: 'outcome-removed-early',
