@@ -133,11 +133,19 @@ export class Host implements Loop {
     return this.replicas.ofGroup(group)
   }
 
-  /** Like `group`, but catches up for a local read of rows or changes. Returns null if the replica has halted. */
-  readable(group: number): Replica | null {
+  /**
+   * Like `group`, but catches up for a local read of rows or changes: now, or in the next turn if `mayApply` is false.
+   * Returns null if the replica has halted.
+   */
+  readable(group: number, mayApply = true): Replica | null {
     const replica = this.group(group)
-    if (replica !== undefined) this.applier.catchUp(replica)
-    return replica?.halted === null ? replica : null
+    if (replica === undefined) return null
+    if (mayApply) this.applier.catchUp(replica)
+    else {
+      replica.readAtMs = this.options.clock.now()
+      if (replica.hasCommitted) this.touch(replica)
+    }
+    return replica.halted === null ? replica : null
   }
 
   /** Whether this node's follower of the group can serve linearizable reads now. */

@@ -206,7 +206,8 @@ export class TrialRun implements Trial {
     operation: PieceOperation,
     mayBeLocal = true,
   ): Reply | Promise<Reply> {
-    const replica = mayBeLocal ? usableReplica(this.steps, shard) : null
+    // A script may be running now. An entry applied here could be a script too, and the interpreter is not reentrant.
+    const replica = mayBeLocal ? usableReplica(this.steps, shard, false) : null
     if (replica === null || replica.revision < (this.progress.revisions.get(shard) ?? 0)) {
       piece.local = null
       return this.runAtLeader(shard, piece, operation).catch((error: Error) => this.fail(error))
@@ -248,6 +249,8 @@ export class TrialRun implements Trial {
       sinceRevision: 0,
       sinceMs: 0,
     })
+    // Sending can apply entries at the local replica, so it waits until a running script has unwound.
+    await Promise.resolve()
     const { reply } = await this.steps.send(shard, readPiece, args, this.progress.deadline)
     const response = readResponse(reply, 3)
     if (response instanceof Error) throw response
@@ -261,8 +264,8 @@ export class TrialRun implements Trial {
 }
 
 /** Returns this node's replica of the shard if its rows can be read, however stale they are. */
-export function usableReplica({ options }: Steps, shard: number): Replica | null {
-  const replica = options.host.readable(shard)
+export function usableReplica({ options }: Steps, shard: number, mayApply = true): Replica | null {
+  const replica = options.host.readable(shard, mayApply)
   return replica === null || replica.isInstalling || !replica.isFresh ? null : replica
 }
 
