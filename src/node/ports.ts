@@ -32,7 +32,7 @@ export interface Call {
   readonly database?: number | undefined
   readonly session: Session | null
   /** The session belongs to this node, and the client cannot send the call again under it. */
-  readonly isSessionOwn?: true
+  readonly isSessionOwn?: true | undefined
   readonly read: 'linearizable' | 'stale'
   /** If false, a node that is not the leader returns NOT_LEADER instead of forwarding. */
   readonly forward: boolean

@@ -356,10 +356,12 @@ export class Scripts {
     const keys = scriptCall.keys.length > 0 ? [...scriptCall.keys] : [progress.routingKey]
     if (line !== null) keys.push(line.name)
     const session = transaction === null && scripts[0]!.isReadOnly ? null : call.session
+    // A delayed copy of an attempt in one shard may still arrive there. Only the session can tell it that the script has run.
+    const isSessionOwn = this.spansShards(scriptCall) ? call.isSessionOwn : undefined
     const fetching = this.sourcesOf(scripts, progress)
     const queued = Promise.allSettled([fetching, line?.queued]).then(async () => {
       const body = bodyOf(scriptCall, { ...progress, sources: await fetching }, this.options)
-      const within = changedCall(call, { session, timeoutMs: this.timeLeft(progress) })
+      const within = changedCall(call, { session, isSessionOwn, timeoutMs: this.timeLeft(progress) })
       return { result: this.options.interact({ call: within, keys, home: progress.shard, body, isGuarded }) }
     })
     if (line !== null) line.queued = queued.then(ignore, ignore)

@@ -406,6 +406,15 @@ describe('transactions across shards', () => {
     for (const each of published) each.mock.restore()
   })
 
+  it('ignores a delayed copy of the first attempt of a script that then crossed shards', async () => {
+    const script = `if redis.call('incr', KEYS[1]) == 1 then redis.call('incr', ARGV[1]) end`
+    const [a, b] = keysInAll()
+    const session = { id: sessionId(Date.now()), sequence: 1, ackedBelow: 1 }
+    const call = plainCall('EVAL', [script, '1', a, b].map(fromUtf8), 10_000)
+    for (const _ of ['first', 'copy']) await nodeOf(0).execute({ ...call, session, isSessionOwn: true })
+    assert.deepEqual(await (await open())(`MGET ${a} ${b}`), [['1', '1']])
+  })
+
   it('repeats a rejection to a retry that would now succeed', async () => {
     const [a, b] = keysInAll()
     const send = await open()
