@@ -106,7 +106,9 @@ export class Transactions {
     try {
       for (const turn of turns) if (turn?.previous != null) await turn.previous
       const run = split.hasDataFlow ? this.runInteractively : this.runSplit
-      return await run.call(this, parsed.command, split, call, deadline, isRead)
+      // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
+      const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
+      return await run.call(this, parsed.command, split, call, deadline, isRead && !isStored)
     } finally {
       for (const turn of turns) turn?.leave()
     }
@@ -122,6 +124,7 @@ export class Transactions {
     return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax)
   }
 
+  /** `isRead`: the call changes nothing, not even its session. */
   private async runSplit(
     command: Command,
     split: Split,
@@ -286,7 +289,7 @@ function operationsOf(steps: readonly Step[]): Operation[] {
   return steps.map(({ command, args }) => ({ command: command.name, args }))
 }
 
-/** Returns the call's session unless it is the node's own, under which nobody sends the call again. */
+/** Returns the session of a caller that may retry the call. A session that the node created for the call does not count. */
 function retriedSessionOf({ session, isSessionOwn }: Call): Session | null {
   return isSessionOwn === true ? null : session
 }

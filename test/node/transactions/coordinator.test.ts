@@ -10,7 +10,7 @@ import { commit, prepare } from '../../../src/commands/transactions/commands.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
+import { type Call, type CallResult, plainCall, type Session } from '../../../src/node/ports.ts'
 import type { Part } from '../../../src/node/routing/parts.ts'
 import type { ShardCalls } from '../../../src/node/routing/shard-calls.ts'
 import type { TransactionOptions } from '../../../src/node/transactions/steps.ts'
@@ -65,14 +65,22 @@ class TwoShards {
     return { group: 0, state: copy.rows, isFresh: true, revision, logClockMs, locks } as unknown as Replica
   }
 
-  async exec(...lines: string[][]): Promise<Reply[]> {
+  /** Runs MULTI under a session of the node, as the Redis port does. */
+  exec(...lines: string[][]): Promise<Reply[]> {
+    return this.run('KEY.EXEC', lines, { session: this.nextSession(), isSessionOwn: true })
+  }
+
+  nextSession(): Session {
+    return { id: sessionId(this.shards[0]!.nowMs), sequence: ++this.sequence, ackedBelow: 0 }
+  }
+
+  async run(name: string, lines: string[][], options: Partial<Call>): Promise<Reply[]> {
     const operations = lines.map(([command, ...words]) => ({
       command: command!,
       args: words.map(fromLatin1),
     }))
     const args = atomicArgs(operations[0]!.args[0]!, operations)
-    const session = { id: sessionId(this.shards[0]!.nowMs), sequence: ++this.sequence, ackedBelow: 0 }
-    const call: Call = { ...plainCall('KEY.EXEC', args, 5_000), session, isSessionOwn: true }
+    const call: Call = { ...plainCall(name, args, 5_000), ...options }
     return repliesOf((await this.transactions.execute(parseSpanningCall(call.command, args), call)).reply)
   }
 
@@ -112,6 +120,33 @@ describe('a transaction whose response to COMMIT is lost', () => {
 
   it('reports an unknown outcome if they cannot be fetched', async () => {
     await assert.rejects(incrementBoth(2).replies, { code: 'OUTCOME_UNKNOWN' })
+  })
+})
+
+describe('a transaction that only reads', () => {
+  for (const read of [
+    ['EXISTS', a, b],
+    ['SUNION', a, b],
+    ['SINTERCARD', '2', a, b],
+  ])
+    it(`repeats its reply to ${read[0]} under the session of its caller`, async () => {
+      const cluster = new TwoShards()
+      const session = cluster.nextSession()
+      const run = () => cluster.run('ATOMIC', [['KEY.GUARD', b, '0'], read], { session })
+      const first = await run()
+      for (const [i, key] of keys.entries()) cluster.shards[i]!.call('SADD', key, 'x')
+      assert.deepEqual(await run(), first)
+    })
+
+  it('writes no entry for a Redis connection or for MGET', async () => {
+    const cluster = new TwoShards()
+    await cluster.exec(['GET', a], ['GET', b])
+    const call = { ...plainCall('MGET', keys.map(fromLatin1), 5_000), session: cluster.nextSession() }
+    await cluster.transactions.execute(parseSpanningCall(call.command, call.args), call)
+    assert.deepEqual(
+      cluster.shards.flatMap(({ entries }) => entries),
+      [],
+    )
   })
 })
 
