@@ -55,6 +55,8 @@ export class Vm {
   readonly firstHostFunction: number
   /** The state before any code has run. */
   readonly blank: Image
+  /** Called before a run with the memory of an instance that the previous run discarded. Only garbage collection frees it. */
+  onGarbage: (bytes: number) => void = () => {}
   private readonly module: WasmModule
   private readonly imports: Record<string, Record<string, unknown>> = {}
   private readonly hostFunctions: readonly WasmFunction[]
@@ -63,6 +65,7 @@ export class Vm {
   private readonly breakIndex: number
   private owedSteps = 0
   private isRunning = false
+  private discardedBytes = 0
 
   constructor(hostFunctions: readonly WasmFunction[]) {
     const bounds = { initialPages, depthMax: luaLimits.depthMax, stackEnd }
@@ -169,6 +172,8 @@ export class Vm {
   /** Runs `work` on the image and subtracts its steps from the budget. Throws LimitExceeded and whatever `work` throws. */
   run<Result>(image: Image, budget: { steps: number }, work: () => Result): Result {
     assert(!this.isRunning, 'Lua runs do not nest')
+    if (this.discardedBytes > 0) this.onGarbage(this.discardedBytes)
+    this.discardedBytes = 0
     this.isRunning = true
     const { c } = this
     try {
@@ -187,7 +192,10 @@ export class Vm {
       budget.steps = Math.max(0, c.steps.value - this.owedSteps)
       this.isRunning = false
       // Memory cannot shrink, and its size is visible to the next run.
-      if (this.bytes.length > initialPages * pageBytes) this.instantiate()
+      if (this.bytes.length > initialPages * pageBytes) {
+        this.discardedBytes = this.bytes.length
+        this.instantiate()
+      }
     }
   }
 

@@ -90,6 +90,8 @@ export type MemoryBudgets = Readonly<
     | 'changesBytes'
     | 'scanCursorsBytes'
     | 'trackingBytes'
+    | 'scriptBodiesBytes'
+    | 'recentWritesBytes'
     | 'callsBytes'
     | 'publishedBytes'
     | 'uncommittedBytes',

@@ -258,6 +258,7 @@ export class Node implements Service, PeerService {
     this.router = new Router({
       ...context,
       callBytesMax: memory?.callsBytes,
+      recentWritesBytesMax: memory?.recentWritesBytes,
       leaderTerm: shard => this.view.leaderOf(shard)?.term ?? 0,
       hasQuorum: shard => this.view.hasQuorum(shard),
       catalog: (command, args) => this.fences.execute(command, args),
@@ -283,6 +284,7 @@ export class Node implements Service, PeerService {
       channels: this.channels,
       execute: (call, run) => this.router.execute(call, run),
       interact: interaction => this.router.transactions.interact(interaction),
+      cacheBytes: memory?.scriptBodiesBytes,
     })
     this.pops = new WaitingPops({
       execute: call => this.execute(call),

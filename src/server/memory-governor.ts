@@ -26,7 +26,9 @@ export const governorLimits = {
   /** Fractions of the limit: above the first, garbage is collected. If memory stays above the second, callers slow down. */
   collectAbove: 0.72,
   throttleAbove: 0.8,
-  /** Forced collections take at most this fraction of the time. */
+  /** Discarded script memory is collected once it exceeds this fraction of the limit. */
+  scriptGarbageAbove: 1 / 16,
+  /** Periodic collections take at most this fraction of the time. */
   collectingShare: 0.2,
   /** A node that uses less than this fraction of a core is idle. */
   idleCpuShare: 0.1,
@@ -45,6 +47,7 @@ export class MemoryGovernor {
   private readonly log: Logger
   private nextCollectionMs = 0
   private nextWarningMs = 0
+  private scriptGarbageBytes = 0
   /** The private memory at the start, and then the lowest that was seen. */
   private restingBytes: number
   private nextShrinkMs = 0
@@ -59,6 +62,17 @@ export class MemoryGovernor {
     this.restingBytes = memory.privateBytes()
     this.lastIdleCheck = { atMs: clock.now(), cpuMs: memory.cpuMs() }
     this.check()
+  }
+
+  /**
+   * Notes memory that a script has left behind. The next periodic check would be too late, because several scripts can run
+   * in one turn and each can take a quarter of the smallest limit.
+   */
+  noteScriptGarbage(bytes: number): void {
+    this.scriptGarbageBytes += bytes
+    if (this.scriptGarbageBytes <= governorLimits.scriptGarbageAbove * this.plan.limitBytes) return
+    this.scriptGarbageBytes = 0
+    this.memory.collect()
   }
 
   private check(): void {

@@ -27,6 +27,11 @@ export interface MemoryPlan {
   readonly scanCursorsBytes: number
   /** The keys that Redis clients cache (CLIENT TRACKING). */
   readonly trackingBytes: number
+  readonly compiledScriptsBytes: number
+  /** The scripts that run across shards. The record of which shards have a script gets the same amount. */
+  readonly scriptBodiesBytes: number
+  /** The transactions that this node has committed and its replicas may not have applied yet. */
+  readonly recentWritesBytes: number
   /** The arguments of the calls in flight. Beyond it, connections are slowed down. */
   readonly busyCallsBytes: number
   /** Hard limits. Beyond them, calls are rejected, messages to a node are dropped, or a connection is closed. */
@@ -51,6 +56,9 @@ export function planMemory(limitBytes: number): MemoryPlan {
     changesBytes: share(32, 64),
     scanCursorsBytes: share(128, 8),
     trackingBytes: share(32, 64),
+    compiledScriptsBytes: share(32, 16),
+    scriptBodiesBytes: share(128, 4),
+    recentWritesBytes: share(32, 32),
     busyCallsBytes: share(64),
     callsBytes: share(4, 256),
     uncommittedBytes: share(8, 256),

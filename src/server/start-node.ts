@@ -6,6 +6,7 @@ import xxhash from 'xxhash-wasm'
 import { openAccess } from '../auth/files.ts'
 import { noPeerProof } from '../auth/peer-proof.ts'
 import type { NodeExit, RunningNode, StartNode } from '../cli/server/serve.ts'
+import { setEngineMemory } from '../commands/scripts/engine.ts'
 import { commands } from '../commands/table.ts'
 import { joinAddress, splitAddress } from '../config/forms.ts'
 import type { Settings } from '../config/table.ts'
@@ -76,6 +77,10 @@ export function startNodeProcess(settings: Settings, log: Logger): Promise<Runni
     const plan = planMemory(limitBytes)
     const measured = processMemory(limitBytes)
     const governor = new MemoryGovernor(plan, measured, systemClock, log)
+    setEngineMemory({
+      programCacheBytes: plan.compiledScriptsBytes,
+      onGarbage: bytes => governor.noteScriptGarbage(bytes),
+    })
     ownMemory = { plan, isUnderPressure: () => governor.isUnderPressure, privateBytes: measured.privateBytes }
   }
   return start(settings, log, ownMemory)

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setEngineMemory } from '../../src/commands/scripts/engine.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { frameLimits } from '../../src/peer/frames.ts'
@@ -8,6 +9,7 @@ import { MemoryGovernor, type ProcessMemory } from '../../src/server/memory-gove
 import { memoryBytesMin, memoryLimitOf, planMemory } from '../../src/server/memory-plan.ts'
 import { grpcLimits } from '../../src/wire/grpc/limits.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
+import { ScriptedNode } from '../commands/scripts/harness.ts'
 import { HandClock } from '../lib/hand-clock.ts'
 
 const mebibyte = 1024 * 1024
@@ -110,6 +112,22 @@ describe('the memory governor', () => {
     memory.garbage = 180
     await clock.pass(50)
     assert.deepEqual([memory.garbage, governor.isUnderPressure], [0, false])
+  })
+
+  it('collects the memory of large scripts before the next one runs', async t => {
+    const { memory, governor } = start(256 * mebibyte)
+    setEngineMemory({ programCacheBytes: mebibyte, onGarbage: bytes => governor.noteScriptGarbage(bytes) })
+    t.after(() => setEngineMemory({ programCacheBytes: 16 * mebibyte, onGarbage: () => {} }))
+    const node = new ScriptedNode()
+    for (const [doublings, garbageLeft] of [
+      [20, 1],
+      [23, 0],
+    ] as const) {
+      memory.garbage = 1
+      await node.eval(`local s = 'x' for i = 1, ${doublings} do s = s .. s end`)
+      await node.eval('return 1')
+      assert.equal(memory.garbage, garbageLeft)
+    }
   })
 
   it('reports pressure while live data stays near the limit, and warns once', async () => {

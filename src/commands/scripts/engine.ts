@@ -35,9 +35,16 @@ export class Budget {
 /** The fixed cost of a run, most of which is clearing the memory. */
 const runSteps = 5_000
 export const scriptStepsMax: number = luaLimits.stepsMax
-const programCacheBytes = 16 * 1024 * 1024
 const errorTextCharsMax = 64 * 1024
 
+/** How the engine shares the memory of the process. No result depends on it. */
+export interface EngineMemory {
+  readonly programCacheBytes: number
+  /** See `Vm.onGarbage`. */
+  readonly onGarbage: (bytes: number) => void
+}
+
+let memory: EngineMemory = { programCacheBytes: 16 * 1024 * 1024, onGarbage: () => {} }
 let spentSteps = 0
 let sandbox: Sandbox | null = null
 let programs: LRUCache<string, Program> | null = null
@@ -47,12 +54,19 @@ export function scriptSteps(): number {
   return spentSteps
 }
 
+export function setEngineMemory(wanted: EngineMemory): void {
+  memory = wanted
+  unloadEngine()
+}
+
 function loaded(): Sandbox {
-  sandbox ??= createSandbox({
+  if (sandbox !== null) return sandbox
+  sandbox = createSandbox({
     libraries: { redis: redisLibrary },
     setup: redisSetup,
     functions: [describeError],
   })
+  sandbox.lua.onGarbage = memory.onGarbage
   return sandbox
 }
 
@@ -70,7 +84,7 @@ export function compile(source: ScriptSource, budget: Budget): Program {
   if (paid !== undefined) return paid
   if (budget.steps === 0) throw limitError(new LimitExceeded('steps'))
   programs ??= new LRUCache({
-    maxSize: programCacheBytes,
+    maxSize: memory.programCacheBytes,
     sizeCalculation: ({ image }) => image.data.length + image.heap.length,
   })
   let program = programs.get(source.digest)

@@ -8,14 +8,14 @@ import { type Bytes, equalBytes, fromLatin1 } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { CallOrder } from '../routing/call-order.ts'
 
-/** Pairs of a shard and a script. */
-const knownMax = 20_000
-/** The bodies that a node caches for the scripts that it runs across shards. */
-export const sourceCacheBytes = 4 * 1024 * 1024
+/** The default size of each of the two caches: of the bodies that run across shards, and of the shards that have a script. */
+const defaultCacheBytes = 4 * 1024 * 1024
+const knownEntryBytes = 200
 const evaluated = fromLatin1('evaluated')
 
 export class ScriptBodies {
   private readonly execute: (call: Call) => Promise<CallResult>
+  private readonly cacheBytes: number
   /** The scripts that each shard was seen to have. It is only a hint: a shard reports a script that it lacks. */
   private known: LRUCache<string, true> | null = null
   /** The bodies that a connection has sent to a shard. Its later calls arrive there after them. */
@@ -24,8 +24,9 @@ export class ScriptBodies {
   private readonly inFlight = new Map<string, { readonly body: Bytes; calls: number }>()
   private sources: LRUCache<string, ScriptSource> | null = null
 
-  constructor(execute: (call: Call) => Promise<CallResult>) {
+  constructor(execute: (call: Call) => Promise<CallResult>, cacheBytes: number = defaultCacheBytes) {
     this.execute = execute
+    this.cacheBytes = cacheBytes
   }
 
   isAt(shard: number, sha: string, order: CallOrder | undefined): boolean {
@@ -34,7 +35,7 @@ export class ScriptBodies {
   }
 
   noteAt(shard: number, sha: string): void {
-    this.known ??= new LRUCache({ max: knownMax })
+    this.known ??= new LRUCache({ max: Math.floor(this.cacheBytes / knownEntryBytes) })
     this.known.set(shard + sha, true)
   }
 
@@ -88,7 +89,7 @@ export class ScriptBodies {
 
   private cached(sha: string, body: Bytes): ScriptSource {
     this.sources ??= new LRUCache({
-      maxSize: sourceCacheBytes,
+      maxSize: this.cacheBytes,
       sizeCalculation: each => each.body().length + 512,
     })
     const known = this.sources.get(sha)

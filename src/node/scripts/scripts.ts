@@ -41,6 +41,7 @@ export interface ScriptsOptions
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
+  readonly cacheBytes?: number | undefined
 }
 
 /** The attempts of one call. Only a custom access model needs more than three. */
@@ -79,7 +80,7 @@ export class Scripts {
 
   constructor(options: ScriptsOptions) {
     this.options = options
-    this.bodies = new ScriptBodies(options.execute)
+    this.bodies = new ScriptBodies(options.execute, options.cacheBytes)
   }
 
   /** Runs a client's call if it contains a script, and returns null otherwise. */

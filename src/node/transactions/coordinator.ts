@@ -66,13 +66,14 @@ const optimisticAttemptsMax = 2
 export class Coordinator {
   /** Awaited between the steps of the protocol. Tests stop the coordinator here. */
   onStage: (stage: Stage) => void | Promise<void> = () => {}
-  readonly recent = new RecentWrites()
+  readonly recent: RecentWrites
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
   readonly admission: Admission
   private readonly steps: Steps
 
   constructor(steps: Steps) {
     this.steps = steps
+    this.recent = new RecentWrites(steps.options.recentWritesBytesMax)
     this.admission = new Admission(steps.options.clock)
   }
 

@@ -8,7 +8,20 @@ interface RecentWrite {
   readonly piece: Piece
 }
 
+interface Held extends RecentWrite {
+  readonly bytes: number
+}
+
 const piecesPerShardMax = 16
+const defaultBytesMax = 32 * 1024 * 1024
+/** The estimated size of the object around an argument. */
+const argumentBytes = 128
+
+function bytesOf({ operations }: Piece): number {
+  let bytes = 0
+  for (const { args } of operations) for (const { length } of args) bytes += length + argumentBytes
+  return bytes
+}
 
 /**
  * The pieces that this node has committed and its own replicas may not have applied yet. A trial runs on top of them, so
@@ -16,13 +29,24 @@ const piecesPerShardMax = 16
  * sees a wrong state fails validation.
  */
 export class RecentWrites {
-  private current = new Map<number, RecentWrite[]>()
-  private previous = new Map<number, RecentWrite[]>()
+  private readonly bytesMax: number
+  private current = new Map<number, Held[]>()
+  private previous = new Map<number, Held[]>()
+  private currentBytes = 0
 
-  add(shard: number, write: RecentWrite): void {
+  constructor(bytesMax: number = defaultBytesMax) {
+    this.bytesMax = bytesMax
+  }
+
+  /** Ignores a piece that does not fit. Each of the two generations has half of the space. */
+  add(shard: number, { id, revision, piece }: RecentWrite): void {
+    const bytes = bytesOf(piece)
+    if (2 * (this.currentBytes + bytes) > this.bytesMax) return
+    this.currentBytes += bytes
     const writes = this.current.get(shard) ?? []
     this.current.set(shard, writes)
-    if (writes.push(write) > piecesPerShardMax) writes.shift()
+    if (writes.push({ id, revision, piece, bytes }) > piecesPerShardMax)
+      this.currentBytes -= writes.shift()!.bytes
   }
 
   missingFrom({ group, revision, locks }: Replica): Piece[] {
@@ -37,5 +61,6 @@ export class RecentWrites {
     if (this.current.size + this.previous.size === 0) return
     this.previous = this.current
     this.current = new Map()
+    this.currentBytes = 0
   }
 }

@@ -32,6 +32,7 @@ import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 export interface TransactionOptions extends ShardCallsOptions {
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs?: () => number
+  readonly recentWritesBytesMax?: number | undefined
 }
 
 /** A piece was rejected, or a body failed. Unlike a failure to reach a shard, this is the transaction's result. */
