@@ -8,8 +8,8 @@ import type { LocatedCall } from './located-call.ts'
  * A call starts once its predecessors on the shard have settled, with two exceptions:
  * - Writes to a locally led shard are pipelined. The replica's queue and the Raft log preserve their order, and a
  *   leader change that rejects one also rejects all later ones.
- * - Consecutive reads run concurrently, because this stream changes nothing between them. They must go to the same
- *   replica, which serves them in order.
+ * - Consecutive reads of one replica run concurrently, because this stream changes nothing between them. The replica
+ *   usually serves them in order. A read that has overtaken another is repeated (ordered-reads.ts).
  *
  * A write never overtakes a read, which must not observe it, and no call overtakes one that is being retried.
  */
@@ -27,6 +27,8 @@ export class CallOrder {
         blocking: 0,
         others: 0,
         lastOther: null,
+        revision: 0,
+        unversioned: 0,
         end: () => this.lines.delete(shard),
       }
       this.lines.set(shard, line)
@@ -54,6 +56,10 @@ interface Line {
   /** In-flight calls that no read may overtake: all non-reads. A read waits for `lastOther` and its predecessors. */
   others: number
   lastOther: Turn | null
+  /** The highest revision of the shard that a settled read has seen. */
+  revision: number
+  /** The number of settled reads that have seen an unknown revision. */
+  unversioned: number
   readonly end: () => void
 }
 
@@ -71,6 +77,13 @@ export class Turn {
   private isOther = false
   private hasLeft = false
   private passed: Deferred<void> | null = null
+  /** Whether all predecessors had settled when the latest attempt started. */
+  private hasStartedFirst = false
+  /** `line.unversioned` when the latest attempt started. */
+  private unversioned = 0
+  /** Set while a read has a result and waits for its predecessors. */
+  private held: Deferred<void> | null = null
+  private isRepeated = false
 
   constructor(line: Line, isBlocking: boolean, isRead: boolean) {
     this.line = line
@@ -82,6 +95,43 @@ export class Turn {
     const awaited = !isRead ? this.before : line.others > 0 ? line.lastOther : null
     this.previous = isBlocking && awaited !== null ? awaited.whenPassed() : null
     if (!isRead) this.stopReads()
+    this.startAttempt()
+  }
+
+  startAttempt(): void {
+    this.hasStartedFirst = this.before === null
+    this.unversioned = this.line.unversioned
+  }
+
+  /** Whether a read that saw this revision is known to follow all its predecessors. Null is an unknown revision. */
+  isInOrder(revision: number | null): boolean {
+    if (this.hasStartedFirst) return true
+    if (this.before !== null || revision === null) return false
+    return revision >= this.line.revision && this.unversioned === this.line.unversioned
+  }
+
+  /** Records the revision of a read whose result is returned. */
+  noteRead(revision: number | null): void {
+    if (revision === null) this.line.unversioned++
+    else if (revision > this.line.revision) this.line.revision = revision
+  }
+
+  /** Resolves when all predecessors have settled, or when one of them is repeated. Null if they have settled. */
+  hold(): Promise<void> | null {
+    if (this.before === null) return null
+    this.held = deferred<void>()
+    return this.held.promise
+  }
+
+  /**
+   * Prepares to repeat a read. The held reads behind it are repeated with it, because one round trip each would be slow.
+   * That happens once per read, and new reads wait meanwhile, so that the queue returns to order.
+   */
+  repeat(): void {
+    this.isRepeated = true
+    if (!this.isOther) this.stopReads()
+    if (this.before !== null) return
+    for (let turn = this.next; turn !== null && !turn.isRepeated; turn = turn.next) turn.held?.resolve()
   }
 
   /** Prepares a retry, which must wait for all predecessors and may no longer be overtaken. */
@@ -106,7 +156,10 @@ export class Turn {
       turn = next
     }
     if (turn === null) this.line.end()
-    else turn.before = null
+    else {
+      turn.before = null
+      turn.held?.resolve()
+    }
   }
 
   private stopReads(): void {

@@ -21,6 +21,7 @@ import type { ShardContext } from './context.ts'
 import { isRejectedEarly, isUnknown, isWithoutLeader, mayResend } from './failed-calls.ts'
 import { ForwardedCalls } from './forwarded-calls.ts'
 import { type LocatedCall, locate } from './located-call.ts'
+import { readInOrder } from './ordered-reads.ts'
 import type { Part } from './parts.ts'
 import {
   batchCommand,
@@ -111,10 +112,11 @@ export class ShardCalls {
     }
     // Fast path without a promise: the replica is local and there is nothing to wait for.
     this.begin(replica, located, outcome => {
-      if (outcome instanceof Error) {
+      if (outcome instanceof Error || (isRead && turn?.isInOrder(outcome.revision) === false)) {
         located.outcome = outcome
         this.runInTurn(located, turn).then(done, done)
       } else {
+        if (isRead) turn?.noteRead(outcome.revision)
         turn?.leave()
         done(outcome)
       }
@@ -132,10 +134,7 @@ export class ShardCalls {
 
   /** Waits for the call's predecessors, then runs it with retries. */
   private async runInTurn(located: LocatedCall, turn: Turn | null): Promise<CallResult> {
-    const { shard, command, call, deadline, timeoutMs } = located
-    const { clock, random } = this.options
-    const isRead = command.access === 'read'
-    const search = new LeaderSearch()
+    const { command, call } = located
     try {
       // A write yields once even without a predecessor, so that writes from the same socket read can join its batch.
       if (turn !== null && located.outcome === null && (turn.previous !== null || mayBeBatched(located))) {
@@ -148,41 +147,53 @@ export class ShardCalls {
             new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' })
           )
       }
-      for (let attempt = 0; ; attempt++) {
-        try {
-          const { outcome } = located
-          located.outcome = null
-          if (outcome instanceof Error) throw outcome
-          return outcome ?? (await this.attempt(located, turn, search))
-        } catch (error) {
-          if (!(error instanceof Error)) throw error
-          if (located.isAtFollower) {
-            located.isAtFollower = false
-            await turn?.retry()
-            if (this.isOver(located)) throw this.outOfTime(shard, error, timeoutMs)
-            continue
-          }
-          if (!isRead && isUnknown(error)) located.unknown ??= error
-          const { unknown } = located
-          // An earlier attempt may have been applied. An early rejection of this attempt does not change that.
-          const isBehind = this.isBehind(error, located)
-          const reported = unknown !== null && isRejectedEarly(error) ? unknown : error
-          if (!mayResend(error, isRepeatable(located)) && !isBehind) throw reported
-          if (!call.forward && !this.leadsHere(shard)) throw reported
-          if (this.isCutOff(shard))
-            throw isWithoutLeader(reported) ? new RoundhouseError('NO_LEADER', { shard }) : reported
-          const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
-          if (clock.now() + pauseMs >= deadline || call.signal?.aborted === true)
-            throw this.outOfTime(shard, reported, timeoutMs)
-          this.counters.retried++
-          const before = turn?.retry() ?? null
-          await sleep(clock, pauseMs)
-          if (before !== null) await before
-          if (this.isOver(located)) throw this.outOfTime(shard, reported, timeoutMs)
-        }
-      }
+      if (turn === null || command.access !== 'read' || call.read === 'stale')
+        return await this.runWithRetries(located, turn)
+      return await readInOrder([turn], () => this.runWithRetries(located, turn), revisionOf)
     } finally {
       turn?.leave()
+    }
+  }
+
+  private async runWithRetries(located: LocatedCall, turn: Turn | null): Promise<CallResult> {
+    const { shard, command, call, deadline, timeoutMs } = located
+    const { clock, random } = this.options
+    const isRead = command.access === 'read'
+    const search = new LeaderSearch()
+    for (let attempt = 0; ; attempt++) {
+      try {
+        const { outcome } = located
+        located.outcome = null
+        if (outcome instanceof Error) throw outcome
+        if (outcome !== null) return outcome
+        turn?.startAttempt()
+        return await this.attempt(located, turn, search)
+      } catch (error) {
+        if (!(error instanceof Error)) throw error
+        if (located.isAtFollower) {
+          located.isAtFollower = false
+          await turn?.retry()
+          if (this.isOver(located)) throw this.outOfTime(shard, error, timeoutMs)
+          continue
+        }
+        if (!isRead && isUnknown(error)) located.unknown ??= error
+        const { unknown } = located
+        // An earlier attempt may have been applied. An early rejection of this attempt does not change that.
+        const isBehind = this.isBehind(error, located)
+        const reported = unknown !== null && isRejectedEarly(error) ? unknown : error
+        if (!mayResend(error, isRepeatable(located)) && !isBehind) throw reported
+        if (!call.forward && !this.leadsHere(shard)) throw reported
+        if (this.isCutOff(shard))
+          throw isWithoutLeader(reported) ? new RoundhouseError('NO_LEADER', { shard }) : reported
+        const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
+        if (clock.now() + pauseMs >= deadline || call.signal?.aborted === true)
+          throw this.outOfTime(shard, reported, timeoutMs)
+        this.counters.retried++
+        const before = turn?.retry() ?? null
+        await sleep(clock, pauseMs)
+        if (before !== null) await before
+        if (this.isOver(located)) throw this.outOfTime(shard, reported, timeoutMs)
+      }
     }
   }
 
@@ -393,6 +404,8 @@ export class ShardCalls {
     failures.set(error.kind, (failures.get(error.kind) ?? 0) + 1)
   }
 }
+
+const revisionOf = ({ revision }: CallResult) => revision
 
 function isRepeatable({ command, call }: LocatedCall): boolean {
   return command.access === 'read' || call.session !== null || command.isIdempotent === true

@@ -55,12 +55,12 @@ const noLocks: KeyLocks = new Map()
 export class Attempt {
   readonly id: string
   readonly home: number
+  readonly progress: Progress
   /** The revision of each prepared piece. */
   readonly prepared = new Map<number, number>()
   /** The shards that may hold locks. */
   private readonly contacted = new Set<number>()
   private readonly steps: Steps
-  private readonly progress: Progress
   private isDecided = false
 
   constructor(steps: Steps, progress: Progress, home: number) {
@@ -189,7 +189,7 @@ export class Attempt {
     this.isDecided = true
   }
 
-  /** The client does not wait for this: whoever reads a key before its FINISH waits for the lock. */
+  /** The client does not wait for this, because a read that arrives before FINISH waits for the lock. */
   private finish(committed: Participants): void {
     const finished = [...this.contacted].map(shard => {
       const revision = committed.get(shard) ?? 0

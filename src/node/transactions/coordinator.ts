@@ -41,6 +41,8 @@ export interface SplitResult {
   /** Null if the transaction was applied but its replies were too long for the session to store. */
   readonly replies: readonly Reply[] | null
   readonly revision: number
+  /** For each shard, the revision at which its piece ran. Absent from a result that a session has stored. */
+  readonly revisions?: ReadonlyMap<number, number>
 }
 
 /** It may run several times, so it must have no effects other than its calls. A RoundhouseError that it throws is its result. */
@@ -92,7 +94,8 @@ export class Coordinator {
       return null
     }
     checkTotal(replies)
-    return { replies: combine(split, replies), revision: Math.max(...progress.revisions.values()) }
+    const { revisions } = progress
+    return { replies: combine(split, replies), revision: Math.max(...revisions.values()), revisions }
   }
 
   runSplit(run: SplitRun): Promise<SplitResult> {
@@ -146,6 +149,7 @@ export class Coordinator {
     return {
       replies: combine(split, replies.set(attempt.home, committed.replies)),
       revision: result.revision,
+      revisions: attempt.progress.revisions.set(attempt.home, result.revision),
     }
   }
 

@@ -10,6 +10,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../ports.ts'
 import { isUnknown } from '../routing/failed-calls.ts'
+import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import { type Body, Coordinator, type SplitResult, type SplitRun } from './coordinator.ts'
 import type { LockGate } from './lock-gate.ts'
@@ -100,17 +101,27 @@ export class Transactions {
   /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction. */
   async execute(parsed: ParsedCall, call: Call, split = this.splitOf(parsed)): Promise<CallResult> {
     const deadline = this.deadlineOf(call)
-    const isRead = !split.steps.some(({ command }) => isWriting(command))
+    // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
+    const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
+    const isRead = !isStored && !split.steps.some(({ command }) => isWriting(command))
+    const mayOverlap = isRead && !split.hasDataFlow
+    const { order } = call
     // The call takes its position among the calls of its connection on all its shards at once.
-    const turns = [...split.pieces.keys()].map(shard => call.order?.enter(shard, null, isRead))
+    const shards = [...split.pieces.keys()]
+    const turns = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))
     try {
-      for (const turn of turns) if (turn?.previous != null) await turn.previous
-      const run = split.hasDataFlow ? this.runInteractively : this.runSplit
-      // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
-      const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
-      return await run.call(this, parsed.command, split, call, deadline, isRead && !isStored)
+      for (const { previous } of turns) if (previous !== null) await previous
+      if (split.hasDataFlow) return await this.runInteractively(parsed.command, split, call, deadline, isRead)
+      const run = () => {
+        for (const turn of turns) turn.startAttempt()
+        return this.runSplit(parsed.command, split, call, deadline, isRead)
+      }
+      const result = await (isRead
+        ? readInOrder(turns, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
+        : run())
+      return resultOf(parsed.command, split, result, !isRead && call.session !== null)
     } finally {
-      for (const turn of turns) turn?.leave()
+      for (const turn of turns) turn.leave()
     }
   }
 
@@ -131,7 +142,7 @@ export class Transactions {
     call: Call,
     deadline: number,
     isRead: boolean,
-  ): Promise<CallResult> {
+  ): Promise<SplitResult> {
     const { steps } = split
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
@@ -140,7 +151,7 @@ export class Transactions {
     const mayFail =
       steps.some(step => step.command.isGuard === true) || (!isIndependent && command.operations)
     const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
-    const { replies, revision } =
+    return (
       (isRead ? await this.coordinator.readSplit(run) : null) ??
       (await new Promise<SplitResult>((resolve, reject) =>
         this.queue.add({
@@ -155,12 +166,7 @@ export class Transactions {
           reject,
         }),
       ))
-    // Without replies, a session reports plain successes, as it does for one shard. Nothing else may pass for a result.
-    if (replies === null && (command.operations === undefined || run.session === null))
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
-    const all = replies ?? steps.map(() => done)
-    const reply = command.operations === undefined ? orThrow(all[0]!) : atomicReply(all)
-    return { reply, revision, lagMs: 0 }
+    )
   }
 
   private runInteractively(
@@ -251,10 +257,10 @@ export class Transactions {
     const steps = jobs.flatMap(({ run }) => run.split.steps)
     const split = new Split(steps, this.options.shardCount()!)
     const run = { ...jobs[0]!.run, split, isIndependent: true, takes: true, deadline }
-    const { replies, revision } = await this.coordinator.runSplit(run)
-    const left = replies && [...replies]
+    const result = await this.coordinator.runSplit(run)
+    const left = result.replies && [...result.replies]
     for (const job of jobs)
-      job.resolve({ replies: left?.splice(0, job.run.split.steps.length) ?? null, revision })
+      job.resolve({ ...result, replies: left?.splice(0, job.run.split.steps.length) ?? null })
   }
 
   private async runBodies(jobs: readonly JobOf<'body'>[], deadline: number): Promise<void> {
@@ -283,6 +289,20 @@ export async function runSteps<Each extends Operation>(
     replies.push(reply)
   }
   return transaction === null ? replies[0]! : atomicReply(replies)
+}
+
+function resultOf(
+  command: Command,
+  { steps }: Split,
+  { replies, revision }: SplitResult,
+  hasSession: boolean,
+): CallResult {
+  // Without replies, a session reports plain successes, as it does for one shard. Nothing else may pass for a result.
+  if (replies === null && (command.operations === undefined || !hasSession))
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
+  const all = replies ?? steps.map(() => done)
+  const reply = command.operations === undefined ? orThrow(all[0]!) : atomicReply(all)
+  return { reply, revision, lagMs: 0 }
 }
 
 function operationsOf(steps: readonly Step[]): Operation[] {

@@ -6,9 +6,11 @@ import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Node } from '../../../src/node/node.ts'
 import { plainCall } from '../../../src/node/ports.ts'
+import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { textOf } from '../client.ts'
 import { SimCluster } from '../sim-cluster.ts'
 import { copyAll, valuesIn } from './backups.ts'
+import { valuesOf } from './calls.ts'
 
 const shardCount = 2
 /** Shard 0 prepares, and shard 1 is home. */
@@ -38,19 +40,21 @@ async function start(nodes: number) {
     cluster,
     first,
     finished,
+    call,
     mset,
     read: (node: Node) =>
       finished(Promise.all(keys.map(async key => textOf((await call(node, 'GET', key)).reply)))),
-    /** Starts an MSET whose coordinator never gets past the step. */
+    /** Starts an MSET whose coordinator stops at the step. Returns a function that lets it continue. */
     async strand(at: 'prepared' | 'committed') {
       const { coordinator } = first.router.transactions
-      await finished(
-        new Promise<void>(reached => {
-          coordinator.onStage = step => (step === at ? new Promise<void>(() => reached()) : undefined)
+      const resume = await finished(
+        new Promise<() => void>(reached => {
+          coordinator.onStage = step => (step === at ? new Promise<void>(reached) : undefined)
           mset('new').catch(() => undefined)
         }),
       )
       coordinator.onStage = () => undefined
+      return resume
     },
   }
 }
@@ -90,6 +94,39 @@ for (const [step, value] of [
       assert.deepEqual(valuesIn(copies!, keys), [value, value])
     })
   })
+
+describe('a pipeline whose first read waits for a lock', () => {
+  it('sees no older state in its later reads, at the leader and at a follower', async () => {
+    const { cluster, finished, call, first, strand } = await start(3)
+    const { world, machines } = cluster
+    const [locked, other] = keys as [string, string]
+    const free = `${locked}:free`
+    await finished(call(first, 'SET', free, 'old'))
+    const resume = await strand('committed')
+    const pipelines = machines.flatMap(({ node }) =>
+      [
+        ['GET', locked],
+        ['MGET', locked, other],
+        ['SUNION', locked, other],
+        ['LLEN', locked],
+      ].map(waiting => {
+        const order = new CallOrder()
+        const send = ([command, ...args]: string[]) =>
+          node!.execute({ ...plainCall(command!, args.map(fromUtf8), 5_000), order })
+        return Promise.all([
+          send(waiting).catch(error => assert.equal(error.code, 'WRONG_TYPE')),
+          send(['GET', free]).then(({ reply }) => textOf(reply)),
+          send(['MGET', free, other]).then(({ reply }) => valuesOf(reply)[0]),
+          send(['GET', free]).then(({ reply }) => textOf(reply)),
+        ]).then(([, ...later]) => later)
+      }),
+    )
+    await world.run(world.nowMs + 300)
+    await finished(call(first, 'SET', free, 'new'))
+    resume()
+    for (const later of await finished(Promise.all(pipelines))) assert.deepEqual(later, ['new', 'new', 'new'])
+  })
+})
 
 describe('a backup without a barrier', () => {
   it('starts over only if a transaction commits while it copies', async () => {
