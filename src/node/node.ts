@@ -513,6 +513,7 @@ export class Node implements Service, PeerService {
       messages_without_room: messagesWithoutRoom,
       checkpoints: this.host.checkpointer.count,
       entries_applied: this.host.applier.count,
+      keys_expired: this.host.applier.expiredKeys,
       proposals: this.router.shards.proposals.count,
       calls: this.router.counters.calls,
       calls_under_way: this.router.callsInFlight,

@@ -30,6 +30,8 @@ export class Applier {
   private areLeadersFirst = true
   /** The number of entries applied since startup. */
   count = 0
+  /** The expired keys that were removed from shards while this node led them, so each counts on one node. */
+  expiredKeys = 0
   /** The time to apply each batch of one replica's entries. */
   readonly durations = new Durations()
 
@@ -138,11 +140,13 @@ export class Applier {
     if (!replica.hasCommitted) return true
     const { clock } = this.options
     const before = replica.appliedIndex
+    const expiredBefore = replica.changes.expiredKeys
     const beganMs = clock.now()
     const isThrough = replica.applyCommitted(untilMs, budget)
     if (replica.appliedIndex > before) {
       this.durations.observe('', clock.now() - beganMs)
       this.count += replica.appliedIndex - before
+      if (replica.isLeader) this.expiredKeys += replica.changes.expiredKeys - expiredBefore
       this.onProgress(replica)
     }
     return isThrough

@@ -70,6 +70,19 @@ function loaded(): Sandbox {
   return sandbox
 }
 
+export function engineUsage(): { vmBytes: number; programs: number; programBytes: number } {
+  return {
+    // The Lua heap between runs.
+    vmBytes: sandbox?.image.heap.length ?? 0,
+    programs: programs?.size ?? 0,
+    programBytes: programs?.calculatedSize ?? 0,
+  }
+}
+
+export function forgetPrograms(): void {
+  programs = null
+}
+
 /** Discards the interpreter and all compiled scripts. No result depends on them. */
 export function unloadEngine(): void {
   sandbox = programs = null

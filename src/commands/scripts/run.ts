@@ -8,7 +8,7 @@ import { type Command, type Reply, read, write } from '../command.ts'
 import type { InnerCalls } from '../machine/inner-calls.ts'
 import { count, done, valueOrNil } from '../shared/replies.ts'
 import { ScriptCalls } from './calls.ts'
-import { Budget, compile, runScript, scriptError } from './engine.ts'
+import { Budget, compile, forgetPrograms, runScript, scriptError } from './engine.ts'
 import { finishedReply } from './outcome.ts'
 import { readRequest, type ScriptRequest } from './request.ts'
 import { type Commands, ShardBackend, takeDetour } from './shard-backend.ts'
@@ -138,6 +138,7 @@ const clear = write({
   gather: () => done,
   run(keyspace) {
     flushScripts(keyspace.root.rows)
+    forgetPrograms()
     return done
   },
 })

@@ -136,6 +136,8 @@ export interface FoundChanges {
 }
 
 export class ChangeRing {
+  /** The expired keys whose removal `note` has seen. */
+  expiredKeys = 0
   private slots = new Columns(slotsMin)
   private first = 0
   private next = 0
@@ -203,6 +205,7 @@ export class ChangeRing {
     if (old === undefined) return
     const expiresAtMs = expiryOfHeader(old)
     const isOver = isSweep || (expiresAtMs !== null && expiresAtMs <= timeMs)
+    if (isOver) this.expiredKeys++
     this.add(row, isOver ? 'expire' : 'delete', typeOfHeader(old), timeMs, null)
   }
 

@@ -54,7 +54,7 @@ const run =
       const value = await dispatcher.execute(conversation, plain.command, plain.args)
       return value.kind === 'null' || value.kind === 'null-array' ? null : replyOf(name)(value)
     }
-    return conversation.block(async signal => {
+    return conversation.block(waitMs > 0, async signal => {
       const taken = await conversation.principal.service.pops.take(
         { type, keys, database, isReady, pop },
         waitMs,

@@ -66,10 +66,9 @@ export class CommandStats {
   /** Keys that GET and MGET found or did not find. */
   hits = 0
   misses = 0
-  /** Connections that were opened, and the traffic of those that have closed. */
   connections = 0
-  inputBytes = 0
-  outputBytes = 0
+  /** The node's count of expired keys when these statistics began. */
+  expiredBefore = 0
 
   /** `name` must be a known command. */
   statOf(name: string): CommandStat {

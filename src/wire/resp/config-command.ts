@@ -68,7 +68,7 @@ export const config: Run<RedisValue> = (conversation, [first, ...words]) => {
   const { dispatcher, principal } = conversation
   switch (toLatin1(first!).toUpperCase()) {
     case 'RESETSTAT':
-      if (principal.may('monitor')) dispatcher.resetStats()
+      if (principal.may('monitor')) dispatcher.resetStats(principal.service.stats().keys_expired ?? 0)
       return ok
     case 'GET': {
       const globs = words.map(word => new Glob(toLatin1(word).toLowerCase()))

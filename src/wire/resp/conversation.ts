@@ -69,6 +69,8 @@ export class Conversation implements PipelineProtocol<Request> {
   lastCommandMs: number
   transaction: Transaction | null = null
   watched: ReadonlyMap<string, number> = new Map()
+  /** Whether the latest blocking command had a timeout. */
+  hasTimeout = false
   private readonly abort = new AbortController()
   private readonly parser = new RespParser(words => this.parsed(words))
   /** The commands queued since MULTI, which outlive their replies. */
@@ -130,12 +132,13 @@ export class Conversation implements PipelineProtocol<Request> {
     else this.pipeline.push(new RespWriter(this.version).push(items).finish())
   }
 
-  /** Runs a command that may wait without limit. `signal` aborts when it must stop waiting and take nothing more. */
-  async block(run: (signal: AbortSignal) => Promise<RedisValue>): Promise<RedisValue> {
+  /** Runs a command that may wait. `signal` aborts when it must stop waiting and take nothing more. */
+  async block(hasTimeout: boolean, run: (signal: AbortSignal) => Promise<RedisValue>): Promise<RedisValue> {
     const { pipeline } = this
     const blocked = new AbortController()
     if (pipeline.isInterrupted) blocked.abort()
     this.blocked = blocked
+    this.hasTimeout = hasTimeout
     this.blocks++
     pipeline.setBlocked(true)
     try {
@@ -213,9 +216,7 @@ export class Conversation implements PipelineProtocol<Request> {
   }
 
   closed(): void {
-    const { stats } = this.dispatcher
-    stats.inputBytes += this.connection.socket.bytesRead
-    stats.outputBytes += this.connection.socket.bytesWritten
+    this.dispatcher.traffic.noteClosed(this)
     this.tracking?.close()
     this.abort.abort()
     this.subscriptions.clear()

@@ -32,6 +32,7 @@ import { pubsubCommands } from './pubsub-commands.ts'
 import { runStreamForm } from './redis-streams.ts'
 import { serverCommands } from './server-commands.ts'
 import { SlowLog } from './slow-log.ts'
+import { Traffic } from './traffic.ts'
 import { transactionCommands } from './transaction-commands.ts'
 import { RespError } from './values.ts'
 import { waitCommands } from './wait-commands.ts'
@@ -50,6 +51,9 @@ export class Dispatcher {
   /** Commands received since the start or CONFIG RESETSTAT. */
   commandCount = 0
   stats = new CommandStats()
+  readonly traffic = new Traffic(this.conversations)
+  /** The resident size of the process before it served a client. */
+  readonly startupBytes = process.memoryUsage.rss()
   readonly slowLog: SlowLog
   readonly connections: Connections
   /** Identifies this run of the node in INFO. */
@@ -79,22 +83,11 @@ export class Dispatcher {
     return commands.has(name) || this.own.has(name)
   }
 
-  /** The bytes that the open connections have received and sent. */
-  openTraffic(): { readonly input: number; readonly output: number } {
-    const traffic = { input: 0, output: 0 }
-    for (const { connection } of this.conversations.values()) {
-      traffic.input += connection.socket.bytesRead
-      traffic.output += connection.socket.bytesWritten
-    }
-    return traffic
-  }
-
-  resetStats(): void {
-    const { input, output } = this.openTraffic()
+  resetStats(expiredKeys: number): void {
     this.commandCount = 0
     this.stats = new CommandStats()
-    this.stats.inputBytes = -input
-    this.stats.outputBytes = -output
+    this.stats.expiredBefore = expiredKeys
+    this.traffic.reset()
   }
 
   /** Pass any error or rejection to `errorText`. */

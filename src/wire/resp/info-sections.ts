@@ -1,6 +1,8 @@
 /** The sections of INFO that describe this node. A field of Redis that has no true meaning here is left out. */
 import { arch, release, totalmem, type } from 'node:os'
+import { engineUsage } from '../../commands/scripts/engine.ts'
 import type { Conversation } from './conversation.ts'
+import { cpuTimes } from './cpu-times.ts'
 import { redisVersion } from './values.ts'
 
 export type Facts = Readonly<Record<string, string | number | undefined>>
@@ -16,7 +18,6 @@ export interface Section {
 }
 
 const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
-const secondsOf = (us: number): string => (us / 1e6).toFixed(6)
 
 /** Formats a size as Redis does, such as `1.50M`. */
 function human(bytes: number): string {
@@ -49,10 +50,15 @@ function server({ mode, connection, dispatcher }: Conversation): Facts {
 function clients({ dispatcher }: Conversation): Facts {
   const all = [...dispatcher.conversations.values()]
   const count = (isCounted: (client: Conversation) => boolean) => all.filter(isCounted).length
+  const largest = (bytesOf: (client: Conversation) => number) =>
+    all.reduce((max, client) => Math.max(max, bytesOf(client)), 0)
   return {
     connected_clients: all.length,
     maxclients: dispatcher.connections.limits.connectionsMax,
+    client_recent_max_input_buffer: largest(({ pipeline }) => pipeline.inputBytes),
+    client_recent_max_output_buffer: largest(({ pipeline }) => pipeline.bufferedBytes),
     blocked_clients: count(({ isBlocked }) => isBlocked),
+    clients_in_timeout_table: count(({ isBlocked, hasTimeout }) => isBlocked && hasTimeout),
     tracking_clients: count(({ tracking }) => tracking !== null),
     pubsub_clients: count(({ subscriptions }) => !subscriptions.isEmpty),
     watching_clients: count(({ watched }) => watched.size > 0),
@@ -61,13 +67,20 @@ function clients({ dispatcher }: Conversation): Facts {
 
 function memory({ dispatcher }: Conversation): Facts {
   const rss = process.memoryUsage.rss()
+  const scripts = engineUsage()
   return {
     ...sizes({
       used_memory: rss,
       used_memory_rss: rss,
       used_memory_peak: Math.max(rss, process.resourceUsage().maxRSS * 1024),
       total_system_memory: totalmem(),
+      used_memory_lua: scripts.vmBytes,
+      used_memory_scripts: scripts.programBytes,
     }),
+    used_memory_startup: dispatcher.startupBytes,
+    used_memory_vm_eval: scripts.vmBytes,
+    used_memory_scripts_eval: scripts.programBytes,
+    number_of_cached_scripts: scripts.programs,
     mem_clients_normal: sum([...dispatcher.conversations.values()].map(({ connection }) => connection.bytes)),
   }
 }
@@ -78,13 +91,16 @@ function traffic({ dispatcher, principal }: Conversation): Facts {
   const all = [...dispatcher.conversations.values()]
   const distinct = (kind: 'channel' | 'pattern' | 'sharded') =>
     new Set(all.flatMap(({ subscriptions }) => subscriptions.names(kind))).size
-  const { input, output } = dispatcher.openTraffic()
+  const { inputBytes, outputBytes, reads, writes } = dispatcher.traffic.totals()
   return {
     total_connections_received: stats.connections,
     total_commands_processed: dispatcher.commandCount,
-    total_net_input_bytes: stats.inputBytes + input,
-    total_net_output_bytes: stats.outputBytes + output,
+    total_net_input_bytes: inputBytes,
+    total_net_output_bytes: outputBytes,
+    total_reads_processed: reads,
+    total_writes_processed: writes,
     rejected_connections: connections.table.refused,
+    expired_keys: (node.keys_expired ?? 0) - stats.expiredBefore,
     // Keys are never evicted.
     evicted_keys: 0,
     keyspace_hits: stats.hits,
@@ -98,11 +114,6 @@ function traffic({ dispatcher, principal }: Conversation): Facts {
     total_error_replies: stats.errorCount,
     client_output_buffer_limit_disconnections: connections.slowSubscribers,
   }
-}
-
-function cpu(): Facts {
-  const { user, system } = process.cpuUsage()
-  return { used_cpu_sys: secondsOf(system), used_cpu_user: secondsOf(user) }
 }
 
 function commandStats({ dispatcher }: Conversation): Facts {
@@ -142,7 +153,7 @@ export const sections: readonly Section[] = [
   { name: 'Stats', measured: traffic },
   // This describes Redis replication, which no server can join. Raft followers are counted by WAIT.
   { name: 'Replication', common: () => ({ role: 'master', connected_slaves: 0 }) },
-  { name: 'CPU', measured: cpu },
+  { name: 'CPU', measured: cpuTimes },
   { name: 'Commandstats', measured: commandStats, isExtra: true },
   { name: 'Errorstats', measured: errorStats },
   { name: 'Latencystats', measured: latencyStats, isExtra: true },

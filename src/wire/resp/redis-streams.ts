@@ -40,7 +40,7 @@ async function blockingRead(
   }))
   if (started.kind === 'done') return redisValue(command, args, started.result.reply)
   // The client counts as blocked only from here on, when it can no longer miss an entry.
-  return conversation.block(async signal => {
+  return conversation.block(started.waitMs > 0, async signal => {
     const pop = { ...started.pop, database: conversation.database }
     const found = await conversation.principal.service.pops.take(pop, started.waitMs, signal)
     if (found === null && signal.reason instanceof RespError) throw signal.reason

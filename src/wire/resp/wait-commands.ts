@@ -38,7 +38,7 @@ function waitCommand(line: string, summary: string, parse: (args: readonly Bytes
     info: describe(line, 'generic', summary),
     run(conversation, args) {
       const wait = parse(args)
-      return conversation.block(signal => count(conversation, wait, signal))
+      return conversation.block(Number.isFinite(wait.timeoutMs), signal => count(conversation, wait, signal))
     },
     // As in Redis, it does not block inside a transaction.
     runQueued: (conversation, args) =>

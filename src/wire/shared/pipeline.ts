@@ -77,6 +77,9 @@ interface Slot {
 export class Pipeline<Request> implements Session {
   /** True once the client has ended its input or the connection is ending. */
   isInterrupted = false
+  /** The number of reads from the socket and of writes to it. */
+  reads = 0
+  writes = 0
   private readonly connection: Connection
   private readonly protocol: PipelineProtocol<Request>
   private readonly clock: Clock
@@ -129,6 +132,13 @@ export class Pipeline<Request> implements Session {
   /** Responses and pushed messages that the client has not taken. */
   get bufferedBytes(): number {
     return this.waitingBytes + this.unsentBytes
+  }
+
+  /** Input that has been received and is not yet part of a complete request. */
+  get inputBytes(): number {
+    let bytes = this.incompleteBytes
+    for (const chunk of this.input) bytes += chunk.length
+    return bytes
   }
 
   /** Called by the protocol's parser. `bytes` is the memory that the request holds. */
@@ -196,6 +206,7 @@ export class Pipeline<Request> implements Session {
   private received(chunk: Buffer): void {
     // Input is still read, and discarded: closing a socket that has unread input would reset it and lose responses.
     if (this.state !== 'open') return
+    this.reads++
     this.input.push(chunk)
     this.memory.add(chunk.length + chunkOverheadBytes)
     this.advance()
@@ -312,6 +323,7 @@ export class Pipeline<Request> implements Session {
       onSent?.()
       return
     }
+    this.writes++
     this.unsentBytes += bytes.length
     this.memory.add(bytes.length)
     socket.write(bytes, () => {

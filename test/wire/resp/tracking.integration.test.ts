@@ -211,6 +211,47 @@ describe('server information', () => {
     assert.match(await peer.run('LATENCY HISTOGRAM get'), /^\*2 get \*4 calls :1 histogram_usec \*2 :\d+ :1$/)
   })
 
+  const field = async (peer: Peer, name: string) =>
+    Number(new RegExp(` ${name}:(\\S+)`).exec(await peer.run('INFO'))?.[1])
+
+  it('counts an expired key on one node, until the statistics are reset', async () => {
+    const peers = [new Peer(0), new Peer(1)]
+    const expired = async () =>
+      (await field(peers[0]!, 'expired_keys')) + (await field(peers[1]!, 'expired_keys'))
+    const reset = () => Promise.all(peers.map(peer => peer.run('CONFIG RESETSTAT')))
+    await reset()
+    const listener = new Peer()
+    await listener.run('HELLO 3', 'SUBSCRIBE __keyevent@0__:expired')
+    await write('SET deleted 1 EX 100', 'DEL deleted', 'SET brief 1 PX 20')
+    await listener.upTo('brief')
+    assert.equal(await expired(), 1)
+    await reset()
+    assert.equal(await expired(), 0)
+  })
+
+  it('measures buffers, timeouts, socket calls, scripts and the main thread', async () => {
+    const peer = new Peer()
+    for (const line of ['BLPOP none 0\r\n', 'BLPOP none 100\r\n', `*1\r\n$9000\r\n${'x'.repeat(5_000)}`])
+      new Peer().socket.write(line)
+    await until('blocked_clients', async () => (await field(peer, 'blocked_clients')) >= 2)
+    await until(
+      'client_recent_max_input_buffer',
+      async () => (await field(peer, 'client_recent_max_input_buffer')) >= 5_000,
+    )
+    assert.equal(await field(peer, 'clients_in_timeout_table'), 1)
+    await peer.run('SCRIPT FLUSH', 'CONFIG RESETSTAT')
+    await peer.run('EVAL "return 1" 0')
+    for (const name of ['number_of_cached_scripts', 'used_memory_lua', 'used_memory_scripts'])
+      assert.ok((await field(peer, name)) > 0, name)
+    for (const name of ['total_reads_processed', 'total_writes_processed']) {
+      const before = await field(peer, name)
+      assert.ok((await field(peer, name)) > before, name)
+    }
+    if (process.platform !== 'linux') return
+    const mainSeconds = await field(peer, 'used_cpu_user_main_thread')
+    assert.ok(mainSeconds > 0 && mainSeconds <= (await field(peer, 'used_cpu_user')))
+  })
+
   it('shows a user without rights on the cluster only what libraries need', async () => {
     const peer = new Peer()
     const info = await peer.run(`AUTH rita ${password}`, 'INFO all')

@@ -158,6 +158,7 @@ export const families: readonly Family[] = [
   counter('journal_written_bytes_total', 'Bytes written to the journal.', 'journal_bytes_written'),
   gauge('journal_used_bytes', 'Size of the journal.', 'journal_used_bytes'),
   counter('entries_applied_total', 'Raft log entries applied.', 'entries_applied'),
+  counter('keys_expired_total', 'Expired keys removed from the shards that this node led.', 'keys_expired'),
   timed(
     'apply_duration_seconds',
     'Time taken to apply a batch of committed entries.',
