@@ -374,9 +374,8 @@ function isTransient({ code, kind }: RoundhouseError | RemoteError): boolean {
 }
 
 function isFromStateMachine({ code, kind }: RoundhouseError | RemoteError): boolean {
-  return (
-    code !== 'SESSION_STALE' && (kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range')
-  )
+  if (code === 'SESSION_STALE' || code === 'CROSS_SHARD') return false
+  return kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
 }
 
 const noResponse = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'no answer' })

@@ -119,7 +119,9 @@ function rejection(code: string, text: string, leader: string): Failure {
       return { ...failure, outcome: 'refused', retry: 'never' }
     default: {
       const kind = kindOf(code)
-      const isFromStateMachine = kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
+      // CROSS_SHARD can come from a node that has not yet seen the feature level at which an earlier attempt committed.
+      const isFromStateMachine =
+        code !== 'CROSS_SHARD' && (kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range')
       return { ...failure, outcome: 'refused', retry: 'never', isFromStateMachine }
     }
   }

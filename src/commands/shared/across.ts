@@ -22,7 +22,7 @@ export function planAcross(command: Command, args: readonly Bytes[], shardCount:
   const shardOf = (key: Bytes) => shardOfSlot(slotOf(key), shardCount)
   if (command.across === 'pop') return popPlan(command, args, shardOf)
   const keys = keysOf(command, args)
-  const destination = command.across === 'read' ? undefined : (command.destination?.(args) ?? keys[0]!)
+  const destination = command.across === 'read' ? undefined : destinationOf(command, args)
   // The destination is read only if the command also names it as a source, or updates it.
   const own = command.across === 'stored' ? keys.findIndex(key => equalBytes(key, destination!)) : -1
   const sources = keys.filter((_, i) => i !== own)
@@ -37,6 +37,11 @@ export function planAcross(command: Command, args: readonly Bytes[], shardCount:
     }
     return { ask: [write], next: () => reply }
   })
+}
+
+/** Returns the key that a STORE command writes. */
+export function destinationOf(command: Command, args: readonly Bytes[]): Bytes {
+  return command.destination?.(args) ?? keysOf(command, args)[0]!
 }
 
 type Shards = (key: Bytes) => number

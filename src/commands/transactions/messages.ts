@@ -3,6 +3,7 @@
  * byte of flags, and the fields in the order in which its interface lists them. Requests are in the Raft log.
  */
 import { RoundhouseError } from '../../errors.ts'
+import type { SessionUse } from '../../keyspace/sessions.ts'
 import {
   type KeyLocks,
   type Participants,
@@ -37,6 +38,11 @@ export interface Prepare extends PieceRequest {
   readonly step: number
   /** Keys to lock in addition to those that the piece accesses. */
   readonly locks: KeyLocks
+  /**
+   * The session of a write that may have been sent shard by shard before the cluster had transactions. If it has been
+   * applied here, nothing is prepared and the response has revision 0.
+   */
+  readonly unless?: Pick<SessionUse, 'id' | 'sequence'> | undefined
 }
 
 export interface Commit extends PieceRequest {
@@ -62,6 +68,8 @@ export interface Finish {
   readonly verdict: (typeof verdicts)[number]
   readonly revision: number
 }
+
+const sessionIdBytes = 16
 
 const flagBits = { mayWait: 1, isDry: 2, frees: 4, takes: 8 } as const
 
@@ -117,6 +125,10 @@ export function encodePrepare(request: Prepare): Bytes[] {
   writer.varint(request.home)
   writer.varint(request.step)
   writeLocks(writer, request.locks)
+  if (request.unless !== undefined) {
+    writer.raw(request.unless.id)
+    writer.varint(request.unless.sequence)
+  }
   return [writer.finish()]
 }
 
@@ -126,6 +138,7 @@ export function decodePrepare(args: readonly Bytes[]): Prepare {
       home: reader.varint(),
       step: reader.varint(),
       locks: readLocks(reader),
+      unless: reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() },
     }),
   )
 }

@@ -119,7 +119,8 @@ export class Participant {
 
   /** Responds with the piece's revision and replies, or with its rejection. Throws LOCKED, CONFLICT, OVERLOADED. */
   prepare(request: Prepare): Reply {
-    const { id, home, step, isDry } = request
+    const { id, home, step, isDry, unless } = request
+    if (unless !== undefined && this.hasApplied(unless)) return responseOf([0], emptyBytes)
     const held = this.preparedOf(id)
     if (held !== undefined && held.step > step) throw conflict('a later step has been prepared')
     const isRepeated = held?.step === step
@@ -224,6 +225,11 @@ export class Participant {
 
   private preparedOf(id: string): PreparedPiece | undefined {
     return this.locks.holders.has(id) ? decodePrepared(this.rows.get(prefixes.prepared + id)!) : undefined
+  }
+
+  private hasApplied(write: NonNullable<Prepare['unless']>): boolean {
+    const { sessions, keys, level } = this.keyspace
+    return sessions.check({ ...write, ackedBelow: 0 }, keys.logNowMs, level).kind === 'repeated'
   }
 
   private isOver(id: string): boolean {

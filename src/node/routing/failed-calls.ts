@@ -1,4 +1,4 @@
-import { hasCode } from '../../errors.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 
 /** Classifies the errors of calls for retries. */
 
@@ -21,6 +21,13 @@ function isUnavailable(error: Error): boolean {
  */
 export function isRejectedEarly(error: Error): boolean {
   return isUnavailable(error) || hasCode(error, 'QUARANTINED', 'UNKNOWN_COMMAND', 'LEVEL_TOO_LOW', 'CONFLICT')
+}
+
+/** The error of a write that was sent to each of its shards separately. The other parts may have been applied. */
+export function partlyFailed(command: string, shards: number, error: Error): Error {
+  return new RoundhouseError('OUTCOME_UNKNOWN', {
+    why: `${command} is not atomic across its ${shards} shards, and one part failed: ${error.message}`,
+  })
 }
 
 /** Errors after which nothing was appended, so a retry is safe. */

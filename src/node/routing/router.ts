@@ -5,6 +5,7 @@ import { planAcross } from '../../commands/shared/across.ts'
 import { checkDatabase, usesDatabase } from '../../commands/shared/databases.ts'
 import { argsOfPart, keysOf } from '../../commands/shared/scatter.ts'
 import { checkSlots, type ParsedCall, parseCall, parseSpanningCall } from '../../commands/table.ts'
+import { unwrapCommitted } from '../../commands/transactions/messages.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
@@ -15,9 +16,10 @@ import { Durations } from '../../lib/durations.ts'
 import { rejectEarlyDatabase } from '../../metadata/feature-level.ts'
 import { type Call, type CallReceiver, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
+import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
-import { Transactions } from '../transactions/transactions.ts'
-import { mayResend } from './failed-calls.ts'
+import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
+import { mayResend, partlyFailed } from './failed-calls.ts'
 import { encodePart, type Part, partsCommand, readParts, serveParts } from './parts.ts'
 import { ShardCalls } from './shard-calls.ts'
 
@@ -223,6 +225,8 @@ export class Router {
     }
     if (places.size === 1) return this.shards.run({ shard: first, command, args }, call)
     if (command.across !== undefined) return this.follow(command, planAcross(command, args, shardCount), call)
+    if (isScatteredWrite(command) && retriedSessionOf(call) !== null)
+      return this.transactions.execute({ command, args }, call)
     const parts = [...places].map(([shard, positions]) => ({
       shard,
       positions,
@@ -320,7 +324,7 @@ export class Router {
         lagMs = Math.max(lagMs, result.lagMs)
         revision = Math.max(revision, result.revision)
       }
-      step = step.next(results.map(({ reply }) => reply))
+      step = step.next(results.map(({ reply }) => unwrapCommitted(reply)))
     }
     return { reply: step, revision, lagMs }
   }
@@ -405,10 +409,7 @@ export class Router {
   }
 
   private partly(command: Command, error: Error, parts: number): Error {
-    if (command.access === 'read' || parts === 1) return error
-    return new RoundhouseError('OUTCOME_UNKNOWN', {
-      why: `${command.name} is not atomic across its ${parts} shards, and one part failed: ${error.message}`,
-    })
+    return command.access === 'read' || parts === 1 ? error : partlyFailed(command.name, parts, error)
   }
 }
 

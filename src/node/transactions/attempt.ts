@@ -5,6 +5,7 @@ import {
   committedReply,
   encodeCommit,
   encodePrepare,
+  type Prepare,
   readResponse,
 } from '../../commands/transactions/messages.ts'
 import type { Piece } from '../../commands/transactions/piece.ts'
@@ -42,6 +43,12 @@ export interface PrepareOptions {
   readonly mayWait: boolean
   readonly isDry: boolean
   readonly frees: boolean
+  readonly unless?: Prepare['unless']
+}
+
+/** A shard has applied its part of the call outside of a transaction (level-switch.ts). */
+export class AppliedInPart extends Error {
+  override readonly name = 'AppliedInPart'
 }
 
 const noLocks: KeyLocks = new Map()
@@ -113,6 +120,7 @@ export class Attempt {
     progress.revisions.set(shard, revision)
     const response = readResponse(reply, 1)
     if (response instanceof Error) throw new Rejected(response)
+    if (response.numbers[0] === 0) throw new AppliedInPart()
     this.prepared.set(shard, response.numbers[0]!)
     return response.bytes
   }

@@ -20,7 +20,7 @@ import { sleep } from '../../lib/clock.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { isUnknown } from '../routing/failed-calls.ts'
 import { Admission } from './admission.ts'
-import { Attempt, type Progress, type ShardPiece, type Stage } from './attempt.ts'
+import { AppliedInPart, Attempt, type Progress, type ShardPiece, type Stage } from './attempt.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readSnapshot } from './snapshot.ts'
 import { Rejected, type Steps } from './steps.ts'
@@ -34,6 +34,8 @@ export interface SplitRun {
   readonly isRetried: boolean
   /** The session stores the replies in full. */
   readonly takes: boolean
+  /** An earlier attempt may have been sent shard by shard. The run then fails with AppliedInPart. */
+  readonly mayBeScattered?: boolean
   readonly deadline: number
 }
 
@@ -52,6 +54,8 @@ export interface BodyRun {
   readonly body: Body
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
   readonly retried: { readonly session: Session; readonly home: number } | null
+  /** The call may have been applied outside of a transaction, in an entry whose stored reply is not the call's. */
+  readonly mayBePlanned?: boolean
   readonly deadline: number
 }
 
@@ -109,6 +113,8 @@ export class Coordinator {
         attempt.abandon()
         const retried = run.isRetried && run.session !== null && { session: run.session, home: attempt.home }
         const stored = await this.reject(error.error, retried || null, progress)
+        if (stored !== null && run.mayBeScattered === true && committedIn(stored.reply) === undefined)
+          throw new AppliedInPart()
         return stored && storedResultOf(run.split, stored)
       } finally {
         attempt.abandon()
@@ -121,8 +127,9 @@ export class Coordinator {
     const pieces = this.piecesOf(split, run.isIndependent)
     const others = pieces.slice(0, -1)
     const frees = this.frees(pieces)
+    const unless = run.mayBeScattered === true ? session! : undefined
     const replies = await attempt
-      .prepare(others, { step: 1, mayWait: true, isDry: false, frees })
+      .prepare(others, { step: 1, mayWait: true, isDry: false, frees, unless })
       .catch(definite)
     try {
       checkTotal(replies)
@@ -139,6 +146,7 @@ export class Coordinator {
     const result = await attempt.commit(request, shards, session)
     if (result === null) return null
     const committed = committedIn(result.reply)
+    if (committed === undefined && unless !== undefined) throw new AppliedInPart()
     if (committed?.id !== attempt.id) return storedResultOf(split, result)
     // A read whose reply was lost can simply be repeated.
     if (committed.replies.length === 0 && pieces.every(each => this.writesOf(each.piece).length === 0))
@@ -227,7 +235,7 @@ export class Coordinator {
 
   /** An error is validated like a reply, because the trial may have read a state that never existed. */
   private async commitTrial(
-    { retried }: BodyRun,
+    { retried, mayBePlanned }: BodyRun,
     trial: TrialRun,
     result: Reply | RoundhouseError,
     progress: Progress,
@@ -276,8 +284,12 @@ export class Coordinator {
     const shards = others.map(({ shard }) => shard)
     const stored = await attempt.commit(request, shards, retried?.session ?? null)
     if (stored === null) return null
-    if (committedIn(stored.reply)?.id !== attempt.id)
-      return { ...stored, reply: unwrapCommitted(stored.reply) }
+    const committed = committedIn(stored.reply)
+    // A retry below the level of transactions also computes its reply again.
+    if (committed === undefined && mayBePlanned === true && !isDry) return { ...stored, reply: result }
+    if (committed === undefined && mayBePlanned === true)
+      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the first attempt was lost' })
+    if (committed?.id !== attempt.id) return { ...stored, reply: unwrapCommitted(stored.reply) }
     if (isDry) throw result
     this.noteCommitted(attempt, pieces, stored.revision)
     return { ...stored, reply: result }
@@ -380,7 +392,7 @@ function combine(split: Split, replies: ReadonlyMap<number, Bytes>): Reply[] {
 }
 
 /** Rebuilds the result of an earlier attempt from its session. Throws its rejection. */
-function storedResultOf(split: Split, { reply, revision }: CallResult): SplitResult {
+export function storedResultOf(split: Split, { reply, revision }: CallResult): SplitResult {
   const own = committedIn(reply)?.replies ?? emptyBytes
   const others = unwrapCommitted(reply)
   if (others.kind !== 'value' || own.length === 0) return { replies: null, revision }

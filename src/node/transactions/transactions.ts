@@ -7,13 +7,15 @@ import type { ParsedCall } from '../../commands/table.ts'
 import { addLocksOf, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
 import { Split, type Step } from '../../commands/transactions/split.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
-import type { Call, CallResult, Session } from '../ports.ts'
+import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
 import { isUnknown } from '../routing/failed-calls.ts'
 import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
+import { AppliedInPart } from './attempt.ts'
 import { type Body, Coordinator, type SplitResult, type SplitRun } from './coordinator.ts'
-import type { LockGate } from './lock-gate.ts'
+import { isScatteredWrite, plannedShardOf, scatterHomeFirst } from './level-switch.ts'
 import { type Queued, TransactionQueue } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Steps, type TransactionOptions } from './steps.ts'
@@ -40,6 +42,7 @@ type Job = Queued & {
         readonly kind: 'body'
         readonly body: Body
         readonly home: number
+        readonly mayBePlanned: boolean
         readonly resolve: (result: CallResult) => void
       }
   )
@@ -56,12 +59,12 @@ export class Transactions {
   readonly coordinator: Coordinator
   readonly resolver: Resolver
   private readonly options: TransactionOptions
-  private readonly gate: LockGate
+  private readonly shards: ShardCalls
   private readonly queue = new TransactionQueue<Job>(jobs => this.runJobs(jobs))
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
     this.options = options
-    this.gate = shards.gate
+    this.shards = shards
     this.steps = new Steps(options, shards)
     this.coordinator = new Coordinator(this.steps)
     this.resolver = new Resolver(this.steps)
@@ -78,7 +81,7 @@ export class Transactions {
       transactions_resolved: this.resolver.counters.resolved,
       transactions_prepared: leaders.reduce((sum, { locks }) => sum + locks.size, 0),
       lock_age_ms: Math.round(this.resolver.oldestMs),
-      lock_waits: this.gate.counters.waits,
+      lock_waits: this.shards.gate.counters.waits,
     }
   }
 
@@ -98,7 +101,7 @@ export class Transactions {
     return new Split(steps ?? [{ command, args }], shardCount()!)
   }
 
-  /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction. */
+  /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction, or else as level-switch.ts describes. */
   async execute(parsed: ParsedCall, call: Call, split = this.splitOf(parsed)): Promise<CallResult> {
     const deadline = this.deadlineOf(call)
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
@@ -111,10 +114,12 @@ export class Transactions {
     const turns = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))
     try {
       for (const { previous } of turns) if (previous !== null) await previous
-      if (split.hasDataFlow) return await this.runInteractively(parsed.command, split, call, deadline, isRead)
+      if (split.hasDataFlow) return await this.runInteractively(parsed, split, call, deadline, isRead)
       const run = () => {
         for (const turn of turns) turn.startAttempt()
-        return this.runSplit(parsed.command, split, call, deadline, isRead)
+        return isStored && isScatteredWrite(parsed.command)
+          ? this.runOrScatter(parsed.command, split, call, deadline)
+          : this.runSplit(parsed.command, split, call, deadline, isRead)
       }
       const result = await (isRead
         ? readInOrder(turns, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
@@ -128,11 +133,39 @@ export class Transactions {
   /** Runs a body that issues commands one at a time and sees their replies, as one transaction. */
   interact({ call, keys, home, body, isGuarded }: Interaction): Promise<CallResult> {
     const locks = new Map(keys.map(key => [toLatin1(key), true]))
-    return this.enqueueBody(body, home, locks, call, this.deadlineOf(call), isGuarded ? null : [])
+    return this.enqueueBody(
+      { body, home, mayBePlanned: false },
+      locks,
+      call,
+      this.deadlineOf(call),
+      isGuarded ? null : [],
+    )
   }
 
   private deadlineOf({ timeoutMs }: Call): number {
     return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax)
+  }
+
+  private async runOrScatter(
+    command: Command,
+    split: Split,
+    call: Call,
+    deadline: number,
+  ): Promise<SplitResult> {
+    const { clock, metadata } = this.options
+    try {
+      if ((metadata()?.level ?? 1) >= transactionLevel)
+        return await this.runSplit(command, split, call, deadline, false)
+    } catch (error) {
+      if (!(error instanceof AppliedInPart)) throw error
+    }
+    // The call already holds its position in its stream.
+    const { order: _, ...unordered } = changedCall(call, { forward: true })
+    return scatterHomeFirst(split, shard => {
+      const { args } = split.pieces.get(shard)![0]!
+      const timeoutMs = Math.max(1, deadline - clock.now())
+      return this.shards.run({ shard, command, args }, { ...unordered, timeoutMs })
+    })
   }
 
   /** `isRead`: the call changes nothing, not even its session. */
@@ -146,8 +179,18 @@ export class Transactions {
     const { steps } = split
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
-    const takes = steps.some(step => step.command.takes === true)
-    const run = { split, isIndependent, session: isRead ? null : call.session, isRetried, takes, deadline }
+    const mayBeScattered = isRetried && isScatteredWrite(command)
+    // A COMMIT whose reply is not stored would look like a scattered part.
+    const takes = mayBeScattered || steps.some(step => step.command.takes === true)
+    const run = {
+      split,
+      isIndependent,
+      session: isRead ? null : call.session,
+      isRetried,
+      takes,
+      mayBeScattered,
+      deadline,
+    }
     const mayFail =
       steps.some(step => step.command.isGuard === true) || (!isIndependent && command.operations)
     const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
@@ -170,18 +213,21 @@ export class Transactions {
   }
 
   private runInteractively(
-    command: Command,
+    parsed: ParsedCall,
     { steps, home }: Split,
     call: Call,
     deadline: number,
     isRead: boolean,
   ): Promise<CallResult> {
+    const { command } = parsed
     const operations = operationsOf(steps)
     const transaction = command.operations === undefined ? null : command
     const body: Body = trial => runSteps(transaction, operations, each => trial.call(each.command, each.args))
     const isGuarded = steps.some(step => step.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
-    return this.enqueueBody(body, home, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
+    const planned = plannedShardOf(parsed, this.options.shardCount()!)
+    const run = { body, home: planned ?? home, mayBePlanned: planned !== null }
+    return this.enqueueBody(run, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
   }
 
   private locksOf(steps: readonly Step[]): Map<string, boolean> {
@@ -190,8 +236,7 @@ export class Transactions {
 
   /** `steps` is null if the body must run alone. */
   private enqueueBody(
-    body: Body,
-    home: number,
+    { body, home, mayBePlanned }: Pick<JobOf<'body'>, 'body' | 'home' | 'mayBePlanned'>,
     locks: Queued['locks'],
     call: Call,
     deadline: number,
@@ -203,6 +248,7 @@ export class Transactions {
         kind: 'body',
         body,
         home,
+        mayBePlanned,
         locks,
         batchKind: steps !== null && retriedSessionOf(call) === null ? 'body' : null,
         operations: operations + operationsPerBody,
@@ -249,7 +295,9 @@ export class Transactions {
       )
     const session = retriedSessionOf(call)
     const retried = session && { session, home: job.home }
-    job.resolve(await this.coordinator.runBody({ body: job.body, retried, deadline }))
+    job.resolve(
+      await this.coordinator.runBody({ body: job.body, retried, mayBePlanned: job.mayBePlanned, deadline }),
+    )
   }
 
   /** Commits the transactions as one, under the first one's session. They take effect in order, at the same instant. */
@@ -310,7 +358,7 @@ function operationsOf(steps: readonly Step[]): Operation[] {
 }
 
 /** Returns the session of a caller that may retry the call. A session that the node created for the call does not count. */
-function retriedSessionOf({ session, isSessionOwn }: Call): Session | null {
+export function retriedSessionOf({ session, isSessionOwn }: Call): Session | null {
   return isSessionOwn === true ? null : session
 }
 

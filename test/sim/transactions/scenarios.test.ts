@@ -1,6 +1,7 @@
 /** Operations that meet a transaction whose coordinator has stopped at a chosen step. */
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
+import { sessionId } from '../../../src/api/sessions.ts'
 import { slotsOfShard, tagOfSlot } from '../../../src/api/slot.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
@@ -125,6 +126,50 @@ describe('a pipeline whose first read waits for a lock', () => {
     await finished(call(first, 'SET', free, 'new'))
     resume()
     for (const later of await finished(Promise.all(pipelines))) assert.deepEqual(later, ['new', 'new', 'new'])
+  })
+})
+
+describe('a write whose attempts fall on both sides of the switch to transactions', () => {
+  it('is applied once, and every attempt gets its reply', async () => {
+    const { cluster, finished, call, first, mset, read } = await start(3)
+    const behind = cluster.machines[1]!.node!
+    const { options } = behind.router.transactions.steps
+    const { metadata } = options
+    const [a, b] = keys as [string, string]
+    const id = sessionId(first.status().timeMs)
+    let sequence = 1
+    const send = async (node: Node, [command, ...args]: string[], shard: number | null = null) => {
+      const session = { id, sequence, ackedBelow: 1 }
+      const sent = { ...plainCall(command!, args.map(fromUtf8), 5_000), session, shard }
+      Object.assign(options, { metadata: node === behind ? () => ({ ...metadata(), level: 3 }) : metadata })
+      return textOf((await finished(node.execute(sent))).reply)
+    }
+    const writes = [
+      ['MSET', a, 'first', b, 'first'],
+      ['DEL', a, b],
+      ['BITOP', 'NOT', a, b],
+    ]
+    for (const write of writes)
+      for (const [one, other] of [
+        [first, behind],
+        [behind, first],
+      ] as const) {
+        sequence++
+        const reply = await send(one, write)
+        await finished(mset('old'))
+        assert.equal(await send(other, write), reply)
+        assert.deepEqual(await read(first), ['old', 'old'], write[0])
+      }
+
+    // Only one part of the first attempt was applied. An earlier release does not send home's part first.
+    for (const shard of [0, 1]) {
+      sequence++
+      await send(behind, ['DEL', keys[shard]!], shard)
+      await finished(call(first, 'MSET', a, 'new', b, 'new'))
+      assert.equal(await send(first, ['DEL', a, b]), '2')
+      assert.deepEqual(await read(first), shard === 0 ? ['new', null] : [null, 'new'])
+      await finished(mset('old'))
+    }
   })
 })
 
