@@ -15,8 +15,14 @@ import {
   type Finish,
   readResponse,
 } from '../../src/commands/transactions/messages.ts'
-import { decodeReplies, encodeReplies, type Piece } from '../../src/commands/transactions/piece.ts'
+import {
+  addLocksOf,
+  decodeReplies,
+  encodeReplies,
+  type Piece,
+} from '../../src/commands/transactions/piece.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
+import { encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { decodeOutcome, outcomeIn } from '../../src/keyspace/transactions/rows.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
@@ -238,6 +244,31 @@ describe('a read without locks', () => {
       checks.map(isChanged => isChanged()),
       [true, true, true, false],
     )
+  })
+})
+
+describe('a prepared append', () => {
+  it('locks its partition under every routing key, and no other', () => {
+    const shard = new Participant()
+    const record = encodeRecord({ value: toBytes('v'), key: null, headers: [], type: 0 })
+    const append = (key: string, partition: string) =>
+      shard.call('STREAM.APPEND', key, '1', partition, record)
+    const operations = [{ ...shard.operation('STREAM.APPEND', '{a}s/0', '1', '0', record), position: 0 }]
+    const piece = { ...pieceOf('GET a'), operations }
+    shard.step(
+      steps.prepare,
+      encodePrepare({ ...flags, id: shard.id, piece, home: 1, step: 1, locks: new Map() }),
+    )
+    const { revision, locks } = shard.machine.locks.holders.get(shard.id)!
+    for (const key of ['{a}s/0', '{a}other']) {
+      assert.throws(() => append(key, '0'), locked)
+      // A read waits at the leader for the locks that it declares.
+      const read = shard.operation('STREAM.INFO', key, '1', '0')
+      assert.deepEqual([...addLocksOf([read], commands).keys()], [...locks.keys()])
+    }
+    assert.equal(append('{a}s/0', '1'), 0)
+    shard.finish('commit', revision)
+    assert.equal(append('{a}other', '0'), 1)
   })
 })
 

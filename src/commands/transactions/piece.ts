@@ -3,6 +3,7 @@ import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
@@ -15,6 +16,7 @@ import type { CommandTable } from '../machine/machine.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { refusedReply } from '../server/exec.ts'
 import { keysOf } from '../shared/scatter.ts'
+import { partitionOf } from '../shared/stream-arguments.ts'
 
 /**
  * The part of a transaction that runs on one shard. It carries its own time and random seed, so it gives the same
@@ -98,7 +100,9 @@ export function addLocksOf(
 ): Map<string, boolean> {
   for (const { command: name, args } of operations) {
     const command = table.get(name)!
-    for (const key of keysOf(command, args)) addLock(locks, toLatin1(key), isWriting(command))
+    if (command.keys === 'first' && name.startsWith('STREAM.'))
+      addLock(locks, lockOf(partitionOf(args)), isWriting(command))
+    else for (const key of keysOf(command, args)) addLock(locks, toLatin1(key), isWriting(command))
   }
   return locks
 }

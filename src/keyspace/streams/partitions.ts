@@ -128,7 +128,7 @@ export class Partitions {
 
   /** Appends all `records` (record.ts) and returns the offset of the first. Throws NO_SUCH_STREAM. */
   append(id: PartitionId, key: Bytes, records: readonly Packed[]): number {
-    this.access(key)
+    this.access(id)
     const { term, logNowMs } = this.keys
     const found = this.find(id) ?? this.create(id, key)
     const stamp = recordStamp(logNowMs, term)
@@ -154,7 +154,7 @@ export class Partitions {
     timesMs: readonly number[],
     records: readonly Bytes[],
   ): number {
-    this.access(key)
+    this.access(id)
     checkCopiedOffset(at)
     const { term, logNowMs, revision, rows } = this.keys
     let found = this.find(id) ?? this.create(id, key)
@@ -177,9 +177,9 @@ export class Partitions {
     return end
   }
 
-  /** A prepared append has promised its offset, so it locks the partition under its routing key. Throws LOCKED. */
-  private access(key: Bytes): void {
-    this.keys.onAccess?.(toLatin1(key))
+  /** A prepared append has promised its offset, so it locks the partition. Throws LOCKED. */
+  private access(id: PartitionId): void {
+    this.keys.onAccess?.(lockOf(id))
   }
 
   /**
@@ -306,7 +306,7 @@ export class Partitions {
    * NOT_COMPACTED.
    */
   place(id: PartitionId, key: Bytes, at: number, records: readonly PlacedRecord[]): number {
-    this.access(key)
+    this.access(id)
     const { term, logNowMs, revision, rows } = this.keys
     let found = this.find(id) ?? this.create(id, key)
     checkCopiedOffset(records.at(-1)!.offset)
@@ -435,6 +435,11 @@ const empty: Partition = {
   ...{ start: 0, end: 0, timestampMs: 0, chain: 0, birth: 0 },
   compacted: null,
   key: new Uint8Array(0),
+}
+
+/** The name under which a partition is locked. Its routing key would not do, because any key of the shard reaches it. */
+export function lockOf({ stream, partition }: PartitionId): string {
+  return `\0partition ${stream}/${partition}`
 }
 
 function rowOf({ stream, partition }: PartitionId): string {
