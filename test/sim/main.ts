@@ -19,7 +19,6 @@ const seedsForAllSightings = 300
 /** These states are so rare that they need more seeds. */
 const seldom: readonly string[] = [
   'changeOverwritten',
-  'coordinatorLostAfterLock',
   'jointFinishedByAnother',
   'leaderReturned',
   'snapshotPullFailed',

@@ -33,7 +33,9 @@ export class Bank {
       accounts.filter(each => each !== from),
     )
     if (draw < 0.25) await this.transfer(client, from, to)
-    else if (draw < 0.4) await this.transferByScript(client, from, to)
+    else if (draw < 0.35) await this.transferByScript(client, from, to)
+    // Scripts that start together at different nodes meet each other's locks, and then lock their keys in advance.
+    else if (draw < 0.43) await Promise.all([0, 1, 2].map(() => this.transferByScript(client, from, to)))
     else if (draw < 0.6) await this.emptyInto(client, from, to)
     else if (draw < 0.68) await this.auditByScript(client)
     else await this.audit(client)

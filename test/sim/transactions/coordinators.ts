@@ -21,6 +21,8 @@ export class CoordinatorFaults {
   private readonly random: Prng
   /** The probability of a fault at each step. Some runs have none, and so complete many transactions. */
   private rate: number
+  /** Few transactions lock their keys in advance, so every run strikes many of those. */
+  private lockedRate = 0.6
   private duplicationRate: number
   private stallMs = 0
 
@@ -57,6 +59,7 @@ export class CoordinatorFaults {
 
   end(): void {
     this.rate = 0
+    this.lockedRate = 0
     this.duplicationRate = 0
   }
 
@@ -69,8 +72,7 @@ export class CoordinatorFaults {
       this.stallMs = 0
       return new Promise(resolve => clock.soon(stallMs, resolve))
     }
-    // Few transactions lock their keys in advance.
-    if (random.next() >= this.rate * (step === 'locked' ? 15 : 1)) return undefined
+    if (random.next() >= (step === 'locked' ? this.lockedRate : this.rate)) return undefined
     const draw = random.next()
     if (draw < 0.3) {
       const downMs = random.next() * downMsMax
@@ -78,7 +80,7 @@ export class CoordinatorFaults {
       return new Promise(resolve =>
         this.cluster.world.at(0, () => {
           if (!clock.isAlive) return
-          if (this.rate > 0 && this.trouble.crash(machine, downMs))
+          if (this.lockedRate > 0 && this.trouble.crash(machine, downMs))
             this.cluster.sightings.see(sightingsByStep[step])
           else clock.soon(0, resolve)
         }),
