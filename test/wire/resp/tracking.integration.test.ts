@@ -239,7 +239,6 @@ describe('server information', () => {
       async () => (await field(peer, 'client_recent_max_input_buffer')) >= 5_000,
     )
     assert.equal(await field(peer, 'clients_in_timeout_table'), 1)
-    await peer.run('SCRIPT FLUSH', 'CONFIG RESETSTAT')
     await peer.run('EVAL "return 1" 0')
     for (const name of ['number_of_cached_scripts', 'used_memory_lua', 'used_memory_scripts'])
       assert.ok((await field(peer, name)) > 0, name)
