@@ -14,7 +14,7 @@ import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { KeyLocks, Participants } from '../../keyspace/transactions/rows.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult, Session } from '../ports.ts'
-import { isUnknown } from '../routing/failed-calls.ts'
+import { isRejectedEarly, isUnknown } from '../routing/failed-calls.ts'
 import { Rejected, type Steps } from './steps.ts'
 
 /** The points between the steps of the protocol. `committed` is before any FINISH. */
@@ -151,7 +151,7 @@ export class Attempt {
     try {
       result = await send()
     } catch (error) {
-      const recovered = await this.recover(error as Error, request.note)
+      const recovered = await this.recover(error as Error, request.note, session)
       if (recovered === null || session === null || request.expected.length > 0) return recovered
       // The outcome lacks the replies of the home piece. The session has stored them.
       return send().catch(unknownOutcome)
@@ -165,11 +165,13 @@ export class Attempt {
     return result
   }
 
-  private async recover(error: Error, note: Bytes): Promise<CallResult | null> {
+  private async recover(error: Error, note: Bytes, session: Session | null): Promise<CallResult | null> {
     const { progress } = this
     const isConflict = hasCode(error, 'CONFLICT')
     const hasTime = this.steps.options.clock.now() + retryMsMin < progress.deadline
-    if (!isConflict && !(isUnknown(error) && hasTime)) {
+    // Unless a session has stored the rejection of the home piece, a delayed copy of COMMIT could still succeed.
+    const isUnstored = session === null && !isUnknown(error) && !isRejectedEarly(error)
+    if (!isConflict && !isUnstored && !(isUnknown(error) && hasTime)) {
       this.resolveInBackground()
       throw error
     }
@@ -180,7 +182,7 @@ export class Attempt {
     const { revision } = outcome
     if (outcome.isCommitted)
       return { reply: committedReply({ id: this.id, note, replies: emptyBytes }), revision, lagMs: 0 }
-    if (outcome.isForgotten && !isConflict) throw error
+    if (isUnstored || (outcome.isForgotten && !isConflict)) throw error
     return null
   }
 

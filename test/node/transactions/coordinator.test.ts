@@ -8,7 +8,7 @@ import { count } from '../../../src/commands/shared/replies.ts'
 import { commands, parseSpanningCall } from '../../../src/commands/table.ts'
 import { commit, prepare } from '../../../src/commands/transactions/commands.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
-import { fromLatin1 } from '../../../src/lib/bytes.ts'
+import { type Bytes, fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../../../src/node/ports.ts'
 import type { Part } from '../../../src/node/routing/parts.ts'
@@ -35,6 +35,8 @@ class TwoShards {
   /** The replica is dropped at the next PREPARE, so that a retry reads at the leader. */
   isCatchingUp = false
   onRead = () => {}
+  /** Called with the entry of a rejected step. */
+  onRejected = (_entry: Bytes) => {}
   private sequence = 1
 
   constructor() {
@@ -93,10 +95,12 @@ class TwoShards {
       return { ...result, lagMs: 0 }
     }
     const operations = [{ command: command.name, args }]
-    const applied = this.shards[shard]!.apply(
-      encodeEnvelope({ timestampMs: nowMs, session, operations, level: 4 }),
-    )
-    if (applied.kind === 'refused') throw applied.error
+    const entry = encodeEnvelope({ timestampMs: nowMs, session, operations, level: 4 })
+    const applied = this.shards[shard]!.apply(entry)
+    if (applied.kind === 'refused') {
+      this.onRejected(entry)
+      throw applied.error
+    }
     if (command === commit && this.lostCommits-- > 0)
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'lost' })
     if (command === prepare && this.isCatchingUp) this.replica = null
@@ -120,6 +124,32 @@ describe('a transaction whose response to COMMIT is lost', () => {
 
   it('reports an unknown outcome if they cannot be fetched', async () => {
     await assert.rejects(incrementBoth(2).replies, { code: 'OUTCOME_UNKNOWN' })
+  })
+})
+
+describe('a transaction without a session whose COMMIT is rejected', () => {
+  const setBoth = (isCopied: boolean) => {
+    const cluster = new TwoShards()
+    const [participant, home] = cluster.shards as [Shard, Shard]
+    home.call('SET', b, 'old')
+    cluster.onRejected = entry => {
+      home.call('DEL', b)
+      if (isCopied) home.apply(entry)
+    }
+    const lines = keys.map(key => ['SET', key, 'new', 'NX'])
+    return { participant, replies: cluster.run('ATOMIC', lines, {}) }
+  }
+
+  it('reports the rejection once home has recorded the abort', async () => {
+    const { participant, replies } = setBoth(false)
+    await assert.rejects(replies, { code: 'CONDITION_NOT_MET' })
+    assert.equal(participant.call('GET', a), null)
+  })
+
+  it('does not report it if a delayed copy of COMMIT has succeeded', async () => {
+    const { participant, replies } = setBoth(true)
+    await assert.rejects(replies, { code: 'OUTCOME_UNKNOWN' })
+    assert.equal(participant.call('GET', a), 'new')
   })
 })
 
