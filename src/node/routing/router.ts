@@ -324,7 +324,12 @@ export class Router {
         lagMs = Math.max(lagMs, result.lagMs)
         revision = Math.max(revision, result.revision)
       }
-      step = step.next(results.map(({ reply }) => unwrapCommitted(reply)))
+      // The session of a retried write may hold the reply of an attempt that ran as a transaction.
+      step = step.next(
+        results.map(({ reply }, i) =>
+          parts[i]!.command.access === 'write' ? unwrapCommitted(reply) : reply,
+        ),
+      )
     }
     return { reply: step, revision, lagMs }
   }
