@@ -5,9 +5,12 @@ import { join } from 'node:path'
 import { after, afterEach, before, describe, it, mock } from 'node:test'
 import { sessionId } from '../../../src/api/sessions.ts'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { connect } from '../../../src/client/entry.ts'
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
+import { limits } from '../../../src/keyspace/limits.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { outcomesIn } from '../../../src/keyspace/transactions/rows.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
@@ -17,6 +20,7 @@ import { Node } from '../../../src/node/node.ts'
 import { plainCall, type Session } from '../../../src/node/ports.ts'
 import type { Stage } from '../../../src/node/transactions/attempt.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
 import type { Seen } from '../../commands/redis/door.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { plain } from '../../commands/shard.ts'
@@ -248,6 +252,43 @@ describe('transactions across shards', () => {
     ])
       assert.match(JSON.stringify(await post(0, [`INCR ${a}`, wrong])), /invalid (stream in )?operation 2/)
     assert.deepEqual(await atomic(0, `GET ${a}`), ['1'])
+  })
+
+  it('takes commands and appends from a file of the CLI, all or none', async () => {
+    const [a, b] = keysInAll()
+    const [file, stream] = [join(home, 'order.txt'), `http://${cluster.addresses[0]}/streams/orders`]
+    await fetch(`${stream}?partitions=1`, { method: 'PUT' })
+    writeFileSync(file, `PRODUCE orders "7 is new"\nINCR ${a}\nSET ${b} new NX\n`)
+    const run = () =>
+      runCli(['run', '--atomic', file], fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[1]! }), [
+        runSubcommand,
+      ])
+    assert.deepEqual([await run(), await run()], [0, 1])
+    assert.deepEqual(await (await open())(`MGET ${a} ${b}`), [['1', 'new']])
+    const page = await (await fetch(`${stream}/records?from=earliest`)).text()
+    assert.deepEqual(page.match(/7 is new/g), ['7 is new'])
+  })
+
+  it('rejects a transaction beyond a limit before anything is prepared', async () => {
+    const [a, b, c] = keysInAll()
+    const send = await open()
+    const { coordinator } = nodeOf(0).router.transactions
+    const stages: Stage[] = []
+    await send(`SET ${c} ${'x'.repeat(1_000)}`)
+    coordinator.onStage = stage => void stages.push(stage)
+    const large = 'x'.repeat(limits.argumentBytesMax / 2)
+    const pairs = `${a} 1 ${b} 1 `.repeat(limits.argumentsMax / 4)
+    await assert.rejects(atomic(0, `${`INCR ${a}; `.repeat(limits.operationsMax)}INCR ${b}`), /at most 10000/)
+    await assert.rejects(atomic(0, `SET ${a} ${large}; SET ${b} ${large}`), { code: 'TOO_LARGE' })
+    await assert.rejects(atomic(0, `MSET ${pairs}${a} 1`), /at most 65536/)
+    assert.deepEqual(stages, [])
+    // The size of a transaction that carries data is known only once it has been tried.
+    transactionLimits.pieceBytesMax = 900
+    await assert.rejects(atomic(0, `SET ${a} 1; RENAME ${c} ${b}`), { code: 'TOO_LARGE' })
+    transactionLimits.operationsMax = 2
+    await assert.rejects(atomic(0, `SET ${a} 1; RENAME ${a} ${b}`), /at most 2/)
+    coordinator.onStage = () => {}
+    assert.deepEqual(await send(`EXISTS ${a} ${b}; DEL ${c}`), [0, 1])
   })
 
   it('moves an element to another shard for a client that waits', async () => {
