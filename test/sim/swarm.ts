@@ -239,6 +239,8 @@ export function withTransactions(swarm: Swarm, random: Prng): Swarm {
   return {
     ...swarm,
     settings: { ...swarm.settings, shardCount: swarm.nodes > 5 || random.next() < 0.3 ? 2 : 4 },
+    // LMOVE across shards is built from RPUSH, so no release could have only the former.
+    newCommand: swarm.newCommand === 'RPUSH' ? 'APPEND' : swarm.newCommand,
     clients: 8,
     thinkMs: 15,
     lullMs: 0,
