@@ -1,6 +1,6 @@
 /**
- * An in-memory index of a replica's header rows. It lets a plain SET skip the LMDB lookup of the row that it replaces.
- * The index holds whole keys, so its results are exact, and replicas agree whatever each of them has indexed.
+ * An in-memory index of a replica's header rows. It saves the LMDB lookup of a key that is missing, and of the row
+ * that a plain SET replaces. The index holds whole keys, so its results are exact, and replicas agree whatever each of them has indexed.
  *
  * ```
  *  slots     hash(4) position(4)              open addressing with linear probing; position 0 is an empty slot
@@ -11,6 +11,7 @@
  * Invariants: the index sees every write, so a record is never stale. Every existing row below `scannedTo` has a record,
  * so there a key without a record is missing.
  */
+import { databaseMax, databaseOfRow, databasePrefix, namespaceOfRow } from '../keyspace/rows/database-rows.ts'
 import { endOf, isPlainString, prefixes } from '../keyspace/rows/rows.ts'
 import { type Bytes, writeLatin1 } from '../lib/bytes.ts'
 
@@ -36,6 +37,22 @@ export const keyIndexLimits = {
 } as const
 
 export const headersEnd = endOf(prefixes.header)
+/** In key order, database 0 is the last. */
+const headersStartOf = (database: number) =>
+  databasePrefix(database > databaseMax ? 0 : database) + prefixes.header
+
+const headerCode = prefixes.header.charCodeAt(0)
+
+/** Whether the row is in a range that the index covers. */
+export function isHeaderRow(row: string): boolean {
+  if (row.charCodeAt(0) === headerCode) return true
+  const database = databaseOfRow(row)
+  return database > 0 && database <= databaseMax && namespaceOfRow(row) === headerCode
+}
+
+/** Returns the end of the header rows of a row's database. */
+export const headersEndOf = (row: string): string => endOf(headersStartOf(databaseOfRow(row)))
+
 const recordHeadBytes = 3
 const slotBytes = 8
 const slotsMin = 16
@@ -57,7 +74,7 @@ export class KeyIndex {
 
   constructor(budget: IndexBudget, isEmpty: boolean) {
     this.budget = budget
-    this.scannedTo = isEmpty ? headersEnd : prefixes.header
+    this.scannedTo = isEmpty ? headersEnd : headersStartOf(1)
   }
 
   get bytes(): number {
@@ -88,7 +105,9 @@ export class KeyIndex {
 
   /** Declares that all rows from `scanFrom` up to `to` were passed to `note`. */
   scanned(to: string): void {
-    if (this.scannedTo !== null) this.scannedTo = to
+    if (this.scannedTo === null) return
+    const isAtNextDatabase = to !== headersEnd && to === headersEndOf(to)
+    this.scannedTo = isAtNextDatabase ? headersStartOf(databaseOfRow(to) + 1) : to
   }
 
   /** Forgets all keys and returns the memory to the budget. */

@@ -78,6 +78,8 @@ export interface LmdbStateOptions {
 
 /** Rows are packed for the worker in slices of this size, one per turn of the event loop. */
 const sliceBytes = 1024 * 1024
+/** Tiny rows, such as tombstones, would otherwise fill a turn. */
+const sliceRowsMax = 4_096
 
 /** The delay before retrying on a full disk. */
 const noSpaceRetryMs = 500
@@ -299,6 +301,30 @@ class LmdbBase implements StateBase {
     })
   }
 
+  lastBefore(replica: number, end: string): string {
+    const handle = this.handles.get(replica)
+    if (handle === undefined) return ''
+    this.assertReadable(replica)
+    return this.noticing(replica, () => {
+      for (const { key, value } of handle.rows.getRange({
+        start: end,
+        end: '\x00',
+        inclusiveEnd: true,
+        reverse: true,
+      })) {
+        if (key >= end) continue
+        try {
+          checkedValue(value, key, replica, handle.salt)
+          return key
+        } catch {
+          // Its key cannot be trusted. Only a reader of this row gets the error.
+          return end
+        }
+      }
+      return ''
+    })
+  }
+
   /** Marks the replica as being read, and reports any LMDB read error as corruption. */
   private noticing<T>(replica: number, read: () => T): T {
     const before = this.marks.set(replica)
@@ -365,7 +391,7 @@ class LmdbBase implements StateBase {
     await this.ready()
     const packed: Uint8Array<ArrayBuffer>[] = []
     for (const slice of packSlices(rows)) {
-      packed.push(slice)
+      if (slice !== null) packed.push(slice)
       await nextTurn()
     }
     await this.ready()
@@ -591,12 +617,14 @@ class LmdbBase implements StateBase {
   }
 }
 
-/** Packs the rows into buffers that can be transferred to another thread. */
-function* packSlices(rows: Memtable): Generator<Uint8Array<ArrayBuffer>> {
+/** Packs the rows into buffers that can be transferred to another thread. Null only asks for a pause. */
+function* packSlices(rows: Memtable): Generator<Uint8Array<ArrayBuffer> | null> {
   let slice = Buffer.allocUnsafeSlow(Math.min(sliceBytes, rows.bytes + 64))
   let length = 0
+  let count = 0
   for (const [key, value] of rows.all()) {
     const needed = packedBytes(key, value)
+    if (++count % sliceRowsMax === 0) yield null
     if (length + needed > slice.length) {
       if (length > 0) yield new Uint8Array(slice.buffer as ArrayBuffer, 0, length)
       slice = Buffer.allocUnsafeSlow(Math.max(sliceBytes, needed))

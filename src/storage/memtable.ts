@@ -1,12 +1,13 @@
 import sortedBtree from 'sorted-btree'
 import type { Bytes } from '../lib/bytes.ts'
+import { endOfNamespace, namespaceOf } from './namespaces.ts'
 
 /**
  * The rows written since the last checkpoint, in memory. A delete leaves a tombstone (null), since a lower layer may
  * have the row.
  *
  * A Map serves point reads, the hot path (50 ns, versus 300 ns for a tree). Trees hold only the key order. There is one
- * per row namespace (the key's first character), built on the first range read, so sweeping the expiry index does not
+ * per row namespace (namespaces.ts), built on the first range read, so sweeping the expiry index does not
  * slow down writes to other namespaces. Keys compare as UTF-16 code units, which for Latin-1 strings is LMDB's byte
  * order.
  */
@@ -47,8 +48,9 @@ export class Memtable {
     this.rows.set(key, value)
     const length = value === null ? 0 : value.length
     if (old === undefined) {
-      const order = this.orders.get(key.charCodeAt(0))
-      if (order === undefined) this.orders.set(key.charCodeAt(0), null)
+      const namespace = namespaceOf(key)
+      const order = this.orders.get(namespace)
+      if (order === undefined) this.orders.set(namespace, null)
       else order?.set(key, undefined)
       this.bytesHeld += key.length + length + rowOverheadBytes
     } else {
@@ -61,7 +63,7 @@ export class Memtable {
     const old = this.rows.get(key)
     if (old == null) return false
     this.rows.delete(key)
-    this.orders.get(key.charCodeAt(0))?.delete(key)
+    this.orders.get(namespaceOf(key))?.delete(key)
     this.bytesHeld -= key.length + old.length + rowOverheadBytes
     return true
   }
@@ -82,10 +84,15 @@ export class Memtable {
 
   /** The trees of the namespaces that the range overlaps, in order. */
   private ordersOf(from: string, to: string | null): BTree<string, undefined>[] {
-    // A range that ends at the start of a namespace excludes it.
-    const last = to === null ? 255 : Math.min(255, to.charCodeAt(0) - (to.length === 1 ? 1 : 0))
+    const first = namespaceOf(from)
+    const end = endOfNamespace(first)
+    const isInOne = end === null || (to !== null && to <= end)
+    const last = to === null ? Number.POSITIVE_INFINITY : namespaceOf(to)
+    const namespaces = isInOne
+      ? [first]
+      : [...this.orders.keys()].filter(each => each >= first && each <= last).sort((a, b) => a - b)
     const found: BTree<string, undefined>[] = []
-    for (let namespace = from.charCodeAt(0) || 0; namespace <= last; namespace++) {
+    for (const namespace of namespaces) {
       const order = this.orders.get(namespace)
       if (order !== undefined) found.push(order ?? this.makeOrder(namespace))
     }
@@ -94,7 +101,7 @@ export class Memtable {
 
   private makeOrder(namespace: number): BTree<string, undefined> {
     const order = new BTree<string, undefined>(undefined, compareKeys)
-    for (const key of this.rows.keys()) if (key.charCodeAt(0) === namespace) order.set(key, undefined)
+    for (const key of this.rows.keys()) if (namespaceOf(key) === namespace) order.set(key, undefined)
     this.orders.set(namespace, order)
     return order
   }

@@ -14,7 +14,8 @@ import type {
   StateStore,
 } from '../shard/ports.ts'
 import type { CheckpointRecord } from './checkpoint-record.ts'
-import { headersEnd, type IndexBudget, KeyIndex, keyIndexLimits, shapes } from './key-index.ts'
+import { headersEndOf, type IndexBudget, isHeaderRow, KeyIndex, keyIndexLimits, shapes } from './key-index.ts'
+import { LastRows } from './last-rows.ts'
 import { LongRows } from './long-rows.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
 import {
@@ -51,6 +52,8 @@ export interface StateBase {
   /** See `RowStore.get` for `isGlance`. */
   get(replica: number, key: string, isGlance?: boolean): Bytes | undefined
   range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]>
+  /** The key of the last row before `end`, or '' if there is none. If that row is corrupt, it returns `end`. */
+  lastBefore(replica: number, end: string): string
   /** The space that the replica's checkpointed rows take. */
   bytesOf?(replica: number): number
   /** Commits the rows and tombstones of the frozen `rows`, and `meta`, in one durable transaction. */
@@ -71,7 +74,6 @@ export interface BaseStaged extends Omit<StagedSnapshot, 'install'> {
 /** The generation of a replica that has never installed a snapshot. */
 export const firstGeneration = 1
 
-const headerCode = prefixes.header.charCodeAt(0)
 const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: null, value: emptyBytes })
 
 /**
@@ -87,6 +89,7 @@ class LayeredState implements ReplicaState {
   /** The memtable being checkpointed, or null. */
   private frozen: Memtable | null = null
   private longRows = new LongRows()
+  private readonly lastRows = new LastRows(end => this.base.lastBefore(this.replica, end))
   private readonly indexBudget: IndexBudget
   private keys: KeyIndex
   private lookupsUntilScan: number = scanStep.lookupsMin
@@ -136,8 +139,17 @@ class LayeredState implements ReplicaState {
     if (fresh !== undefined) return fresh ?? undefined
     const frozen = this.frozen?.get(key)
     if (frozen !== undefined) return frozen ?? undefined
-    if (this.record === null) return undefined
+    if (this.isBeyondBase(key)) return undefined
+    if (isHeaderRow(key) && this.keys.shapeOf(key) === shapes.missing) return undefined
     return (isGlance ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isGlance)
+  }
+
+  /**
+   * Whether the base is known to have no row in [from, to), or at `from`. While a checkpoint is being committed, this may
+   * describe the base before or after it. They differ only in the rows of the frozen layer, which hides both.
+   */
+  private isBeyondBase(from: string, to?: string): boolean {
+    return this.record === null || this.lastRows.isEmpty(from, to)
   }
 
   getReplaced(key: string): Bytes | undefined {
@@ -154,12 +166,12 @@ class LayeredState implements ReplicaState {
   /** Adds the next rows of the base to the key index. Rows that are only in a memtable were added when they were put. */
   private scanKeys(): void {
     const { keys } = this
-    const from = keys.scanFrom
     let rows = 0
     let bytes = 0
-    if (from !== null) {
-      let to = headersEnd
-      for (const [key, value] of this.base.range(this.replica, from, headersEnd)) {
+    // Databases without keys cost no step of their own.
+    for (let from = keys.scanFrom; from !== null && rows === 0; from = keys.scanFrom) {
+      let to = headersEndOf(from)
+      for (const [key, value] of this.base.range(this.replica, from, to)) {
         // A newer version in a memtable is already in the index.
         if (this.memtable.get(key) === undefined && this.frozen?.get(key) === undefined) keys.note(key, value)
         bytes += value.length
@@ -202,9 +214,14 @@ class LayeredState implements ReplicaState {
   }
 
   delete(key: string): void {
-    // A write-once row in this memtable is in no lower layer, so it needs no tombstone (RocksDB's SingleDelete).
-    if (isPutOnce(key) && this.memtable.retract(key)) return
-    this.write(key, null)
+    if (!(this.isOnlyInMemtable(key) && this.memtable.retract(key))) this.write(key, null)
+  }
+
+  /** A row that no lower layer has needs no tombstone. Header rows always get one, because the indexes must see the write. */
+  private isOnlyInMemtable(key: string): boolean {
+    // As in RocksDB's SingleDelete, a write-once row in this memtable is nowhere else.
+    if (isPutOnce(key)) return true
+    return !isHeaderRow(key) && this.frozen?.get(key) === undefined && this.isBeyondBase(key)
   }
 
   private write(key: string, value: Bytes | null): void {
@@ -215,12 +232,12 @@ class LayeredState implements ReplicaState {
     )
     this.memtable.set(key, value)
     this.longRows.note(key, value)
-    if (key.charCodeAt(0) === headerCode) this.keys.note(key, value)
+    if (isHeaderRow(key)) this.keys.note(key, value)
   }
 
   range(from: string, to: string): Iterable<readonly [string, Bytes]> {
     if (from >= to) return []
-    const base = this.record === null ? [] : this.base.range(this.replica, from, to)
+    const base = this.isBeyondBase(from, to) ? [] : this.base.range(this.replica, from, to)
     const above = [this.memtable, this.frozen].filter(layer => layer?.touches(from, to) === true)
     return above.length === 0 ? base : mergeLayers([...above.map(layer => layer!.range(from, to)), base])
   }
@@ -319,6 +336,7 @@ class LayeredState implements ReplicaState {
 
   private showRecord(expected: CheckpointMeta): void {
     this.record = this.base.record(this.replica)
+    this.lastRows.clear()
     assert(
       this.record?.index === expected.index && this.record.term === expected.term,
       `replica ${this.replica}: a new read shows the checkpoint at ${this.record?.index}, committed is ${expected.index}`,

@@ -1197,7 +1197,14 @@ export const mutations: readonly Mutation[] = [
     name: 'any-row-retracted',
     why: 'A row that is put and deleted between two checkpoints leaves no tombstone, so its checkpointed version reappears.',
     file: 'src/storage/state.ts',
-    find: 'isPutOnce(key) && ',
+    find: 'this.isOnlyInMemtable(key) && ',
+    replace: '',
+  },
+  {
+    name: 'last-rows-outlive-checkpoint',
+    why: 'Rows that a checkpoint has added after the last row of their namespace are taken for missing.',
+    file: 'src/storage/state.ts',
+    find: 'this.lastRows.clear()',
     replace: '',
   },
 ]

@@ -4,6 +4,7 @@
  */
 
 import type { Keyspace } from '../../src/keyspace/keyspace.ts'
+import { rowInDatabase } from '../../src/keyspace/rows/database-rows.ts'
 import { isPlainString, prefixes } from '../../src/keyspace/rows/rows.ts'
 import type { SessionStore } from '../../src/keyspace/session-store.ts'
 import type { SessionTable } from '../../src/keyspace/sessions.ts'
@@ -87,9 +88,12 @@ function watchKeyIndex(state: ReplicaState, look: Look, violated: (what: string)
     row === undefined ? 'missing' : isPlainString(row) ? 'plain' : 'other'
   const put = state.put.bind(state)
   state.put = (key, value) => {
-    if (key[0] === prefixes.header)
+    if (rowInDatabase(key)[0] === prefixes.header)
       look(() => {
-        const [indexed, stored] = [shapeOf(state.getReplaced!(key)), shapeOf(state.get(key))]
+        const indexed = shapeOf(state.getReplaced!(key))
+        // Unlike `get`, a range does not consult the index.
+        const [row] = state.range(key, `${key}\0`)
+        const stored = shapeOf(row?.[1])
         if (indexed !== stored)
           violated(`the key index calls ${key.slice(1)} ${indexed}, but it is ${stored}`)
       })

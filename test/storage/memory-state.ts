@@ -120,6 +120,10 @@ class MemoryBase implements StateBase {
     }
   }
 
+  lastBefore(replica: number, end: string): string {
+    return this.stateDisk.tables.get(replica)?.rows.nextLowerKey(end) ?? ''
+  }
+
   commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void> {
     return this.step(() => {
       this.needRoom()

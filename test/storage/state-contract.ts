@@ -176,6 +176,40 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(state.rowCount, 0)
     })
 
+    it('needs no tombstone for a row after the last checkpointed one of its namespace', async () => {
+      const state = store.open(1)
+      for (const row of ['f1', 'f3', 'g1']) state.put(row, fromUtf8('old'))
+      await state.checkpoint(meta(1))
+      const bytesLeftBy = (row: string) => {
+        const before = state.memtableBytes
+        state.put(row, fromUtf8('new'))
+        state.delete(row)
+        return state.memtableBytes - before
+      }
+      assert.deepEqual(['f4', 'e1', 'd\x01f1'].map(bytesLeftBy), [0, 0, 0])
+      assert.ok(bytesLeftBy('f3') > 0)
+      state.put('f5', fromUtf8('frozen'))
+      const checkpoint = state.checkpoint(meta(2))
+      assert.ok(bytesLeftBy('f5') > 0)
+      await checkpoint
+      assert.deepEqual(rowsOf(state), ['f1=old', 'g1=old'])
+    })
+
+    it('finds the keys of every database while it rebuilds its key index', async () => {
+      const header = encodeHeader({ type: 'string', revision: 1, expiresAtMs: 5, value: fromUtf8('v') })
+      const rows = ['d\x01k', 'd\x03k', 'd\x0fk', 'k'].flatMap(prefix =>
+        Array.from({ length: 100 }, (_, i) => prefix + i),
+      )
+      for (const row of rows) store.open(1).put(row, header)
+      await store.open(1).checkpoint(meta(1))
+      await reopen()
+      const state = store.open(1)
+      for (let i = 0; i < 200; i++) {
+        assert.equal(state.getReplaced!(`k-missing${i}`), undefined)
+        if (i % 10 === 0) assert.ok(rows.every(row => state.get(row) !== undefined))
+      }
+    })
+
     it('keeps exactly the checkpointed data across a restart', async () => {
       const state = store.open(1)
       state.put('kept', fromUtf8('1'))

@@ -26,9 +26,13 @@ type Step =
   | { readonly kind: 'reopen' }
   | { readonly kind: 'crash' }
 
+/** `d` starts the rows of another database, and `k` is a header row. Each has its own shortcuts. */
 const key = fc
-  .array(fc.constantFrom('\x00', 'a', 'b', '\x7f', '\x80', '\xff'), { minLength: 1, maxLength: 3 })
-  .map(chars => chars.join(''))
+  .tuple(
+    fc.constantFrom('', '', 'd', 'd\x01'),
+    fc.array(fc.constantFrom('\x00', 'a', 'k', '\x7f', '\x80', '\xff'), { minLength: 1, maxLength: 3 }),
+  )
+  .map(([prefix, chars]) => prefix + chars.join(''))
 const value = fc.string({ maxLength: 8 })
 
 export const steps = fc.array(
@@ -147,7 +151,7 @@ export async function followModel(driver: ModelDriver, run: readonly Step[]): Pr
         recover()
         break
     }
-    for (const probe of ['a', 'b', '\xff', 'ab', '\x00'])
+    for (const probe of ['a', 'k', '\xff', 'ak', '\x00', 'dk', 'd\x01a', 'd\x01k', ...rows.keys()])
       assert.equal(state.get(probe) === undefined ? undefined : toUtf8(state.get(probe)!), rows.get(probe))
   }
   assert.deepEqual(shown(state), sorted(rows))

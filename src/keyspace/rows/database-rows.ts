@@ -8,11 +8,13 @@
  * No row of database 0 starts with 'd', so keys of different databases cannot collide, whatever their bytes.
  */
 import type { Bytes } from '../../lib/bytes.ts'
-import type { RecordStore, RowStore } from './row-store.ts'
+import { getReplaced, type RecordStore, type RowStore } from './row-store.ts'
 import { prefixes, readCount, systemRows, writeCount } from './rows.ts'
 
 const databaseCode = prefixes.database.charCodeAt(0)
 export const databasePrefixLength = 2
+/** The highest database that the row format provides for. */
+export const databaseMax = 15
 
 /** Returns the prefix of a database's row keys, which is empty for database 0. */
 export function databasePrefix(database: number): string {
@@ -52,10 +54,12 @@ export function markDatabaseUsed(rows: RowStore, database: number): void {
 export class DatabaseRows implements RowStore {
   private readonly base: RowStore
   private readonly prefix: string
+  private lastKey = ''
+  private lastRow: string
 
   constructor(base: RowStore, database: number) {
     this.base = base
-    this.prefix = databasePrefix(database)
+    this.prefix = this.lastRow = databasePrefix(database)
   }
 
   /** Record logs belong to the shard. No command that runs in a database uses them. */
@@ -63,16 +67,29 @@ export class DatabaseRows implements RowStore {
     return this.base.records
   }
 
+  /** A write usually follows a read, and reusing the string reuses its cached hash. */
+  private rowOf(key: string): string {
+    if (key !== this.lastKey) {
+      this.lastKey = key
+      this.lastRow = this.prefix + key
+    }
+    return this.lastRow
+  }
+
   get(key: string, isGlance = false): Bytes | undefined {
-    return this.base.get(this.prefix + key, isGlance)
+    return this.base.get(this.rowOf(key), isGlance)
+  }
+
+  getReplaced(key: string): Bytes | undefined {
+    return getReplaced(this.base, this.rowOf(key))
   }
 
   put(key: string, value: Bytes): void {
-    this.base.put(this.prefix + key, value)
+    this.base.put(this.rowOf(key), value)
   }
 
   delete(key: string): void {
-    this.base.delete(this.prefix + key)
+    this.base.delete(this.rowOf(key))
   }
 
   *range(from: string, to: string, isDraining = false): Iterable<readonly [key: string, value: Bytes]> {
