@@ -129,8 +129,30 @@ type Defaulted = 'arity' | 'keys'
 export const read = (about: Description): Command => describe('read', about)
 export const write = (about: Description): Command => describe('write', about)
 
+/**
+ * Every command has every field, in this order. V8 then gives all of them one shape, and reading a field stays fast in code
+ * that handles many different commands. The type makes the list complete.
+ */
+// biome-ignore format: a list of names
+const blank: Record<keyof Command, undefined> = {
+  name: undefined, summary: undefined, usage: undefined, arity: undefined, keys: undefined,
+  access: undefined, events: undefined, run: undefined, destination: undefined, rights: undefined,
+  returns: undefined, names: undefined, redis: undefined, since: undefined, sinceOf: undefined,
+  frees: undefined, takes: undefined, freesOf: undefined, takesOf: undefined, isIdempotent: undefined,
+  touchesAnyKey: undefined, isReplyLong: undefined, isPacked: undefined, isInternal: undefined, isRouted: undefined,
+  mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
+  gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
+  prepare: undefined,
+}
+
 function describe(access: Command['access'], about: Description): Command {
-  return { access, keys: 'first', arity: arityOf(about.usage), events: about.name.toLowerCase(), ...about }
+  const defaults = {
+    access,
+    keys: 'first',
+    arity: arityOf(about.usage),
+    events: about.name.toLowerCase(),
+  } as const
+  return Object.assign({ ...blank } as object, defaults, about)
 }
 
 /** Brackets mark any number of optional arguments, and `A | B` counts as one argument. */

@@ -32,6 +32,9 @@ import {
 export type ValueType = Header['type']
 type HeaderOf<Type extends ValueType> = Extract<Header, { type: Type }>
 
+/** These decide which rows an entry deletes, so changing them needs a feature level. */
+const fewElements = { level: 4, countMax: 16, bytesMax: 16 * 1024, perEntryMax: 32 } as const
+
 /**
  * The keys of a shard and the clock that expires them. The data types in types/ build on this class.
  *
@@ -64,6 +67,8 @@ export class Keys {
   term = 0
   /** Number of collections created by the current entry. */
   private births = 0
+  /** The small collections that the current entry has tried to delete at once. */
+  private smallDeletions = 0
   private isEntry = false
   private entryRandom: Random | null = null
   private readRandom: Random | null = null
@@ -88,7 +93,7 @@ export class Keys {
   beginEntry(revision: number, logNowMs: number, term: number, level = 1): void {
     this.beginRead(revision, logNowMs, null)
     this.term = term
-    this.births = 0
+    this.births = this.smallDeletions = 0
     this.isEntry = true
     this.level = level
     this.limits = level >= largeLimitsLevel ? largeLimits : firstLimits
@@ -228,16 +233,35 @@ export class Keys {
     if (revision === this.revision) this.onKey(row, 'set', events)
   }
 
-  /** O(1) for a collection of any size: its elements become garbage. */
+  /** O(1) for a collection of any size: the elements of a large one become garbage. */
   remove(name: string, header: Header): void {
     this.unname(name, header)
-    if (header.type !== 'string') {
+    if (header.type !== 'string' && !this.deleteFewElements(header)) {
       const garbage = prefixes.garbage + header.generation
       // A list that is empty now may still have rows left by a trim. Mark its whole generation as garbage.
       if (header.type === 'stream' || sizeOf(header) > 0 || this.rows.get(garbage) !== undefined)
         this.rows.put(garbage, emptyRow)
     }
     writeCount(this.rows, systemRows.keys, this.count - 1)
+  }
+
+  /** Deletes the rows of a small hash or set, which costs less than sweeping them. Returns false if it leaves them. */
+  private deleteFewElements(header: Header): boolean {
+    const isFlat = header.type === 'set' || (header.type === 'hash' && header.expiringFields === 0)
+    const size = sizeOf(header)
+    if (this.level < fewElements.level || !isFlat || size === 0 || size > fewElements.countMax) return false
+    // Opening a range examines all rows that the entry has written, so deleting many keys would take quadratic time.
+    if (++this.smallDeletions > fewElements.perEntryMax) return false
+    const prefix = prefixes.field + header.generation
+    const found: string[] = []
+    let bytes = 0
+    for (const [row, { length }] of this.rows.range(prefix, endOf(prefix))) {
+      bytes += length
+      if (bytes > fewElements.bytesMax) return false
+      found.push(row)
+    }
+    for (const row of found) this.rows.delete(row)
+    return true
   }
 
   /** Stores a collection after elements were removed, or deletes it if it is empty. */

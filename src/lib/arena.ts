@@ -10,11 +10,17 @@ import { type Bytes, onHeapBytesMax } from './bytes.ts'
 export class Arena {
   private slab = nothing
   private left = 0
+  /** The first few small allocations get their own arrays, because many arenas serve only one command. */
+  private looseLeft = 8
 
   /** Returns zero-filled bytes that overlap no other allocation. */
   take(bytes: number): Bytes {
     if (bytes > ownBytes) return new Uint8Array(bytes)
     if (bytes >= this.left) {
+      if (bytes <= onHeapBytesMax && this.looseLeft > 0) {
+        this.looseLeft--
+        return new Uint8Array(bytes)
+      }
       this.slab = new ArrayBuffer(slabBytes)
       this.left = slabBytes
     }

@@ -1,13 +1,15 @@
-import { type Bytes, toName } from './bytes.ts'
+import { type Bytes, onHeapBytesMax, toName } from './bytes.ts'
 
 /** The input is truncated or not in the canonical form that ByteWriter produces. */
 export class Malformed extends Error {
   override readonly name = 'Malformed'
 }
 
+const scratch = new DataView(new ArrayBuffer(8))
+
 /**
  * A strict reader for the output of ByteWriter. Every value has exactly one encoding, so equal values have equal bytes.
- * Byte strings are returned as views of the input.
+ * Byte strings are returned as views of the input, or as copies if the input is so short that a view would cost more.
  */
 export class ByteReader {
   private readonly bytes: Bytes
@@ -46,8 +48,9 @@ export class ByteReader {
   }
 
   int64(): bigint {
-    const bytes = this.raw(8)
-    return new DataView(bytes.buffer, bytes.byteOffset, 8).getBigInt64(0)
+    this.skip(8)
+    for (let i = 0; i < 8; i++) scratch.setUint8(i, this.bytes[this.position - 8 + i]!)
+    return scratch.getBigInt64(0)
   }
 
   raw(length: number): Bytes {
@@ -55,6 +58,11 @@ export class ByteReader {
     if (from + length > this.bytes.length)
       throw new Malformed(`needs ${length} bytes at ${from}, has ${this.bytes.length - from}`)
     this.position = from + length
+    if (this.bytes.length <= onHeapBytesMax) {
+      const copy = new Uint8Array(length)
+      for (let i = 0; i < length; i++) copy[i] = this.bytes[from + i]!
+      return copy
+    }
     // Buffer's `subarray` is slower, and callers run faster when they see only one array type.
     if (this.buffer === null) {
       this.buffer = this.bytes.buffer

@@ -65,7 +65,12 @@ export function fromUtf8(text: string): Bytes {
 }
 
 export function equalBytes(a: Bytes, b: Bytes): boolean {
-  return a === b || (a.length === b.length && equals.call(a, b))
+  const { length } = a
+  if (a === b || length !== b.length) return a === b
+  // For short arrays, the native call costs more than the comparison.
+  if (length > onHeapBytesMax) return equals.call(a, b)
+  for (let i = 0; i < length; i++) if (a[i] !== b[i]) return false
+  return true
 }
 
 /** Quotes up to 64 bytes for an error message, escaping control characters. */
@@ -90,5 +95,24 @@ export function toName(bytes: Bytes, from = 0, to = bytes.length): string {
   }
   const name = latin1Of(bytes, from, to)
   if (length <= nameCharsMax) names[slot] = name
+  return name
+}
+
+const upperNames: string[] = new Array(256).fill('')
+const upper = (byte: number) => (byte >= 0x61 && byte <= 0x7a ? byte - 0x20 : byte)
+
+/** Like `toName`, with ASCII letters in upper case. Other bytes are unchanged, so no version of Unicode is involved. */
+export function toUpperName(bytes: Bytes): string {
+  const { length } = bytes
+  let slot = length
+  for (let i = 0; i < length; i++) slot = (slot * 31 + upper(bytes[i]!)) & 0xff
+  const known = upperNames[slot]!
+  let at = 0
+  while (at < length && known.charCodeAt(at) === upper(bytes[at]!)) at++
+  if (at === length && known.length === length) return known
+  const copy = new Uint8Array(length)
+  for (let i = 0; i < length; i++) copy[i] = upper(bytes[i]!)
+  const name = toLatin1(copy)
+  if (length <= nameCharsMax) upperNames[slot] = name
   return name
 }

@@ -47,7 +47,6 @@ export interface CApi {
   lua_getinfo(state: Pointer, what: Pointer, record: Pointer): number
 
   lua_checkstack(state: Pointer, slots: number): number
-  lua_gettop(state: Pointer): number
   lua_settop(state: Pointer, index: number): void
   lua_insert(state: Pointer, index: number): void
   lua_replace(state: Pointer, index: number): void

@@ -26,6 +26,12 @@ export class LuaError {
 /** Keys in Lua's registry. */
 export const registry = { nan: 1, globals: 2 } as const
 
+/**
+ * The layout of Lua's structures in the pinned build (vm.ts), in words. Reading the stack directly saves two calls into the
+ * module for each argument of a command.
+ */
+const layout = { stateTop: 2, stateBase: 3, value: 4, valueType: 2, stringLength: 3, string: 4 } as const
+
 const lengthPointer = scratch.start
 const debugRecord = scratch.start + 8
 const shortText = scratch.start + 128
@@ -74,7 +80,7 @@ export class Lua extends Vm {
   }
 
   get top(): number {
-    return this.c.lua_gettop(this.state)
+    return (this.word(this.state, layout.stateTop) - this.word(this.state, layout.stateBase)) >> 4
   }
 
   set top(index: number) {
@@ -93,7 +99,20 @@ export class Lua extends Vm {
   // --- Reading values -------------------------------------------------------------------------------------------------
 
   type(index: number): number {
-    return this.c.lua_type(this.state, index)
+    const value = this.valueAt(index)
+    return value === 0 ? this.c.lua_type(this.state, index) : this.word(value, layout.valueType)
+  }
+
+  /** Returns the address of a value, or 0 if the index is not a position on the stack. */
+  private valueAt(index: number): Pointer {
+    const base = this.word(this.state, layout.stateBase)
+    const top = this.word(this.state, layout.stateTop)
+    const value = index > 0 ? base + 4 * layout.value * (index - 1) : top + 4 * layout.value * index
+    return index > registryIndex && value >= base && value < top ? value : 0
+  }
+
+  private word(structure: Pointer, offset: number): number {
+    return this.words[(structure >>> 2) + offset] ?? fault()
   }
 
   typeName(index: number): string {
@@ -157,7 +176,13 @@ export class Lua extends Vm {
   }
 
   private locate(index: number): Pointer {
-    const from = this.c.luaL_checklstring(this.state, index, lengthPointer) >>> 0
+    const value = this.valueAt(index)
+    let from: Pointer
+    if (value !== 0 && this.word(value, layout.valueType) === luaTypes.string) {
+      const string = this.word(value, 0)
+      this.words[lengthPointer >> 2] = this.word(string, layout.stringLength)
+      from = string + 4 * layout.string
+    } else from = this.c.luaL_checklstring(this.state, index, lengthPointer) >>> 0
     if (from + this.length > this.bytes.length) fault()
     this.spend(costs.value)
     return from
@@ -190,7 +215,9 @@ export class Lua extends Vm {
 
   pushString(value: Bytes): void {
     const at = this.allocate(value.length)
-    this.bytes.set(value, at)
+    const { bytes } = this
+    if (value.length > onHeapBytesMax) bytes.set(value, at)
+    else for (let i = 0; i < value.length; i++) bytes[at + i] = value[i]!
     this.pushAllocated(at, value.length)
   }
 

@@ -280,6 +280,36 @@ describe('the sweep', () => {
     assert.equal(due(), limits.sessionIdleMs)
   })
 
+  it('has no work after a small hash or set is deleted, from feature level 4', () => {
+    const names = (count: number) => Array.from({ length: count }, (_, i) => `name${i}`)
+    const leavesGarbage = (level: number, ...words: [string, ...string[]]) => {
+      const shard = new Shard()
+      shard.call(...words)
+      const operations = [shard.operation('DEL', 'key')]
+      shard.apply(encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, level }))
+      const isLeft = shard.machine.nextExpiry() !== null
+      shard.sweep()
+      assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
+      return isLeft
+    }
+    assert.equal(leavesGarbage(4, 'SADD', 'key', ...names(16)), false)
+    assert.equal(leavesGarbage(4, 'HSET', 'key', ...names(32)), false)
+    assert.equal(leavesGarbage(4, 'SADD', 'key', ...names(17)), true)
+    assert.equal(leavesGarbage(4, 'HSET', 'key', 'a', '1', 'b', 'x'.repeat(20_000)), true)
+    assert.equal(leavesGarbage(4, 'HSET', 'key', 'expiring', '1', '60'), true)
+    assert.equal(leavesGarbage(3, 'SADD', 'key', 'a'), true)
+  })
+
+  it('is left all but the first 32 of the small sets that one entry deletes', () => {
+    const shard = new Shard()
+    shard.database = 1
+    const names = Array.from({ length: 40 }, (_, i) => `set${i}`)
+    for (const name of names) shard.call('SADD', name, 'member')
+    assert.equal(shard.call('DEL', ...names), 40)
+    // Each set has a member and a garbage row.
+    assert.equal(shard.sweep(), 2 * 8)
+  })
+
   it('removes about 1,000 rows at a time in expiry order, and leaves none behind', () => {
     const shard = new Shard()
     for (let i = 0; i < 1500; i++) shard.call('SET', `k${i}`, 'v', 'PX', `${1 + i}`)

@@ -187,14 +187,10 @@ function readEnvelope(reader: ByteReader): Envelope {
     operations[i] = { command, args }
   }
   const level = (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
-  const envelope = {
-    timestampMs,
-    session,
-    operations,
-    level,
-    isIndependent: (flags & flagIndependent) !== 0,
-  }
-  return database === 0 ? envelope : { ...envelope, database }
+  const isIndependent = (flags & flagIndependent) !== 0
+  return database === 0
+    ? { timestampMs, session, operations, level, isIndependent }
+    : { timestampMs, session, operations, level, isIndependent, database }
 }
 
 /** Reads the number of a database other than 0. Throws Malformed. */

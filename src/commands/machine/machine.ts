@@ -89,6 +89,8 @@ export class StateMachine {
   private markedIndex = 0
   private clockMs = 0
   private isInBatch = false
+  /** A database that is known to be marked as used in the rows, or 0. */
+  private usedDatabase = 0
   /** Cache for `nextExpiry`. Undefined after a write to one of `expiryCodes`. */
   private knownExpiry: number | null | undefined
   private readonly beforeCommit = (row: string, value: Bytes | null) => this.noteWrite(row, value)
@@ -121,6 +123,7 @@ export class StateMachine {
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
     this.raised = readCount(this.rows, systemRows.raised)
     this.knownExpiry = undefined
+    this.usedDatabase = 0
     this.keyspace.geoObjects.reload()
     this.participant.reload(this.revision)
     this.changes?.reset(this.revision)
@@ -329,7 +332,10 @@ export class StateMachine {
     const namespace = namespaceOfRow(row)
     const database = databaseOfRow(row)
     // No command writes this row, so it can bypass the overlay.
-    if (database !== 0) markDatabaseUsed(this.base, database)
+    if (database !== 0 && database !== this.usedDatabase) {
+      markDatabaseUsed(this.base, database)
+      this.usedDatabase = database
+    }
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
     this.participant.noteWrite(row, value)

@@ -10,13 +10,13 @@ import {
   partMax,
   previousId,
 } from '../../keyspace/redis-streams/ids.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, toLatin1, toUpperName } from '../../lib/bytes.ts'
 import { parseAmount, parseInt64 } from '../shared/integer.ts'
 import { rejectOptions } from '../shared/refusals.ts'
 
 /** Returns a keyword in upper case, or '' for a missing argument. */
 export function wordOf(arg: Bytes | undefined): string {
-  return arg === undefined ? '' : toLatin1(arg.subarray(0, 128)).toUpperCase()
+  return arg === undefined ? '' : toUpperName(arg.length > 128 ? arg.subarray(0, 128) : arg)
 }
 
 /** Returns an argument as an error message shows it. */

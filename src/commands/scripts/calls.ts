@@ -6,7 +6,7 @@
 import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import type { RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
-import { type Bytes, fromLatin1, toLatin1, toName } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../lib/bytes.ts'
 import { LimitExceeded } from '../../lua/budget.ts'
 import type { Command, Reply } from '../command.ts'
 import type { CommandTable } from '../machine/machine.ts'
@@ -167,12 +167,8 @@ export class ScriptCalls implements ScriptHost {
   }
 }
 
-/** Only ASCII letters are converted, so the result does not depend on the runtime's version of Unicode. */
 function nameOf(words: readonly Bytes[]): string {
-  const word = words[0]!
-  if (word.length > 32) return ''
-  for (let i = 0; i < word.length; i++) if (word[i]! >= 0x80) return ''
-  return toName(word).toUpperCase()
+  return words[0]!.length > 32 ? '' : toUpperName(words[0]!)
 }
 
 const isPublish = (name: string) => name === 'PUBLISH' || name === 'SPUBLISH'

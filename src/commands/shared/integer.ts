@@ -10,6 +10,8 @@ export const int64Max = 2n ** 63n - 1n
  * undefined.
  */
 export function parseInt64(bytes: Bytes): bigint | undefined {
+  const small = parseSmallInteger(bytes)
+  if (small !== undefined) return BigInt(small)
   if (bytes.length === 0 || bytes.length > 20) return undefined
   const text = toLatin1(bytes)
   if (!/^(0|-?[1-9][0-9]*)$/.test(text)) return undefined
@@ -26,8 +28,23 @@ export function parseAmount(text: Bytes): bigint {
 
 /** Like `parseInt64`, but returns undefined unless the number is a safe integer. */
 export function parseSafeInteger(bytes: Bytes): number | undefined {
+  const small = parseSmallInteger(bytes)
+  if (small !== undefined) return small
   const value = parseInt64(bytes)
   return value === undefined ? undefined : safe(value)
+}
+
+/** The fast path of the number parsers: a canonical integer of at most 15 digits, without a sign. */
+export function parseSmallInteger(bytes: Bytes): number | undefined {
+  const { length } = bytes
+  if (length === 0 || length > 15 || (length > 1 && bytes[0] === 0x30)) return undefined
+  let value = 0
+  for (let i = 0; i < length; i++) {
+    const digit = bytes[i]! - 0x30
+    if (digit < 0 || digit > 9) return undefined
+    value = 10 * value + digit
+  }
+  return value
 }
 
 function safe(value: bigint): number | undefined {

@@ -69,10 +69,9 @@ export class ReplyBudget {
   }
 
   /** Throws REPLY_TOO_LARGE. */
-  spend(...parts: readonly (Bytes | undefined)[]): void {
+  spend(first?: Bytes, second?: Bytes): void {
     // The approximate encoding overhead of an item.
-    this.bytes += 8
-    for (const part of parts) this.bytes += part?.length ?? 0
+    this.bytes += 8 + (first?.length ?? 0) + (second?.length ?? 0)
     if (this.bytes > limits.replyBytesMax)
       throw new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint: this.hint })
   }

@@ -1,4 +1,5 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { parseSmallInteger } from './integer.ts'
 import { rejectFloat } from './refusals.ts'
 
 /**
@@ -7,6 +8,8 @@ import { rejectFloat } from './refusals.ts'
  * that round-trip.
  */
 export function parseScore(text: Bytes): number | undefined {
+  const small = parseSmallInteger(text)
+  if (small !== undefined) return small
   const chars = toLatin1(text)
   if (/^[+-]?inf(inity)?$/i.test(chars))
     return chars.startsWith('-') ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY

@@ -153,7 +153,7 @@ export class Stream {
     assert(id > header.lastId, 'stream IDs increase')
     checkGrowth(header, 1)
     this.keys.rows.put(this.rowOf(id), pack(fields).bytes)
-    this.tree.insert({ score: 0, member: id })
+    this.tree.insert({ score: 0, member: id }, true)
     header.length++
     header.entriesAdded = Math.min(header.entriesAdded + 1, Number.MAX_SAFE_INTEGER)
     header.lastId = id

@@ -1,7 +1,7 @@
 import { assert } from '../../lib/assert.ts'
-import { toLatin1 } from '../../lib/bytes.ts'
+import { latin1Of, writeLatin1 } from '../../lib/bytes.ts'
 import type { RowStore } from './row-store.ts'
-import { numberKey, prefixes, readNumber, writeNumber } from './rows.ts'
+import { decodeScore, numberKey, prefixes, readNumber, writeNumber, writeScore } from './rows.ts'
 
 /**
  * The order of a sorted set: a counted B+ tree with one row per node. Leaves hold the entries, ordered by score and
@@ -58,7 +58,6 @@ export interface TreeRoot {
 
 interface Node {
   bytes: Uint8Array
-  view: DataView
   /**
    * True if `bytes` is a private copy that has not been flushed. Otherwise it belongs to the store and must not change.
    */
@@ -93,12 +92,12 @@ export class CountedTree {
     this.prefix = prefixes.node + header.generation
   }
 
-  /** The entry must not be in the tree. */
-  insert(entry: Entry): void {
+  /** The entry must not be in the tree. With `isHighest`, the caller promises that it sorts last, which saves the search. */
+  insert(entry: Entry, isHighest = false): void {
     const { header } = this
     if (header.root === 0) header.root = this.make(Uint8Array.of(0, 0, 0))
     const left = header.root
-    const right = this.insertUnder(left, entry, true)
+    const right = this.insertUnder(left, entry, true, isHighest)
     if (right === null) return
     const node = this.node(left)
     const root = this.make(Uint8Array.of(1, 0, 0))
@@ -174,17 +173,19 @@ export class CountedTree {
   }
 
   /** Returns the new right sibling if the node was split. `isLast` is true for the rightmost node of its level. */
-  private insertUnder(number: number, entry: Entry, isLast: boolean): Child | null {
+  private insertUnder(number: number, entry: Entry, isLast: boolean, isHighest: boolean): Child | null {
     const node = this.node(number)
     let isAppended: boolean
     if (isLeaf(node)) {
-      const { at, index } = entryFor(node, entry)
+      const { at, index } = isHighest
+        ? { at: node.bytes.length, index: countOf(node) }
+        : entryFor(node, entry)
       isAppended = index === countOf(node)
       splice(node, at, 0, entryBytes(entry), 1)
     } else {
-      const { at, index } = childFor(node, entry, true)
+      const { at, index } = isHighest ? lastChild(node) : childFor(node, entry, true)
       isAppended = index === countOf(node) - 1
-      const right = this.insertUnder(readNumber(node.bytes, at), entry, isLast && isAppended)
+      const right = this.insertUnder(readNumber(node.bytes, at), entry, isLast && isAppended, isHighest)
       addEntries(node, at, 1 - (right?.entries ?? 0))
       if (right === null) return null
       splice(node, keyEnd(node, at + childHeadBytes), 0, childBytes(right), 1)
@@ -211,7 +212,7 @@ export class CountedTree {
     rest.set(bytes.subarray(cut), headBytes)
     const number = this.make(rest)
     const right = this.node(number)
-    right.view.setUint16(1, count - kept)
+    writeUint16(rest, 1, count - kept)
     splice(node, cut, bytes.length - cut, nothing, kept - count)
     return { node: number, entries: entriesOf(right), bound: boundOf(right) }
   }
@@ -265,7 +266,7 @@ export class CountedTree {
 
   private make(bytes: Uint8Array): number {
     const number = this.header.nextNode++
-    this.nodes.set(number, { bytes, view: viewOf(bytes), isChanged: true })
+    this.nodes.set(number, { bytes, isChanged: true })
     return number
   }
 
@@ -279,7 +280,7 @@ export class CountedTree {
     if (node === undefined) {
       const bytes = this.rows.get(this.prefix + numberKey(number))
       assert(bytes !== undefined, () => `tree node ${number} is missing`)
-      node = { bytes, view: viewOf(bytes), isChanged: false }
+      node = { bytes, isChanged: false }
       this.nodes.set(number, node)
     }
     return node
@@ -288,19 +289,25 @@ export class CountedTree {
 
 const nothing = new Uint8Array(0)
 
-const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+const readUint16 = (bytes: Uint8Array, at: number) => (bytes[at]! << 8) | bytes[at + 1]!
+
+function writeUint16(bytes: Uint8Array, at: number, value: number): void {
+  bytes[at] = value >> 8
+  bytes[at + 1] = value
+}
+
 const isLeaf = (node: Node) => node.bytes[0] === 0
-const countOf = (node: Node) => node.view.getUint16(1)
+const countOf = (node: Node) => readUint16(node.bytes, 1)
 /** Returns the end offset of the key (score, length, member) at `at`. */
-const keyEnd = (node: Node, at: number) => at + keyHeadBytes + node.view.getUint16(at + 8)
+const keyEnd = (node: Node, at: number) => at + keyHeadBytes + readUint16(node.bytes, at + 8)
 
 /** Compares the key at `at` with a bound. The result is negative if the key sorts first. */
-function compareAt({ bytes, view }: Node, at: number, place: Place): number {
-  const score = view.getFloat64(at)
+function compareAt({ bytes }: Node, at: number, place: Place): number {
+  const score = decodeScore(bytes, at)
   if (score !== place.score) return score < place.score ? -1 : 1
   const { member } = place
   if (member === null) return -1
-  const length = view.getUint16(at + 8)
+  const length = readUint16(bytes, at + 8)
   const common = Math.min(length, member.length)
   for (let i = 0; i < common; i++) {
     const difference = bytes[at + keyHeadBytes + i]! - member.charCodeAt(i)
@@ -341,11 +348,17 @@ function childFor(
   return { at, index, before }
 }
 
-function entryAt({ bytes, view }: Node, at: number): Entry {
-  const memberAt = at + keyHeadBytes
+function lastChild(inner: Node): { readonly at: number; readonly index: number } {
+  const index = countOf(inner) - 1
+  let at = headBytes
+  for (let i = 0; i < index; i++) at = keyEnd(inner, at + childHeadBytes)
+  return { at, index }
+}
+
+function entryAt(node: Node, at: number): Entry {
   return {
-    score: view.getFloat64(at),
-    member: toLatin1(bytes.subarray(memberAt, memberAt + view.getUint16(at + 8))),
+    score: decodeScore(node.bytes, at),
+    member: latin1Of(node.bytes, at + keyHeadBytes, keyEnd(node, at)),
   }
 }
 
@@ -365,10 +378,9 @@ function entriesOf(node: Node): number {
 
 function entryBytes({ score, member }: Entry): Uint8Array {
   const bytes = new Uint8Array(keyHeadBytes + member.length)
-  const view = viewOf(bytes)
-  view.setFloat64(0, score)
-  view.setUint16(8, member.length)
-  for (let i = 0; i < member.length; i++) bytes[keyHeadBytes + i] = member.charCodeAt(i)
+  writeScore(bytes, 0, score)
+  writeUint16(bytes, 8, member.length)
+  writeLatin1(member, bytes, keyHeadBytes)
   return bytes
 }
 
@@ -394,9 +406,18 @@ function joined(...parts: readonly Uint8Array[]): Uint8Array {
 function splice(node: Node, at: number, removedBytes: number, inserted: Uint8Array, items: number): void {
   const { bytes } = node
   const count = countOf(node) + items
-  node.bytes = joined(bytes.subarray(0, at), inserted, bytes.subarray(at + removedBytes))
-  node.view = viewOf(node.bytes)
-  node.view.setUint16(1, count)
+  const end = at + removedBytes
+  node.bytes = new Uint8Array(bytes.length - removedBytes + inserted.length)
+  // Copying the whole node and moving its tail is cheaper than taking views of its parts.
+  if (removedBytes === 0) {
+    node.bytes.set(bytes)
+    if (end < bytes.length) node.bytes.copyWithin(at + inserted.length, end, bytes.length)
+  } else {
+    node.bytes.set(bytes.subarray(0, at))
+    node.bytes.set(bytes.subarray(end), at + inserted.length)
+  }
+  node.bytes.set(inserted, at)
+  writeUint16(node.bytes, 1, count)
   node.isChanged = true
 }
 
@@ -405,7 +426,6 @@ function addEntries(inner: Node, at: number, by: number): void {
   if (!inner.isChanged) {
     // Copy, because rows are never modified in place. `slice` would return a view for a Buffer.
     inner.bytes = new Uint8Array(inner.bytes)
-    inner.view = viewOf(inner.bytes)
     inner.isChanged = true
   }
   writeNumber(inner.bytes, at + 8, readNumber(inner.bytes, at + 8) + by)

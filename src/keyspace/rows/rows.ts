@@ -126,9 +126,15 @@ export const emptyRow: Bytes = new Uint8Array(0)
 
 /** A safe integer ≥ 0 as eight chars, big-endian. */
 export function numberKey(value: number): string {
-  assert(Number.isSafeInteger(value) && value >= 0, () => `${value} in a row key`)
+  // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
+  if (!(Number.isSafeInteger(value) && value >= 0)) throw new BrokenInvariant(`${value} in a row key`)
   const high = Math.floor(value / 2 ** 32)
-  return uint32Key(high) + uint32Key(value >>> 0)
+  const low = value >>> 0
+  // biome-ignore format: one line per half
+  return String.fromCharCode(
+    high >>> 24, (high >>> 16) & 0xff, (high >>> 8) & 0xff, high & 0xff,
+    low >>> 24, (low >>> 16) & 0xff, (low >>> 8) & 0xff, low & 0xff,
+  )
 }
 
 function uint32Key(value: number): string {
@@ -319,24 +325,33 @@ export function encodeHeader(header: Header, arena: Arena | null = null): Bytes 
       const { entries, nextPart, trimmed, groups, entriesAdded } = header
       writeLatin1(entries.generation.slice(generationBytes), bytes, at)
       const numbers = [entries.root, entries.nextNode, nextPart, header.length, trimmed, groups, entriesAdded]
-      for (const [i, number] of numbers.entries()) writeNumber(bytes, at + 8 + 8 * i, number)
-      writeLatin1(header.lastId + header.maxDeletedId, bytes, at + 64)
+      for (let i = 0; i < numbers.length; i++) writeNumber(bytes, at + 8 + 8 * i, numbers[i]!)
+      writeLatin1(header.maxDeletedId, bytes, writeLatin1(header.lastId, bytes, at + 64))
       return bytes
     }
   }
 }
 
-function decodeStream(common: CollectionHeader, bytes: Bytes, at: number): StreamHeader {
-  const number = (i: number) => readNumber(bytes, at + 8 * i)
+function decodeStream(
+  { revision, expiresAtMs, generation }: CollectionHeader,
+  bytes: Bytes,
+  at: number,
+): StreamHeader {
   return {
     type: 'stream',
-    ...common,
-    entries: { generation: common.generation + numberKey(number(0)), root: number(1), nextNode: number(2) },
-    nextPart: number(3),
-    length: number(4),
-    trimmed: number(5),
-    groups: number(6),
-    entriesAdded: number(7),
+    revision,
+    expiresAtMs,
+    generation,
+    entries: {
+      generation: latin1Of(bytes, at - generationBytes, at + 8),
+      root: readNumber(bytes, at + 8),
+      nextNode: readNumber(bytes, at + 16),
+    },
+    nextPart: readNumber(bytes, at + 24),
+    length: readNumber(bytes, at + 32),
+    trimmed: readNumber(bytes, at + 40),
+    groups: readNumber(bytes, at + 48),
+    entriesAdded: readNumber(bytes, at + 56),
     lastId: latin1Of(bytes, at + 64, at + 80),
     maxDeletedId: latin1Of(bytes, at + 80, at + 96),
   }
@@ -354,31 +369,35 @@ export function decodeHeader(bytes: Bytes, hasValue = true): Header {
   const type = bytes[0]
   if (type === typeBytes.string)
     return { type: 'string', revision, expiresAtMs, value: hasValue ? tailOf(bytes, start) : emptyRow }
-  let generation = ''
-  for (let i = 0; i < generationBytes; i++) generation += String.fromCharCode(bytes[start + i]!)
-  const common = { revision, expiresAtMs, generation }
   const at = start + generationBytes
+  const generation = latin1Of(bytes, start, at)
   const length = bytes.length - at
+  // The common fields are repeated, because spreading them would cost more than all the rest.
   if (type === typeBytes.hash && length === bodyBytes.hash)
     return {
       type: 'hash',
-      ...common,
+      revision,
+      expiresAtMs,
+      generation,
       fields: readUint32(bytes, at),
       expiringFields: readUint32(bytes, at + 4),
       fieldsDueMs: readNumber(bytes, at + 8),
     }
-  if (type === typeBytes.list && length === bodyBytes.list)
-    return { type: 'list', ...common, head: readNumber(bytes, at), tail: readNumber(bytes, at + 8) }
+  if (type === typeBytes.list && length === bodyBytes.list) {
+    const head = readNumber(bytes, at)
+    return { type: 'list', revision, expiresAtMs, generation, head, tail: readNumber(bytes, at + 8) }
+  }
   if (type === typeBytes.set && length === bodyBytes.set)
-    return { type: 'set', ...common, members: readUint32(bytes, at) }
-  if (type === typeBytes.stream && length === bodyBytes.stream) return decodeStream(common, bytes, at)
-  assert(
-    type === typeBytes.zset && length === bodyBytes.zset,
-    () => `header of type ${type} with ${bytes.length} bytes`,
-  )
+    return { type: 'set', revision, expiresAtMs, generation, members: readUint32(bytes, at) }
+  if (type === typeBytes.stream && length === bodyBytes.stream)
+    return decodeStream({ revision, expiresAtMs, generation }, bytes, at)
+  if (type !== typeBytes.zset || length !== bodyBytes.zset)
+    throw new BrokenInvariant(`header of type ${type} with ${bytes.length} bytes`)
   return {
     type: 'zset',
-    ...common,
+    revision,
+    expiresAtMs,
+    generation,
     members: readUint32(bytes, at),
     root: readNumber(bytes, at + 4),
     nextNode: readNumber(bytes, at + 12),
@@ -418,16 +437,27 @@ export function generationOf(index: number, birth: number): string {
 
 // --- Scores -----------------------------------------------------------------------------------------------------------
 
+/** A view of a small array would move it off V8's heap (lib/bytes.ts), so scores are converted here. */
+const scoreBytes = new Uint8Array(8)
+const scoreView = new DataView(scoreBytes.buffer)
+
+export function writeScore(bytes: Uint8Array, position: number, score: number): void {
+  scoreView.setFloat64(0, score)
+  for (let i = 0; i < 8; i++) bytes[position + i] = scoreBytes[i]!
+}
+
 /** `name` is the full name of a long member. */
 export function encodeScore(score: number, name: Bytes = emptyRow): Bytes {
   const bytes = new Uint8Array(8 + name.length)
-  new DataView(bytes.buffer).setFloat64(0, score)
+  writeScore(bytes, 0, score)
   bytes.set(name, 8)
   return bytes
 }
 
-export function decodeScore(bytes: Bytes): number {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length).getFloat64(0)
+export function decodeScore(bytes: Bytes, position = 0): number {
+  scoreView.setUint32(0, readUint32(bytes, position))
+  scoreView.setUint32(4, readUint32(bytes, position + 4))
+  return scoreView.getFloat64(0)
 }
 
 // --- Fields -----------------------------------------------------------------------------------------------------------
@@ -459,7 +489,7 @@ export function decodeField(bytes: Bytes): FieldRow {
   const expires = (bytes[0]! & flagExpires) !== 0
   const at = expires ? 9 : 1
   const expiresAtMs = expires ? readNumber(bytes, 1) : null
-  if ((bytes[0]! & flagNamed) === 0) return { value: bytes.subarray(at), expiresAtMs }
+  if ((bytes[0]! & flagNamed) === 0) return { value: tailOf(bytes, at), expiresAtMs }
   const end = at + 4 + readUint32(bytes, at)
   return { name: bytes.subarray(at + 4, end), value: bytes.subarray(end), expiresAtMs }
 }

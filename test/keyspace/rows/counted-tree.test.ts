@@ -192,6 +192,18 @@ describe('a counted tree', () => {
     assert.ok(bytes / fixture.nodes().length > 1_700, `${bytes} in ${fixture.nodes().length} nodes`)
   })
 
+  it('builds the same rows if it is told that each entry is the highest', () => {
+    const [searched, told] = [false, true].map(isHighest => {
+      const fixture = new Fixture()
+      fixture.change(tree => {
+        for (let i = 0; i < 2_000; i++)
+          tree.insert({ score: 0, member: `${i}`.padStart(100, '0') }, isHighest)
+      })
+      return fixture.nodes()
+    })
+    assert.deepEqual(told, searched)
+  })
+
   it('reads and writes a single root-to-leaf path for an entry', () => {
     const fixture = new Fixture()
     fixture.change(tree => {
