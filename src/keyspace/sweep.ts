@@ -75,11 +75,13 @@ export class Sweeper {
     let bytes = 0
     for (const row of due) {
       if (swept >= rowsMax || bytes > limits.sweepBytesMax || this.fences.isBusy) return swept
-      // An earlier step may have removed this row along with its key.
-      if (keys.rows.get(row) === undefined) continue
       const { dueMs, kind, name } = parseDueKey(row)
       // A prepared transaction will run again at its own time, at which the key may not have expired.
       if ((kind === 'key' || kind === 'fields') && keys.isLocked(name)) continue
+      const header = kind === 'key' || kind === 'fields' ? keys.load(name) : undefined
+      const isKeyDue = kind === 'key' && header?.expiresAtMs === dueMs
+      // An earlier step may have removed this row along with its key.
+      if (!isKeyDue && keys.rows.get(row) === undefined) continue
       if (kind === 'session') swept += this.sessions.sweep(name, dueMs, keys.logNowMs, rowsMax - swept)
       else if (kind === 'group') swept += this.groups.sweep(name, dueMs)
       else if (kind === 'thing') {
@@ -89,12 +91,10 @@ export class Sweeper {
         keys.absences.drop(name)
         swept++
       } else if (kind === 'fields') {
-        const header = keys.load(name)
         assert(header?.type === 'hash', 'a field expiry refers to a key that is not a hash')
         swept += this.hashes.sweep(name, header, rowsMax - swept)
       } else {
-        const header = keys.load(name)
-        assert(header?.expiresAtMs === dueMs, `due row at ${dueMs} does not match the expiry of its key`)
+        assert(header?.expiresAtMs === dueMs, 'a due row does not match the expiry of its key')
         if (header.type === 'string') bytes += header.value.length
         keys.remove(name, header)
         swept++

@@ -360,6 +360,8 @@ export class Host implements Loop {
     this.ready.sendFrames(isHeartbeat)
     this.journal.write()
     this.applier.run(dirty, replica => isTick && this.isTickOf(replica), this.checkpointer.holdsUpApply)
+    this.sweeps.noteForeground(this.applier.foregroundMs)
+    this.applier.foregroundMs = 0
     this.sweeps.collect()
     for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
     this.checkpointer.startNext(isHeartbeat, dirty)

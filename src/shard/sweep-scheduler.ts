@@ -4,6 +4,9 @@
  * A write that follows a sweep in the log must wait for it, so pacing the applier is not enough: the estimated time of all
  * sweeps in flight is limited too. The cost of a row varies with its size and type, so each shard starts small, and then
  * sizes every sweep by the time that its previous one took. The size travels in the entry, so all replicas use the same.
+ *
+ * Expired keys are already invisible, so sweeping is not urgent. The node rests between its sweeps, which leaves the processor
+ * and the disk to clients. Client writes shorten the rests, so sweeps keep up with any rate at which keys are created.
  */
 import { limits } from '../keyspace/limits.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -14,7 +17,13 @@ import type { Replica } from './replica.ts'
 /** Two budgets, so that one can be applied while the other is being committed. */
 const inFlightMsMax = 2 * backgroundMsPerTurn
 /** The time that one sweep should take. */
-const targetMs = backgroundMsPerTurn / 4
+const targetMs = backgroundMsPerTurn / 2
+/** The share of a node's time that sweeps take if it has no other work. */
+const idleShare = 1 / 6
+/** The time for sweeps that each millisecond of applying other entries earns. Removing a key can cost more than writing it. */
+const earnedPerMs = 3
+/** Limits both a burst after a quiet period, and the rest after a stall of the process during a sweep. */
+const owedMsMax = 2 * inFlightMsMax
 /** A sweep is never estimated lower, which limits how many are in flight. */
 const estimateMsMin = 0.25
 const rowsMin = 32
@@ -36,6 +45,10 @@ export class SweepScheduler {
   private readonly inFlight = new Map<Replica, Plan & { readonly proposedMs: number }>()
   /** Leaders whose last sweep was not full. They wait for a tick, or a steady trickle of expiries would cost a commit each. */
   private readonly resting = new Map<Replica, Plan>()
+  /** The time that sweeps have taken beyond their share, as of `paidMs`. Negative if some is left. */
+  private owedMs = 0
+  private paidMs = 0
+  private isWaking = false
 
   constructor(clock: Clock, loop: Pick<Loop, 'dirty' | 'wake'>) {
     this.clock = clock
@@ -66,28 +79,58 @@ export class SweepScheduler {
     for (const { proposedMs, estimateMs } of this.inFlight.values())
       if (nowMs - proposedMs < stalledMs) inFlightMs += estimateMs
     for (const [replica, plan] of this.ready) {
+      if (this.mustRest(nowMs)) return
       if (inFlightMs > 0 && (isBehind || inFlightMs + plan.estimateMs > inFlightMsMax)) return
       this.ready.delete(replica)
       if (!replica.proposeSweep(plan.rows)) continue
       this.inFlight.set(replica, { ...plan, proposedMs: nowMs })
       this.loop.dirty.add(replica)
       inFlightMs += plan.estimateMs
+      this.charge(replica, plan.estimateMs)
     }
+  }
+
+  /** Reports time that this node spent applying entries other than background work. */
+  noteForeground(elapsedMs: number): void {
+    this.pay(earnedPerMs * elapsedMs)
+  }
+
+  /** Every replica repeats a sweep. In turn, this node repeats about as many sweeps of other leaders. */
+  private charge({ configuration }: Replica, ms: number): void {
+    this.pay(-ms * configuration.members.length)
+  }
+
+  private pay(ms: number): void {
+    this.owedMs = Math.min(owedMsMax, Math.max(-owedMsMax, this.owedMs - ms))
+  }
+
+  private mustRest(nowMs: number): boolean {
+    this.pay(idleShare * (nowMs - this.paidMs))
+    this.paidMs = nowMs
+    if (this.owedMs <= 0) return false
+    if (!this.isWaking)
+      this.clock.after(Math.ceil(this.owedMs / idleShare), () => {
+        this.isWaking = false
+        this.loop.wake()
+      })
+    this.isWaking = true
+    return true
   }
 
   /** Plans the next sweep of each leader whose last one was applied or lost. */
   collect(): void {
     if (this.inFlight.size === 0) return
-    for (const [replica, { rows }] of this.inFlight) {
+    for (const [replica, plan] of this.inFlight) {
       if (replica.isLeader && replica.isSweeping) continue
       this.inFlight.delete(replica)
       if (!replica.isLeader) continue
       const { rows: swept, elapsedMs } = replica.lastSweep
+      this.charge(replica, elapsedMs - plan.estimateMs)
       const msPerRow = elapsedMs / Math.max(1, swept)
       const fitting = msPerRow > 0 ? Math.floor(targetMs / msPerRow) : limits.sweepRowsMax
       const next = Math.max(rowsMin, Math.min(fitting, 4 * swept, limits.sweepRowsMax))
       const estimateMs = Math.max(estimateMsMin, next * msPerRow)
-      const queue = swept < rows ? this.resting : this.ready
+      const queue = swept < plan.rows ? this.resting : this.ready
       queue.set(replica, { rows: next, estimateMs })
       if (this.ready.size > 0) this.loop.wake()
     }
