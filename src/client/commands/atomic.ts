@@ -1,13 +1,7 @@
 /** `client.atomic`: applies commands and appends on any keys and streams, all or none. */
-import {
-  type AtomicResponse,
-  ClusterNodeClient,
-  Read,
-  type Operation as WireOperation,
-} from '../../gen/clusterpb/cluster.ts'
+import { type AtomicResponse, Read, type Operation as WireOperation } from '../../gen/clusterpb/cluster.ts'
 import { carriedBy } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
-import { inBandFailure } from '../core/failure.ts'
 import { type Input, toBytes } from '../core/input.ts'
 import { askOnce, type Deadline } from '../core/pending-call.ts'
 import { partitionKey } from '../streams/partitions.ts'
@@ -32,6 +26,7 @@ export interface AtomicResult<Data> {
 }
 
 const name = 'ATOMIC'
+const noBytes = Buffer.alloc(0)
 
 /** Rejects with CallError CONDITION_NOT_MET if a condition, such as NX of SET, is not met. */
 export async function atomic<Data>(
@@ -48,24 +43,26 @@ export async function atomic<Data>(
 export function sendAtomic(
   engine: Engine,
   operations: readonly (AtomicCommand | AtomicAppend)[],
-  deadline: Deadline,
+  { timeoutMs, signal }: Deadline,
 ): Promise<AtomicResponse> {
   const wire = operations.map(wireOperation)
-  const [first] = wire
-  if (first === undefined) throw new TypeError(`${name}: at least one operation is required`)
+  if (wire.length === 0) throw new TypeError(`${name}: at least one operation is required`)
   const bytes = wire.reduce((sum, each) => sum + each.bytes, 0)
-  const facts = { name, key: first.key, bytes, ...deadline }
-  return askOnce(engine, facts, number => async (link, timeoutMs, signal) => {
+  // The leader of the lowest shard has the fewest steps to forward.
+  const { map } = engine.nodes
+  const lowest = wire.reduce((found, each) => (map.placeOf(each.key) < map.placeOf(found.key) ? each : found))
+  const { database } = engine
+  const facts = { name, key: database ?? lowest.key, bytes, timeoutMs, signal }
+  return askOnce(engine, facts, number => {
+    const { session, sequence, ackedBelow } = carriedBy(number)
     const request = {
       operations: wire.map(({ operation }) => operation),
-      database: engine.database,
-      ...carriedBy(number),
+      database,
+      session,
+      sequence,
+      ackedBelow,
     }
-    const attempt = await link.call(ClusterNodeClient, node => node.atomic, request, timeoutMs, signal)
-    // An error in one operation fails all of them.
-    const failed =
-      attempt.ok && attempt.response.responses.find(({ error, code }) => error !== '' || code !== '')
-    return failed ? { ok: false, failure: inBandFailure(failed) } : attempt
+    return (link, attemptMs, aborted) => link.sendAtomic(request, attemptMs, aborted)
   })
 }
 
@@ -91,19 +88,20 @@ function wireOperation(given: AtomicCommand | AtomicAppend, place: number): Plac
   }
   const [command, ...rest] = given
   if (typeof command !== 'string') throw new TypeError(`${where} must start with a command name`)
-  const [keyBytes = Buffer.alloc(0), ...args] = rest.map((each, i) =>
-    toBytes(each, `${where}: argument ${i + 1}`),
-  )
+  const [keyBytes = noBytes, ...args] = rest.map((each, i) => toBytes(each, `${where}: argument ${i + 1}`))
   const value = {
-    ...{ command: command.toUpperCase(), key: '', keyBytes, args, id: 0n, session: Buffer.alloc(0) },
-    ...{
-      sequence: 0n,
-      ackedBelow: 0n,
-      read: Read.LINEARIZABLE,
-      noForward: false,
-      hops: 0,
-      transfer: undefined,
-    },
+    command: command.toUpperCase(),
+    key: '',
+    keyBytes,
+    args,
+    id: 0n,
+    session: noBytes,
+    sequence: 0n,
+    ackedBelow: 0n,
+    read: Read.LINEARIZABLE,
+    noForward: false,
+    hops: 0,
+    transfer: undefined,
   }
   return {
     key: keyBytes,

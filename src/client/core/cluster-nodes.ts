@@ -89,8 +89,8 @@ export class ClusterNodes {
    * Selects a node for a standalone request: the key's leader, or else any healthy node, avoiding `not` if possible.
    * Returns null if the selected node cannot be reached.
    */
-  async nodeFor(key: Buffer | null, not: string | null): Promise<NodeLink | null> {
-    const leader = key === null ? null : this.map.leaderOf(this.map.placeOf(key))
+  async nodeFor(key: Buffer | number | null, not: string | null): Promise<NodeLink | null> {
+    const leader = key === null ? null : this.map.leaderOf(this.placeOf(key))
     const isHealthy = leader !== null && leader !== not && !this.link(leader).isSuspect
     const link = this.link(isHealthy ? leader : this.anyNode({ address: not, tries: not === null ? 0 : 1 }))
     if (await link.ready()) return link
@@ -100,9 +100,14 @@ export class ClusterNodes {
   }
 
   /** Records that `address` did not respond as the key's leader would. */
-  doubt(key: Buffer | null, address: string): void {
-    if (key !== null) this.map.forget(this.map.placeOf(key), address)
+  doubt(key: Buffer | number | null, address: string): void {
+    if (key !== null) this.map.forget(this.placeOf(key), address)
     this.refreshSoon()
+  }
+
+  /** A number stands for any key of that database. */
+  private placeOf(key: Buffer | number): number {
+    return typeof key === 'number' ? this.map.placeOfDatabase(key) : this.map.placeOf(key)
   }
 
   /** Selects a node other than that of the last attempt, preferably a healthy one. */

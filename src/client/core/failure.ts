@@ -59,15 +59,19 @@ export function inBandFailure({ code, error, leader }: CommandResponse): Failure
 /** The status that Proglog returns for an offset out of range. It is not a standard gRPC status. */
 const plainLogOutOfRange: number = 404
 
+const unsupported = 'does not support this call: it is not a Roundhouse node, or it runs another version'
+
+/** True if the node does not know the gRPC method, so it did nothing. */
+export function isUnsupported({ code, text }: Failure): boolean {
+  return code === 'INVALID_ARGUMENT' && text.endsWith(unsupported)
+}
+
 export function statusFailure(error: ServiceError, address: string): Failure {
   const info = errorInfoOf(error.metadata)
   if (info !== null) return rejection(info.reason, error.details, info.leader)
   switch (error.code) {
     case status.UNIMPLEMENTED:
-      return final(
-        'INVALID_ARGUMENT',
-        `${address} does not support this call: it is not a Roundhouse node, or it runs another version`,
-      )
+      return final('INVALID_ARGUMENT', `${address} ${unsupported}`)
     case status.RESOURCE_EXHAUSTED:
       return final('TOO_LARGE', error.details)
     case status.OUT_OF_RANGE:

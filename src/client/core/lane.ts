@@ -1,21 +1,22 @@
 /**
- * A lane is one StreamCommand call to a node: many commands in flight on one HTTP/2 stream, with responses in request
+ * A lane is one streaming call to a node: many commands in flight on one HTTP/2 stream, with responses in request
  * order. A command costs a fifth of a unary call on both sides, but each response waits for the earlier ones. Lanes
  * therefore carry only commands that the node does not forward, and a lane that stops responding is retired.
  */
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js'
 import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { Fifo } from '../../lib/fifo.ts'
-import { type Attempt, brokenOff, type Failure, inBandFailure, statusFailure } from './failure.ts'
+import { type Attempt, brokenOff, type Failure, statusFailure } from './failure.ts'
 
-export type Listener = (attempt: Attempt<CommandResponse>) => void
+export type Listener<Response = CommandResponse> = (attempt: Attempt<Response>) => void
 
-export class Lane {
-  private readonly stream: ClientDuplexStream<CommandRequest, CommandResponse>
+export class Lane<Request = CommandRequest, Response = CommandResponse> {
+  private readonly stream: ClientDuplexStream<Request, Response>
   private readonly address: string
+  private readonly failureIn: (response: Response) => Failure | null
   private readonly onEnd: () => void
   /** In the order of the requests. */
-  private readonly waiting = new Fifo<Listener>()
+  private readonly waiting = new Fifo<Listener<Response>>()
   private isOver = false
   isRetired = false
   /** The time of the last response, from `performance.now()`. */
@@ -25,14 +26,16 @@ export class Lane {
 
   /** `onEnd` is called when the lane stops accepting calls. */
   constructor(
-    stream: ClientDuplexStream<CommandRequest, CommandResponse>,
+    stream: ClientDuplexStream<Request, Response>,
     address: string,
+    failureIn: (response: Response) => Failure | null,
     onEnd: () => void,
   ) {
     this.stream = stream
     this.address = address
+    this.failureIn = failureIn
     this.onEnd = onEnd
-    stream.on('data', (response: CommandResponse) => this.onResponse(response))
+    stream.on('data', (response: Response) => this.onResponse(response))
     stream.on('error', (error: ServiceError) => this.end(statusFailure(error, address)))
     stream.on('end', () => this.end(brokenOff(address, 'the node ended the stream')))
   }
@@ -42,7 +45,7 @@ export class Lane {
   }
 
   /** `settle` is called once, and not before `send` returns. */
-  send(request: CommandRequest, settle: Listener): void {
+  send(request: Request, settle: Listener<Response>): void {
     this.waiting.push(settle)
     this.stream.write(request)
   }
@@ -64,11 +67,10 @@ export class Lane {
     this.end(brokenOff(this.address, 'the client closed the stream'))
   }
 
-  private onResponse(response: CommandResponse): void {
+  private onResponse(response: Response): void {
     this.lastContactMs = performance.now()
-    this.waiting.shift()?.(
-      response.code === '' ? { ok: true, response } : { ok: false, failure: inBandFailure(response) },
-    )
+    const failure = this.failureIn(response)
+    this.waiting.shift()?.(failure === null ? { ok: true, response } : { ok: false, failure })
     if (this.isRetired && this.inFlight === 0) this.cancel()
   }
 

@@ -7,7 +7,14 @@
  * suspended laptop may have dropped it, and TCP takes minutes to notice.
  */
 import { type ClientReadableStream, Metadata } from '@grpc/grpc-js'
-import { ClusterNodeClient, type CommandRequest, type CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import {
+  type AtomicRequest,
+  type AtomicResponse,
+  ClusterNodeClient,
+  type CommandRequest,
+  type CommandResponse,
+} from '../../gen/clusterpb/cluster.ts'
+import { AtomicLanes, failureIn } from './atomic-lanes.ts'
 import { type Attempt, brokenOff, inBandFailure, statusFailure } from './failure.ts'
 import { Lane, type Listener } from './lane.ts'
 import type { Security } from './tls.ts'
@@ -32,6 +39,9 @@ export interface LinkOptions {
   readonly retry: { readonly attemptMs: number }
 }
 
+const commandFailureIn = (response: CommandResponse) =>
+  response.code === '' ? null : inBandFailure(response)
+
 export class NodeLink {
   readonly address: string
   private readonly options: LinkOptions
@@ -41,6 +51,7 @@ export class NodeLink {
   private ordered: (Lane | null)[] = []
   private reads: (Lane | null)[] = []
   private readonly lanes = new Set<Lane>()
+  private readonly atomicLanes: AtomicLanes
   private nextRead = 0
   private suspectMs = suspectMs.min
   /** The time of the last response or successful connect, from `performance.now()`. */
@@ -53,6 +64,7 @@ export class NodeLink {
     this.address = address
     this.options = options
     this.wire = this.dial()
+    this.atomicLanes = new AtomicLanes(address)
   }
 
   get isReady(): boolean {
@@ -124,6 +136,18 @@ export class NodeLink {
       : attempt
   }
 
+  async sendAtomic(
+    request: AtomicRequest,
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<Attempt<AtomicResponse>> {
+    const streamed = await this.atomicLanes.send(this.wire, request, timeoutMs, signal)
+    if (streamed !== null) return streamed
+    const attempt = await this.call(ClusterNodeClient, node => node.atomic, request, timeoutMs, signal)
+    const failure = attempt.ok ? failureIn(attempt.response) : null
+    return failure === null ? attempt : { ok: false, failure }
+  }
+
   /** Resolves when the call ends, or immediately when it is aborted. */
   call<Service, Request, Response>(
     service: Stub<Service>,
@@ -175,6 +199,7 @@ export class NodeLink {
   close(): void {
     for (const lane of [...this.lanes]) lane.close()
     this.lanes.clear()
+    this.atomicLanes.close()
     for (const wire of [this.wire, ...this.followed]) wire.close()
   }
 
@@ -188,6 +213,7 @@ export class NodeLink {
     this.wire = this.dial()
     this.followed = []
     for (const lane of [...this.ordered, ...this.reads]) lane?.retire()
+    this.atomicLanes.retire()
     this.ordered = []
     this.reads = []
     for (const each of [wire!, ...others]) each.leave()
@@ -207,7 +233,12 @@ export class NodeLink {
 
   private openLane(onEnd: (lane: Lane) => void): Lane {
     const { wire } = this
-    const lane: Lane = new Lane(wire.stub(ClusterNodeClient).streamCommand(), this.address, () => onEnd(lane))
+    const lane: Lane = new Lane(
+      wire.stub(ClusterNodeClient).streamCommand(),
+      this.address,
+      commandFailureIn,
+      () => onEnd(lane),
+    )
     wire.openCalls++
     this.lanes.add(lane)
     lane.onGone = () => {

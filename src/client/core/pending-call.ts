@@ -19,8 +19,8 @@ type Send<Response> = (link: NodeLink, timeoutMs: number, signal: AbortSignal) =
 export interface PendingCall<Response> {
   /** The name in errors, in uppercase. It may be empty. */
   readonly name: string
-  /** The key whose leader is tried first, or null for any node. */
-  readonly key: Buffer | null
+  /** The key, or the number of the database, whose leader is tried first. Null for any node. */
+  readonly key: Buffer | number | null
   readonly access: 'read' | 'write'
   readonly isRepeatable: boolean
   /** How long to wait for a node before trying another one. The default is the client's setting. */
@@ -86,7 +86,7 @@ export interface Deadline {
 }
 
 export interface AskFacts extends Deadline, Pick<PendingCall<unknown>, 'name' | 'access' | 'attemptMs'> {
-  readonly key?: Buffer | null
+  readonly key?: Buffer | number | null
   /** For a write: true if it is idempotent. */
   readonly isRepeatable?: boolean
   readonly bytes?: number

@@ -84,7 +84,11 @@ export interface AtomicRequest {
   session: Buffer;
   sequence: bigint;
   ackedBelow: bigint;
-  database?: number | undefined;
+  database?:
+    | number
+    | undefined;
+  /** Shortens the deadline of the call for this transaction. */
+  timeoutMs?: number | undefined;
 }
 
 export interface Operation {
@@ -596,7 +600,14 @@ export const Transfer: MessageFns<Transfer> = {
 };
 
 function createBaseAtomicRequest(): AtomicRequest {
-  return { operations: [], session: Buffer.alloc(0), sequence: 0n, ackedBelow: 0n, database: undefined };
+  return {
+    operations: [],
+    session: Buffer.alloc(0),
+    sequence: 0n,
+    ackedBelow: 0n,
+    database: undefined,
+    timeoutMs: undefined,
+  };
 }
 
 export const AtomicRequest: MessageFns<AtomicRequest> = {
@@ -621,6 +632,9 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
     }
     if (message.database !== undefined) {
       writer.uint32(208).uint32(message.database);
+    }
+    if (message.timeoutMs !== undefined) {
+      writer.uint32(216).uint32(message.timeoutMs);
     }
     return writer;
   },
@@ -678,6 +692,14 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
             message.database = reader.uint32();
             continue;
           }
+          case 27: {
+            if (tag !== 216) {
+              break;
+            }
+
+            message.timeoutMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -702,6 +724,7 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
       ? BigInt(object.ackedBelow)
       : 0n;
     message.database = object.database ?? undefined;
+    message.timeoutMs = object.timeoutMs ?? undefined;
     return message;
   },
 };
@@ -2025,6 +2048,19 @@ export const ClusterNodeService = {
     responseSerialize: (value: AtomicResponse): Buffer => Buffer.from(AtomicResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): AtomicResponse => AtomicResponse.decode(value),
   },
+  /**
+   * Like Atomic, for many transactions on one call. They run concurrently, in any order, and responses arrive in request
+   * order. A transaction that fails has one item in `responses`, with the error in band.
+   */
+  streamAtomic: {
+    path: "/clusterpb.ClusterNode/StreamAtomic" as const,
+    requestStream: true as const,
+    responseStream: true as const,
+    requestSerialize: (value: AtomicRequest): Buffer => Buffer.from(AtomicRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AtomicRequest => AtomicRequest.decode(value),
+    responseSerialize: (value: AtomicResponse): Buffer => Buffer.from(AtomicResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AtomicResponse => AtomicResponse.decode(value),
+  },
 } as const;
 
 export interface ClusterNodeServer extends UntypedServiceImplementation {
@@ -2043,6 +2079,11 @@ export interface ClusterNodeServer extends UntypedServiceImplementation {
    * keys and stream names must share a hash tag.
    */
   atomic: handleUnaryCall<AtomicRequest, AtomicResponse>;
+  /**
+   * Like Atomic, for many transactions on one call. They run concurrently, in any order, and responses arrive in request
+   * order. A transaction that fails has one item in `responses`, with the error in band.
+   */
+  streamAtomic: handleBidiStreamingCall<AtomicRequest, AtomicResponse>;
 }
 
 export interface ClusterNodeClient extends Client {
@@ -2108,6 +2149,13 @@ export interface ClusterNodeClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: AtomicResponse) => void,
   ): ClientUnaryCall;
+  /**
+   * Like Atomic, for many transactions on one call. They run concurrently, in any order, and responses arrive in request
+   * order. A transaction that fails has one item in `responses`, with the error in band.
+   */
+  streamAtomic(): ClientDuplexStream<AtomicRequest, AtomicResponse>;
+  streamAtomic(options: Partial<CallOptions>): ClientDuplexStream<AtomicRequest, AtomicResponse>;
+  streamAtomic(metadata: Metadata, options?: Partial<CallOptions>): ClientDuplexStream<AtomicRequest, AtomicResponse>;
 }
 
 export const ClusterNodeClient = makeGenericClientConstructor(

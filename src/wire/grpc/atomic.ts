@@ -36,13 +36,21 @@ export async function readAtomic(
   const operations: Operation[] = []
   for (const { operation } of request.operations) {
     if (operation?.$case === 'command') {
-      const { command, args, session, read, forward, hops, ...own } = readRequest(operation.value, isKeyed)
+      const {
+        command,
+        args,
+        session,
+        read,
+        forward,
+        hops,
+        database: own,
+      } = readRequest(operation.value, isKeyed)
       if (
         session !== null ||
         read !== 'linearizable' ||
         !forward ||
         hops > 0 ||
-        (own.database ?? database) !== database
+        (own ?? database) !== database
       )
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `${command} with its own session, database, read, no_forward or hops in an atomic entry`,
@@ -72,7 +80,7 @@ function appendOf({ stream, partition, records }: WireAppend, service: Service):
 }
 
 export function writeAtomic(result: CallResult): Buffer {
-  const { reply, revision } = result
-  const responses = repliesOf(reply).map(each => writeResponse({ ...result, reply: each }, 0n))
+  const { reply, revision, lagMs } = result
+  const responses = repliesOf(reply).map(each => writeResponse({ reply: each, revision, lagMs }, 0n))
   return encodeMessage(AtomicResponse, { responses, revision: BigInt(revision) })
 }

@@ -11,6 +11,7 @@ import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
 import {
   AtomicRequest,
+  AtomicResponse,
   ClusterNodeService,
   type CommandRequest,
   CommandResponse,
@@ -39,12 +40,13 @@ import type { Call as GrpcCall, Handlers } from './call.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
 import { grpcLimits } from './limits.ts'
 import { type Arrived, fail, rawMethod, respond, timeLeftMs } from './method.ts'
-import { OrderedWindow } from './ordered-window.ts'
+import { OrderedWindow, type Sized } from './ordered-window.ts'
 
 export const clusterNodeMethods = {
   heartbeat: rawMethod(ClusterNodeService.heartbeat, HeartbeatRequest),
   runCommand: rawMethod(ClusterNodeService.runCommand, decodeRequest),
   atomic: rawMethod(ClusterNodeService.atomic, AtomicRequest),
+  streamAtomic: rawMethod(ClusterNodeService.streamAtomic, AtomicRequest),
   // A snapshot chunk counts toward the window before it is read, so a few large ones fill the window.
   streamCommand: rawMethod(ClusterNodeService.streamCommand, decodeRequest, it => it.transfer?.length ?? 0),
 }
@@ -56,7 +58,7 @@ type CommandStream = GrpcCall<Arrived<CommandRequest>>
 
 export class ClusterNodeHandlers {
   private readonly options: ProtocolOptions
-  private readonly streams = new Set<OrderedWindow<Arrived<CommandRequest>>>()
+  private readonly streams = new Set<Pick<OrderedWindow<Sized>, 'finish'>>()
 
   constructor(options: ProtocolOptions) {
     this.options = options
@@ -67,6 +69,7 @@ export class ClusterNodeHandlers {
       heartbeat: (call, callback) => this.heartbeat(call, callback),
       runCommand: (call, callback) => this.runCommand(arrivalOf(call), callback),
       atomic: (call, callback) => this.atomic(call, callback),
+      streamAtomic: stream => this.streamAtomic(stream),
       streamCommand: stream => this.streamCommand(stream),
     }
   }
@@ -141,22 +144,49 @@ export class ClusterNodeHandlers {
   }
 
   private atomic(grpcCall: Unary<AtomicRequest>, callback: Respond): void {
-    const { onUnexpected, isKeyed } = this.options
-    const { service } = grpcCall.principal
+    const { onUnexpected } = this.options
     const { message, error } = grpcCall.request
     const memory = grpcCall.memory
     if (message === null) {
       fail(callback, memory, error, onUnexpected)
       return
     }
-    const timeoutMs = this.timeoutMs(grpcCall.deadlineMs)
-    const run = () =>
-      respond(callback, memory, onUnexpected, async () => {
-        const requested = await readAtomic(message, service, isKeyed)
-        const call = { ...requested, read: 'linearizable', forward: true, hops: 0, shard: null } as const
-        return writeAtomic(await service.execute({ ...call, timeoutMs }))
-      })
-    memory.admit(timeoutMs, run, rejection => fail(callback, memory, rejection, onUnexpected))
+    const run = () => respond(callback, memory, onUnexpected, () => this.runAtomic(message, grpcCall))
+    memory.admit(this.timeoutMs(grpcCall.deadlineMs), run, rejection =>
+      fail(callback, memory, rejection, onUnexpected),
+    )
+  }
+
+  private streamAtomic(stream: Unary<AtomicRequest>): void {
+    const inBand = (error: unknown) =>
+      encodeMessage(AtomicResponse, { responses: [this.errorResponse(0n, error)], revision: 0n })
+    const window = new OrderedWindow(stream, windowLimits, stream.memory, ({ message, error }) =>
+      message === null ? inBand(error) : this.runAtomic(message, stream).catch(inBand),
+    )
+    this.streams.add(window)
+    stream.once('cancelled', () => window.abandon())
+    stream.once('close', () => this.streams.delete(window))
+  }
+
+  private async runAtomic(
+    message: AtomicRequest,
+    { principal, deadlineMs }: Unary<AtomicRequest>,
+  ): Promise<Buffer> {
+    const { service } = principal
+    const timeoutMs = Math.min(this.timeoutMs(deadlineMs), message.timeoutMs || Number.POSITIVE_INFINITY)
+    const { command, args, database, session } = await readAtomic(message, service, this.options.isKeyed)
+    const call: Call = {
+      command,
+      args,
+      database,
+      session,
+      read: 'linearizable',
+      forward: true,
+      hops: 0,
+      shard: null,
+      timeoutMs,
+    }
+    return writeAtomic(await service.execute(call))
   }
 
   private streamCommand(stream: CommandStream): void {
@@ -231,12 +261,13 @@ export class ClusterNodeHandlers {
   }
 
   private inBand(id: bigint, error: unknown): Buffer {
+    return encodeMessage(CommandResponse, this.errorResponse(id, error))
+  }
+
+  private errorResponse(id: bigint, error: unknown): CommandResponse {
     if (!isExpected(error)) this.options.onUnexpected(error)
     const { text, code, leader } = factsOf(error)
-    return encodeMessage(
-      CommandResponse,
-      writeErrorResponse(id, text, code === '' ? 'INTERNAL' : code, leader),
-    )
+    return writeErrorResponse(id, text, code === '' ? 'INTERNAL' : code, leader)
   }
 
   private timeoutMs(deadlineMs: number): number {
