@@ -67,11 +67,16 @@ export interface Session {
 }
 
 /** Builds an internal call with default options. */
-export function plainCall(command: string, args: readonly Bytes[], timeoutMs: number): Call {
+export function plainCall(
+  command: string,
+  args: readonly Bytes[],
+  timeoutMs: number,
+  session: Session | null = null,
+): Call {
   return {
     command,
     args,
-    session: null,
+    session,
     read: 'linearizable',
     forward: true,
     hops: 0,

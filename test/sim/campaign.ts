@@ -123,6 +123,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(changeLimits, { changesMax: swarm.changesMax })
   if (swarm.isClockQuick) Object.assign(clockLimits, quickClock)
   Object.assign(transactionLimits, timeLimits[swarm.transactions ?? 'usual'])
+  // Simulated clusters have few shards.
+  transactionLimits.checkedPiecesMin = 2
   try {
     const result = await run(seed, swarm, faults, logs)
     const isPlain = options.only === undefined && kept === undefined && result.violations.length === 0

@@ -237,7 +237,10 @@ export class Participant {
   }
 
   private timed(piece: Piece, storedMs: number): Piece {
-    return piece.timeMs === 0 ? { ...piece, timeMs: storedMs || this.keyspace.nowMs } : piece
+    const { seed, isIndependent, operations } = piece
+    return piece.timeMs === 0
+      ? { timeMs: storedMs || this.keyspace.nowMs, seed, isIndependent, operations }
+      : piece
   }
 
   private runner(): PieceRunner {
@@ -271,7 +274,7 @@ export class Participant {
     const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
     if (operations.length === 0) return emptyBytes
     const writer = new ByteWriter()
-    writePiece(writer, { ...piece, isIndependent: true, operations })
+    writePiece(writer, { timeMs: piece.timeMs, seed: piece.seed, isIndependent: true, operations })
     return writer.finish()
   }
 

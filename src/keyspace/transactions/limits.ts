@@ -10,6 +10,11 @@ export const transactionLimits = {
   operationsMax: 200_000,
   /** One shard's commands, with the replies that they must repeat: one maximum-size call and its framing. */
   pieceBytesMax: 9 * 1024 * 1024,
+  /**
+   * From this number on, pieces that only read are checked by reading again instead of being prepared. That saves two entries
+   * for each, but costs one at home and a round of reads.
+   */
+  checkedPiecesMin: 4,
   /** An attempt must commit within this time. Home retains its outcome for at least as long. */
   attemptMs: 30_000,
   /** A leader that has seen a piece for this long assumes that its coordinator is gone. */

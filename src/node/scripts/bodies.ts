@@ -5,17 +5,24 @@ import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import { type ScriptSource, sourceOf } from '../../commands/scripts/source.ts'
 import { hasCode } from '../../errors.ts'
 import { type Bytes, equalBytes, fromLatin1 } from '../../lib/bytes.ts'
+import type { Clock } from '../../lib/clock.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { CallOrder } from '../routing/call-order.ts'
 
 /** The default size of each of the two caches: of the bodies that run across shards, and of the shards that have a script. */
 const defaultCacheBytes = 4 * 1024 * 1024
 const knownEntryBytes = 200
+const confirmedMax = 1_000
+/** After its home has confirmed a script, a node assumes for this long that it is still stored. SCRIPT FLUSH outwaits that. */
+export const confirmationMs = 200
 const evaluated = fromLatin1('evaluated')
 
 export class ScriptBodies {
   private readonly execute: (call: Call) => Promise<CallResult>
+  private readonly clock: Clock
   private readonly cacheBytes: number
+  /** When the confirmation of each script ends, on the monotonic clock. */
+  private confirmed: LRUCache<string, number> | null = null
   /** The scripts that each shard was seen to have. It is only a hint: a shard reports a script that it lacks. */
   private known: LRUCache<string, true> | null = null
   /** The bodies that a connection has sent to a shard. Its later calls arrive there after them. */
@@ -24,8 +31,13 @@ export class ScriptBodies {
   private readonly inFlight = new Map<string, { readonly body: Bytes; calls: number }>()
   private sources: LRUCache<string, ScriptSource> | null = null
 
-  constructor(execute: (call: Call) => Promise<CallResult>, cacheBytes: number = defaultCacheBytes) {
+  constructor(
+    execute: (call: Call) => Promise<CallResult>,
+    clock: Clock,
+    cacheBytes: number = defaultCacheBytes,
+  ) {
     this.execute = execute
+    this.clock = clock
     this.cacheBytes = cacheBytes
   }
 
@@ -40,7 +52,7 @@ export class ScriptBodies {
   }
 
   forgetAll(): void {
-    this.known = null
+    this.known = this.confirmed = null
   }
 
   /** Notes that a call brings the script to the shard. Call the result when it has ended. */
@@ -83,8 +95,15 @@ export class ScriptBodies {
   }
 
   private async isStored(sha: string, timeoutMs: number): Promise<boolean> {
+    this.confirmed ??= new LRUCache({ max: confirmedMax })
+    const { confirmed } = this
+    // The confirmation counts from before the read, so it ends in time even if the reply is delayed.
+    const askedMs = this.clock.now()
+    if (askedMs < (confirmed.get(sha) ?? Number.NEGATIVE_INFINITY)) return true
     const { reply } = await this.execute(plainCall(internalNames.has, [fromLatin1(sha)], timeoutMs))
-    return reply.kind === 'count' && reply.count === 1
+    const isStored = reply.kind === 'count' && reply.count === 1
+    if (isStored) confirmed.set(sha, askedMs + confirmationMs)
+    return isStored
   }
 
   private cached(sha: string, body: Bytes): ScriptSource {

@@ -23,6 +23,7 @@ import { refusedReply, rejectionIn } from '../../commands/server/exec.ts'
 import { count, nested, nil, valueOrNil } from '../../commands/shared/replies.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { ChannelService } from '../pubsub/ports.ts'
@@ -31,7 +32,7 @@ import type { CallOrder } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Interaction } from '../transactions/transactions.ts'
 import { bodyOf } from './across.ts'
-import { ScriptBodies } from './bodies.ts'
+import { confirmationMs, ScriptBodies } from './bodies.ts'
 import { ScriptCall } from './script-call.ts'
 import { type Mode, ScriptOrder } from './script-order.ts'
 
@@ -80,7 +81,7 @@ export class Scripts {
 
   constructor(options: ScriptsOptions) {
     this.options = options
-    this.bodies = new ScriptBodies(options.execute, options.cacheBytes)
+    this.bodies = new ScriptBodies(options.execute, options.clock, options.cacheBytes)
   }
 
   /** Runs a client's call if it contains a script, and returns null otherwise. */
@@ -98,13 +99,21 @@ export class Scripts {
       if (scripting === undefined) return null
       // A node of an earlier release would not know the command that this one forwards.
       rejectAbove(requireJoined(this.options.metadata()), [{ command: scripting.name }], commands)
-      if (isScriptFlush(command, call.args)) this.bodies.forgetAll()
+      if (isScriptFlush(command, call.args)) return this.flush(call)
       return called.some(isEvaluation)
         ? this.start(new ScriptCall(call, command, operations, commands))
         : null
     } catch (error) {
       return Promise.reject(error)
     }
+  }
+
+  private async flush(call: Call): Promise<CallResult> {
+    this.bodies.forgetAll()
+    const result = await this.options.execute(call)
+    // The margin covers clocks that run at different rates.
+    await sleep(this.options.clock, 1.25 * confirmationMs)
+    return result
   }
 
   private start(scriptCall: ScriptCall): Promise<CallResult> {

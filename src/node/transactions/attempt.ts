@@ -110,11 +110,11 @@ export class Attempt {
 
   private async prepareOne(
     { shard, piece, locks = noLocks }: ShardPiece,
-    options: PrepareOptions,
+    { step, isDry, frees, unless }: PrepareOptions,
     mayWait: boolean,
   ): Promise<Bytes> {
     const { id, home, progress } = this
-    const args = encodePrepare({ ...options, id, home, mayWait, takes: false, piece, locks })
+    const args = encodePrepare({ id, mayWait, isDry, frees, takes: false, piece, home, step, locks, unless })
     this.contacted.add(shard)
     const { reply, revision } = await this.steps.send(shard, prepare, args, progress.deadline)
     progress.revisions.set(shard, revision)
@@ -144,7 +144,7 @@ export class Attempt {
   ): Promise<CallResult | null> {
     const { id, home, steps, progress } = this
     const participants = new Map(shards.map(shard => [shard, this.prepared.get(shard)!]))
-    const args = encodeCommit({ ...request, id, participants })
+    const args = encodeCommit(Object.assign({ id, participants }, request))
     this.isDecided = true
     const send = () => steps.send(home, commit, args, progress.deadline, session)
     let result: CallResult

@@ -1,3 +1,4 @@
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Reply } from '../../commands/command.ts'
 import { refusedReply } from '../../commands/server/exec.ts'
 import { nil } from '../../commands/shared/replies.ts'
@@ -12,17 +13,19 @@ import {
   isWriting,
   type Piece,
 } from '../../commands/transactions/piece.ts'
-import type { Split } from '../../commands/transactions/split.ts'
+import { Split } from '../../commands/transactions/split.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
-import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { isUnknown } from '../routing/failed-calls.ts'
 import { Admission } from './admission.ts'
 import { AppliedInPart, Attempt, type Progress, type ShardPiece, type Stage } from './attempt.ts'
+import { Contention, keysInLine } from './contention.ts'
 import { RecentWrites } from './recent-writes.ts'
-import { readSnapshot } from './snapshot.ts'
+import { readRevisions, readSnapshot } from './snapshot.ts'
 import { Rejected, type Steps } from './steps.ts'
 import { type Trial, TrialRun, usableReplica } from './trial.ts'
 
@@ -52,6 +55,8 @@ export type Body = (trial: Trial) => Reply | Promise<Reply>
 
 export interface BodyRun {
   readonly body: Body
+  /** The keys that the caller has declared (contention.ts). */
+  readonly keys?: readonly Bytes[]
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
   readonly retried: { readonly session: Session; readonly home: number } | null
   /** The call may have been applied outside of a transaction, in an entry whose stored reply is not the call's. */
@@ -67,12 +72,15 @@ const catchUpMsMax = 20
 const pauseMsMax = 100
 /** The attempts of an interactive transaction before it locks its keys first. */
 const optimisticAttemptsMax = 2
+/** Its attempts that lock only its first key. */
+const attemptsInLineMax = 2
 
 /** Drives transactions across shards until they commit, are rejected, or run out of time. */
 export class Coordinator {
   /** Awaited between the steps of the protocol. Tests stop the coordinator here. */
   onStage: (stage: Stage) => void | Promise<void> = () => {}
   readonly recent: RecentWrites
+  readonly contention = new Contention()
   readonly counters = { committed: 0, conflicts: 0, lockingReads: 0 }
   readonly admission: Admission
   private readonly steps: Steps
@@ -172,12 +180,16 @@ export class Coordinator {
   // --- Interactive transactions -----------------------------------------------------------------------------------------
 
   /**
-   * Runs the body as a trial and commits its commands if every leader repeats their replies. After a conflict it locks
-   * all keys that the trials so far have used before it runs the body again, so that it cannot starve.
+   * Runs the body as a trial and commits its commands if every leader repeats their replies. After a conflict it lines
+   * up behind other nodes (contention.ts). If that does not help, it locks all keys that the trials so far have used before
+   * it runs the body again, so that it cannot starve.
    */
   runBody(run: BodyRun): Promise<CallResult> {
     const progress = this.progressOf(run.deadline)
     const footprint: Footprint = new Map()
+    const keys = keysInLine(run.keys ?? [])
+    const [first] = keys
+    let attemptsInLine = 0
     let isLocking = false
     return this.repeat(progress, async count => {
       let attempt: Attempt | null = null
@@ -186,9 +198,16 @@ export class Coordinator {
         return attempt
       }
       try {
-        const holder = (isLocking || count >= optimisticAttemptsMax) && footprint.size > 0
-        if (holder) await this.lock(begin(footprint.keys()), footprint)
-        if (count > 0) await this.catchUp(progress)
+        const isContended = isLocking || count >= optimisticAttemptsMax
+        if (first !== undefined && isContended) this.contention.note(first)
+        const isInLine =
+          first !== undefined &&
+          (isContended || this.contention.has(first)) &&
+          attemptsInLine++ < attemptsInLineMax
+        const holder = isInLine || (isContended && footprint.size > 0)
+        if (isInLine) await this.lineUp(keys, begin)
+        else if (holder) await this.lock(begin(footprint.keys()), footprint)
+        if (count > 0 || isInLine) await this.catchUp(progress)
         const trial = new TrialRun(this.steps, this.recent, progress, holder ? begin([]).id : null)
         const result = await this.tryBody(run.body, trial, footprint)
         return await this.commitTrial(run, trial, result, progress, begin, holder)
@@ -209,6 +228,19 @@ export class Coordinator {
     const pieces = [...footprint].map(([shard, locks]) => ({ shard, piece: emptyPiece, locks }))
     const options = { step: 0, mayWait: true, isDry: false, frees: true } as const
     await attempt.prepare(pieces.sort(byShard), options).catch(definite)
+  }
+
+  /** Locks the first key, and then learns which revisions the trial must wait for to see what its predecessor wrote. */
+  private async lineUp(keys: readonly Bytes[], begin: (shards: Iterable<number>) => Attempt): Promise<void> {
+    const shardCount = this.steps.options.shardCount()!
+    const shard = shardOfSlot(slotOf(keys[0]!), shardCount)
+    const attempt = begin([shard])
+    await this.lock(attempt, new Map([[shard, new Map([[toLatin1(keys[0]!), true]])]]))
+    const command = this.steps.options.commands.get('EXISTS')!
+    const others = this.piecesOf(new Split([{ command, args: keys }], shardCount), true).filter(
+      each => each.shard !== shard,
+    )
+    await readRevisions(this.steps, attempt.progress, others).catch(definite)
   }
 
   private async catchUp({ revisions }: Progress): Promise<void> {
@@ -261,8 +293,7 @@ export class Coordinator {
     const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writes.length > 0)
     const attempt = begin((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
     const reading = pieces.filter(each => each.shard !== attempt.home && !writing.includes(each))
-    // Checking pieces by reading saves two entries each, and costs one at home and a round of reads.
-    const checked = isLocked || isDry || reading.length < 2 ? [] : reading
+    const checked = isLocked || isDry || reading.length < transactionLimits.checkedPiecesMin ? [] : reading
     const others = pieces.filter(each => each.shard !== attempt.home && !checked.includes(each))
     const prepared = checked.length === 0 ? others : pieces.filter(each => !checked.includes(each))
     const frees = isDry || this.frees(pieces)
@@ -360,7 +391,11 @@ export class Coordinator {
       if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
       const revision = shard === home ? committed : prepared.get(shard)!
       const timeMs = piece.timeMs || this.steps.timeMs
-      this.recent.add(shard, { id, revision, piece: { ...piece, timeMs, isIndependent: true, operations } })
+      this.recent.add(shard, {
+        id,
+        revision,
+        piece: { timeMs, seed: piece.seed, isIndependent: true, operations },
+      })
     }
   }
 }

@@ -67,7 +67,7 @@ export class LockGate {
   isOpen(replica: Replica, command: Command): boolean {
     // A follower serves only reads that meet no lock.
     if (!replica.isLeader) return true
-    if (command.isInternal === true || replica.locks.size > 0 || !isCaughtUp(replica)) return false
+    if (stepsByName.has(command.name) || replica.locks.size > 0 || !isCaughtUp(replica)) return false
     return this.queues.size === 0 || !this.queues.has(replica)
   }
 
@@ -140,10 +140,17 @@ class ShardQueue {
     const { command, args } = call.located
     const isRead = command.access === 'read'
     const { database = 0 } = call.located.call
+    // Only database 0 has locks.
+    const needs = database === 0 ? needsOf(command, args, this.table) : noNeeds()
+    // Copied field by field, because spreading would cost more than the rest of the gate.
     const waiter: Waiter = {
-      ...call,
-      // Only database 0 has locks.
-      ...(database === 0 ? needsOf(command, args, this.table) : noNeeds()),
+      located: call.located,
+      submit: call.submit,
+      done: call.done,
+      locks: needs.locks,
+      id: needs.id,
+      mayWait: needs.mayWait,
+      touchesAnyKey: needs.touchesAnyKey,
       line: isRead ? undefined : call.line,
       arrival: ++this.arrivals,
       term: this.replica.raft.term,

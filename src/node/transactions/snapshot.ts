@@ -1,5 +1,6 @@
 import { readPiece } from '../../commands/transactions/commands.ts'
 import { encodeRead, readResponse } from '../../commands/transactions/messages.ts'
+import { hasCode } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Progress, ShardPiece } from './attempt.ts'
 import { Rejected, type Steps } from './steps.ts'
@@ -54,4 +55,34 @@ export async function readSnapshot(
     if (isConsistent || pieces.length === 1) return replies
   }
   return null
+}
+
+/**
+ * Runs the pieces only to record the current revision of each shard in `progress`. It waits for transactions that are being
+ * finished, but not for other locks, which are left for the caller's own pieces to meet.
+ */
+export async function readRevisions(
+  steps: Steps,
+  progress: Progress,
+  pieces: readonly ShardPiece[],
+): Promise<void> {
+  const reads = pieces.map(async ({ shard, piece }) => {
+    const request = {
+      id: noId,
+      mayWait: false,
+      isDry: true,
+      frees: false,
+      takes: false,
+      piece,
+      sinceRevision: 0,
+      sinceMs: 0,
+    }
+    try {
+      const { revision } = await steps.send(shard, readPiece, encodeRead(request), progress.deadline)
+      progress.revisions.set(shard, revision)
+    } catch (error) {
+      if (!hasCode(error, 'CONFLICT')) throw error
+    }
+  })
+  await Promise.all(reads)
 }

@@ -80,7 +80,7 @@ export class Steps {
   ): Promise<CallResult> {
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.inFlight++
-    const call = { ...plainCall(command.name, args, timeoutMs), session }
+    const call = plainCall(command.name, args, timeoutMs, session)
     return this.shards.run({ shard, command, args }, call).finally(() => this.inFlight--)
   }
 

@@ -42,6 +42,7 @@ type Job = Queued & {
         readonly kind: 'body'
         readonly body: Body
         readonly home: number
+        readonly keys: readonly Bytes[]
         readonly mayBePlanned: boolean
         readonly resolve: (result: CallResult) => void
       }
@@ -51,6 +52,8 @@ type JobOf<Kind> = Extract<Job, { kind: Kind }>
 
 /** A body is assumed to run this many commands. */
 const operationsPerBody = 16
+/** A key counts as contended for one to two seconds after a conflict. */
+const reviewsPerContention = 10
 
 /** The entry point for transactions whose keys are in several shards. */
 export class Transactions {
@@ -61,6 +64,7 @@ export class Transactions {
   private readonly options: TransactionOptions
   private readonly shards: ShardCalls
   private readonly queue = new TransactionQueue<Job>(jobs => this.runJobs(jobs))
+  private reviews = 0
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
     this.options = options
@@ -89,6 +93,7 @@ export class Transactions {
   review(): void {
     this.resolver.review()
     this.coordinator.recent.age()
+    if (++this.reviews % reviewsPerContention === 0) this.coordinator.contention.age()
     this.queue.prune(job => this.rejectIfOver(job))
   }
 
@@ -134,7 +139,7 @@ export class Transactions {
   interact({ call, keys, home, body, isGuarded }: Interaction): Promise<CallResult> {
     const locks = new Map(keys.map(key => [toLatin1(key), true]))
     return this.enqueueBody(
-      { body, home, mayBePlanned: false },
+      { body, home, keys, mayBePlanned: false },
       locks,
       call,
       this.deadlineOf(call),
@@ -194,11 +199,13 @@ export class Transactions {
     const mayFail =
       steps.some(step => step.command.isGuard === true) || (!isIndependent && command.operations)
     const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
+    const { operations, bytes } = sizeOf(steps, call)
     return (
       (isRead ? await this.coordinator.readSplit(run) : null) ??
       (await new Promise<SplitResult>((resolve, reject) =>
         this.queue.add({
-          ...sizeOf(steps, call),
+          operations,
+          bytes,
           kind: 'split',
           run,
           locks: this.locksOf(steps),
@@ -226,7 +233,7 @@ export class Transactions {
     const isGuarded = steps.some(step => step.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
     const planned = plannedShardOf(parsed, this.options.shardCount()!)
-    const run = { body, home: planned ?? home, mayBePlanned: planned !== null }
+    const run = { body, home: planned ?? home, keys: [], mayBePlanned: planned !== null }
     return this.enqueueBody(run, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
   }
 
@@ -236,7 +243,7 @@ export class Transactions {
 
   /** `steps` is null if the body must run alone. */
   private enqueueBody(
-    { body, home, mayBePlanned }: Pick<JobOf<'body'>, 'body' | 'home' | 'mayBePlanned'>,
+    { body, home, keys, mayBePlanned }: Pick<JobOf<'body'>, 'body' | 'home' | 'keys' | 'mayBePlanned'>,
     locks: Queued['locks'],
     call: Call,
     deadline: number,
@@ -248,6 +255,7 @@ export class Transactions {
         kind: 'body',
         body,
         home,
+        keys,
         mayBePlanned,
         locks,
         batchKind: steps !== null && retriedSessionOf(call) === null ? 'body' : null,
@@ -295,9 +303,8 @@ export class Transactions {
       )
     const session = retriedSessionOf(call)
     const retried = session && { session, home: job.home }
-    job.resolve(
-      await this.coordinator.runBody({ body: job.body, retried, mayBePlanned: job.mayBePlanned, deadline }),
-    )
+    const { body, keys, mayBePlanned } = job
+    job.resolve(await this.coordinator.runBody({ body, keys, retried, mayBePlanned, deadline }))
   }
 
   /** Commits the transactions as one, under the first one's session. They take effect in order, at the same instant. */
@@ -317,7 +324,7 @@ export class Transactions {
       for (const job of jobs) replies.push(await job.body(trial))
       return atomicReply(replies)
     }
-    const result = await this.coordinator.runBody({ body, retried: null, deadline })
+    const result = await this.coordinator.runBody({ body, keys: jobs[0]!.keys, retried: null, deadline })
     for (const [i, reply] of repliesOf(result.reply).entries()) jobs[i]!.resolve({ ...result, reply })
   }
 }

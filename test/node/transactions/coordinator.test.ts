@@ -7,6 +7,7 @@ import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { count } from '../../../src/commands/shared/replies.ts'
 import { commands, parseSpanningCall } from '../../../src/commands/table.ts'
 import { commit, prepare } from '../../../src/commands/transactions/commands.ts'
+import { conflict } from '../../../src/commands/transactions/participant.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { type Bytes, fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
@@ -208,5 +209,37 @@ describe('a long value that is validated by its revision', () => {
     cluster.shards[0]!.call('SET', a, current)
     await cluster.exec(['SETNX', a, other], ['DEL', b])
     assert.equal(await copied(cluster), 'c')
+  })
+})
+
+describe('an interactive transaction', () => {
+  it('locks its first key before its trial for a while after a conflict', async () => {
+    const { transactions, shards } = new TwoShards()
+    const { coordinator } = transactions
+    const stagesOfIncrement = async (conflicts: number) => {
+      const stages: string[] = []
+      coordinator.onStage = stage => {
+        if (stage !== 'finished') stages.push(stage)
+        if (conflicts-- > 0) throw conflict('a key is locked')
+      }
+      await coordinator.runBody({
+        keys: [a, '', b].map(fromLatin1),
+        retried: null,
+        deadline: 5_000,
+        async body(trial) {
+          await trial.call('INCR', [fromLatin1(a)])
+          return trial.call('INCR', [fromLatin1(b)])
+        },
+      })
+      return stages.join(' ')
+    }
+    assert.equal(await stagesOfIncrement(1), 'prepared locked prepared committed')
+    assert.equal(await stagesOfIncrement(0), 'locked prepared committed')
+    for (let i = 0; i < 2; i++) coordinator.contention.age()
+    assert.equal(await stagesOfIncrement(0), 'prepared committed')
+    assert.deepEqual(
+      shards.map((shard, i) => shard.call('GET', keys[i]!)),
+      ['3', '3'],
+    )
   })
 })
