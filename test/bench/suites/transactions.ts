@@ -2,7 +2,9 @@
  * Transactions across shards beside plain writes, and multi-key commands with and without them. All cases go through the
  * TypeScript client, with its sessions and retries, in a closed loop.
  */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { median } from '../../../src/bench/against/ratio.ts'
 import { Latencies } from '../../../src/bench/latencies.ts'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import type { Latency } from '../../../src/bench/ports.ts'
@@ -24,7 +26,9 @@ const multiClients = 16
 const levelBefore = 3
 const targets = { rate: 0.25, latency: 2.5 }
 /** A new cluster runs slowly until its code is compiled, so it first runs each kind of call for this many warm-ups. */
-const firstWarmUps = 2
+const firstWarmUps = 15
+/** The pause between the calls of a paced client. It outlasts the last step of a transaction, which follows its reply. */
+const pacedMs = 10
 
 interface Measured {
   readonly name: string
@@ -37,7 +41,7 @@ interface Measured {
 }
 
 type Operation = (client: Client) => Promise<unknown>
-type Case = readonly [name: string, clients: number, operation: Operation]
+type Case = readonly [name: string, clients: number, operation: Operation, pauseMs?: number]
 
 const random = new Prng(1)
 const anyAccount = () => accounts[random.below(accounts.length)]!
@@ -81,12 +85,14 @@ export const transactions: Suite = {
     const after = await measureAll(
       context,
       [],
-      [set, transfer],
+      [transfer, set],
       [
         ['SET', busyClients, set],
         ['transfer', busyClients, transfer],
         ['SET', 1, set],
         ['transfer', 1, transfer],
+        [`SET, ${pacedMs} ms apart`, 1, set, pacedMs],
+        [`transfer, ${pacedMs} ms apart`, 1, transfer, pacedMs],
         ['transfer, the same two accounts', hotClients, transferBetween(hotAccounts)],
         ...multiKeyCases('atomic'),
       ],
@@ -99,19 +105,16 @@ export const transactions: Suite = {
       multiKeyCases(`per shard (feature level ${levelBefore})`),
     )
     const data = [...after, ...before]
-    const [busySet, busyTransfer, oneSet, oneTransfer, hot] = after as [
-      Measured,
-      Measured,
-      Measured,
-      Measured,
-      Measured,
-    ]
-    const rate = cellText(busyTransfer.operationsPerSecond / busySet.operationsPerSecond)
-    const latency = cellText(oneTransfer.latencyMs.p50 / oneSet.latencyMs.p50)
+    // Each case of SET is followed by the same case of transfers.
+    const ratio = (at: number, of: (each: Measured) => number) =>
+      cellText(of(after[at + 1]!) / of(after[at]!))
+    const rate = ratio(0, each => each.operationsPerSecond)
+    const latency = (at: number) => ratio(at, each => each.latencyMs.p50)
+    const hot = after.find(({ clients }) => clients === hotClients)!
     return {
       tables: [
         {
-          caption: `3 nodes, ${shardCount} shards, ${cellText(accounts.length)} accounts, TypeScript client, closed loop`,
+          caption: `3 nodes, ${shardCount} shards, ${cellText(accounts.length)} accounts, TypeScript client, closed loop; medians of ${context.options.rounds} rounds`,
           head: ['operation', 'clients', 'ops/s', 'p50 ms', 'p99', 'max'],
           rows: data.map(({ name, clients, operationsPerSecond, latencyMs: { p50, p99, max } }) => [
             ...[name, clients, operationsPerSecond],
@@ -122,7 +125,8 @@ export const transactions: Suite = {
       charts: [],
       notes: [
         `With ${busyClients} clients, transfers reach ${rate} × the rate of SET (target: at least ${targets.rate}). ` +
-          `With one client, their median latency is ${latency} × that of SET (target: at most ${targets.latency}).`,
+          `With one client, their median latency is ${latency(2)} × that of SET, and ${latency(4)} × with a pause ` +
+          `between calls (target: at most ${targets.latency}).`,
         `On the same two accounts, each of the ${hotClients} clients completed ${hot.least} to ${hot.most} transfers.`,
       ],
       missing: hot.least === 0 ? ['progress on two accounts: a client completed no transfer'] : [],
@@ -148,22 +152,40 @@ async function measureAll(
       await client.mset(Object.fromEntries(accounts.slice(at, at + openedAtOnce).map(key => [key, 100])))
     for (const operation of warmUps)
       await measure(client, ['', busyClients, operation], firstWarmUps * options.warmUpMs, 0)
-    const results: Measured[] = []
-    for (const each of cases) {
-      say(`${each[0]}, ${each[1]} in flight`)
-      results.push(await measure(client, each, options.warmUpMs / 2, options.durationMs))
-    }
-    return results
+    const results = cases.map((): Measured[] => [])
+    for (let round = 1; round <= options.rounds; round++)
+      for (const [i, each] of cases.entries()) {
+        say(`round ${round}, ${each[0]}, ${each[1]} in flight`)
+        results[i]!.push(await measure(client, each, options.warmUpMs / 2, options.durationMs))
+      }
+    return results.map(medianOf)
   } finally {
     await connected?.destroy()
     await cluster.stop()
   }
 }
 
+function medianOf(rounds: readonly Measured[]): Measured {
+  const of = (value: (round: Measured) => number) => median(rounds.map(value))!
+  const first = rounds[0]!
+  return {
+    ...first,
+    operationsPerSecond: of(round => round.operationsPerSecond),
+    latencyMs: {
+      ...first.latencyMs,
+      p50: of(round => round.latencyMs.p50),
+      p99: of(round => round.latencyMs.p99),
+      max: of(round => round.latencyMs.max),
+    },
+    least: Math.min(...rounds.map(round => round.least)),
+    most: Math.max(...rounds.map(round => round.most)),
+  }
+}
+
 /** The rate counts the operations that end in the window, and the latency those that start in it. */
 async function measure(
   client: Client,
-  [name, clients, operation]: Case,
+  [name, clients, operation, pauseMs = 0]: Case,
   warmUpMs: number,
   durationMs: number,
 ): Promise<Measured> {
@@ -177,7 +199,8 @@ async function measure(
       const endMs = performance.now()
       if (startMs >= fromMs) latencies.add(endMs - startMs)
       if (endMs >= fromMs && endMs < untilMs) completed++
-      startMs = endMs
+      if (pauseMs > 0) await sleep(pauseMs)
+      startMs = performance.now()
     }
     return completed
   }
