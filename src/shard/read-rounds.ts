@@ -150,6 +150,7 @@ export class ReadRounds {
     const cells: number[] = []
     for (let position = 0; position < count; position++) {
       const at = position * questionCells
+      // Replica IDs are unique in the cluster, so a request that reaches the wrong node after a change of address gets no bit.
       const replica = this.replicas.get(questions[at]!)
       if (replica === undefined || replica.halted !== null || replica.isDiverged) continue
       const { raft } = replica

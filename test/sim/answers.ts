@@ -95,8 +95,11 @@ export class Answers {
     this.nodes.add(node)
     const receive = node.receiveRound.bind(node)
     node.receiveRound = (from, frame) => {
-      if (frame.kind === 'request')
-        this.questions.set(`${from}>${node.nodeId} ${frame.epoch} ${frame.number}`, frame.cells)
+      const route = `${from}>${node.nodeId} ${frame.epoch} ${frame.number}`
+      // After a change of addresses, a node can also receive the request that the same round sent to another node.
+      const isForNode = frame.cells.some((id, at) => at % questionCells === 0 && node.host.knows(id))
+      if (frame.kind === 'request' && (isForNode || !this.questions.has(route)))
+        this.questions.set(route, frame.cells)
       for (const prove of this.proofs.get(frame) ?? []) prove()
       receive(from, frame)
     }
