@@ -2,7 +2,6 @@
  * Sends transactions to one node on StreamAtomic calls that stay open, which costs a third of a unary call each. A
  * transaction may wait for a lock, so each lane carries one at a time and none waits behind another.
  */
-import { status } from '@grpc/grpc-js'
 import { type AtomicRequest, type AtomicResponse, ClusterNodeClient } from '../../gen/clusterpb/cluster.ts'
 import { type Attempt, brokenOff, type Failure, inBandFailure, isUnsupported } from './failure.ts'
 import { Lane } from './lane.ts'
@@ -50,7 +49,7 @@ export class AtomicLanes {
         lane.close()
       }
       const onAbort = () => giveUp('it was aborted')
-      const timer = setTimeout(giveUp, timeoutMs, `${status[status.DEADLINE_EXCEEDED]}: no response in time`)
+      const timer = setTimeout(giveUp, timeoutMs, 'no response in time')
       signal.addEventListener('abort', onAbort)
       lane.send({ ...request, timeoutMs: Math.ceil(timeoutMs) }, attempt => {
         if (!lane.isRetired) this.idle.push(lane)

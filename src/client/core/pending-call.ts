@@ -24,7 +24,7 @@ export interface PendingCall<Response> {
   readonly access: 'read' | 'write'
   readonly isRepeatable: boolean
   /** How long to wait for a node before trying another one. The default is the client's setting. */
-  readonly attemptMs?: number
+  readonly attemptMs?: number | undefined
   readonly deadlineMs: number
   readonly signal: AbortSignal
   readonly send: Send<Response>
@@ -38,9 +38,17 @@ export type Outcome<Response> =
 /** Rejects only if `send` throws. An aborted call ends soon after the abort, with whatever is known by then. */
 export async function deliver<Response>(
   engine: Engine,
-  { name, key, access, isRepeatable, deadlineMs, signal, send, ...options }: PendingCall<Response>,
+  {
+    name,
+    key,
+    access,
+    isRepeatable,
+    deadlineMs,
+    signal,
+    send,
+    attemptMs = engine.retry.attemptMs,
+  }: PendingCall<Response>,
 ): Promise<Outcome<Response>> {
-  const { attemptMs = engine.retry.attemptMs } = options
   const tried = {
     command: name,
     startedMs: performance.now(),
@@ -98,10 +106,9 @@ const aborts = new Aborts()
 /** Sends one request within the client's limits. Rejects with CallError. */
 export async function ask<Response>(
   engine: Engine,
-  { key = null, isRepeatable = true, bytes = 0, timeoutMs, signal, ...facts }: AskFacts,
+  { name, access, attemptMs, key = null, isRepeatable = true, bytes = 0, timeoutMs, signal }: AskFacts,
   send: Send<Response>,
 ): Promise<Response> {
-  const { name, access } = facts
   const end = new AbortController()
   let isDestroyed = false
   const call = {
@@ -114,9 +121,16 @@ export async function ask<Response>(
   if (rejection !== null) throw rejection
   const unlisten = signal === null ? null : aborts.listen(signal, () => end.abort())
   try {
+    const deadlineMs = performance.now() + timeoutMs
     const outcome = await deliver(engine, {
-      ...{ ...facts, key, isRepeatable, signal: end.signal, send },
-      deadlineMs: performance.now() + timeoutMs,
+      name,
+      key,
+      access,
+      isRepeatable,
+      attemptMs,
+      deadlineMs,
+      signal: end.signal,
+      send,
     })
     if (outcome.ok) return outcome.response
     const { tried } = outcome
@@ -153,7 +167,7 @@ export async function askOnce<Response>(
   const number = await engine.sequence(facts.signal)
   if (number === null) throw aborted(facts.name, facts.signal!)
   try {
-    return await ask(engine, { ...facts, access: 'write' }, send(number))
+    return await ask(engine, { access: 'write', ...facts }, send(number))
   } catch (error) {
     if (!(error instanceof CallError && error.outcome === 'refused' && isOfSession(error))) throw error
   } finally {

@@ -47,10 +47,12 @@ export function operationsOf(args: readonly Bytes[]): Operation[] {
 
 /** Builds the arguments of an ATOMIC call. `key` is any key of the operations. */
 export function atomicArgs(key: Bytes, operations: readonly Operation[]): Bytes[] {
-  return [
-    key,
-    ...operations.flatMap(({ command, args }) => [fromLatin1(command), integerBytes(args.length), ...args]),
-  ]
+  const all = [key]
+  for (const { command, args } of operations) {
+    all.push(fromLatin1(command), integerBytes(args.length))
+    for (const arg of args) all.push(arg)
+  }
+  return all
 }
 
 /** Builds the reply of an ATOMIC call. */
