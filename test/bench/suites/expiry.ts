@@ -1,6 +1,8 @@
 /** The longest wait of a small write while a large number of keys expire at the same moment. */
 import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
+import { removeDirectory, temporaryDirectory } from '../../../src/bench/own-process.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { pause } from './pause.ts'
 import { roomOf } from './room.ts'
@@ -11,13 +13,18 @@ const loaders = 4
 /** The probe writes this many keys in turn, which spreads it over the shards. */
 const probeKeys = 256
 const baselineMs = 3_000
+const preload = join(import.meta.dirname, 'background-time.mjs')
 
 export const expiry: Suite = {
   name: 'expiry',
   summary: 'Writes while many keys expire at once',
   roomOf: ({ expiryKeys, expiryNodes }) => roomOf(Math.max(...expiryNodes), expiryKeys, 100),
   async run(context) {
-    const { program, signal, options } = context
+    const { signal, options } = context
+    const directory = temporaryDirectory()
+    const [node, ...rest] = context.program
+    const measured = ['env', `BACKGROUND_DIRECTORY=${directory}`, node!, '--import', preload, ...rest]
+    const program = process.platform === 'linux' ? measured : context.program
     const rows: Cell[][] = []
     const missing = await eachOf(
       context,
@@ -26,10 +33,10 @@ export const expiry: Suite = {
       async nodes => {
         const flags = ['--cleanup-interval', '1s']
         const cluster = await OwnCluster.start({ program, nodes, shardCount: 64, flags, signal })
-        const phases = await measure(context, cluster).finally(() => cluster.stop())
+        const phases = await measure(context, cluster, directory).finally(() => cluster.stop())
         rows.push(...phases.map(phase => [nodes, ...phase]))
       },
-    )
+    ).finally(() => removeDirectory(directory))
     const caption = `One SET at a time while ${options.expiryKeys.toLocaleString('en')} keys in 64 shards expire at the same moment`
     const head = [
       'nodes',
@@ -39,15 +46,17 @@ export const expiry: Suite = {
       'p99 wait, ms',
       'longest wait, ms',
       'longest wait, ms of node CPU',
+      'longest wait, ms of background CPU',
     ]
     const notes = [
       'Node CPU is the CPU time that the busiest node’s main thread used while one write waited (Linux only). It depends less on other load on the machine than the wait does.',
+      'Background CPU counts only the steps of background work, including any garbage collection that interrupts one.',
     ]
     return { tables: [{ caption, head, rows }], charts: [], notes, missing, data: rows }
   },
 }
 
-async function measure(context: Context, cluster: OwnCluster): Promise<Cell[][]> {
+async function measure(context: Context, cluster: OwnCluster, directory: string): Promise<Cell[][]> {
   const { say, signal } = context
   const port = Number(cluster.nodes[0]!.address.split(':')[1])
   const connections = await Promise.all(Array.from({ length: loaders }, () => RedisConnection.open(port)))
@@ -63,11 +72,13 @@ async function measure(context: Context, cluster: OwnCluster): Promise<Cell[][]>
     if (Date.now() > atMs - baselineMs)
       throw new Error('setting the expiry took more than twice as long as loading')
     await pause(atMs - baselineMs - Date.now(), signal)
-    const before = await probe(context, cluster, writer, async () => Date.now() >= atMs)
+    const pids = cluster.nodes.map(node => node.process.pid)
+    const clocks = [() => pids.map(mainThreadCpuMs), () => pids.map(pid => backgroundCpuMs(directory, pid))]
+    const before = await probe(context, clocks, writer, async () => Date.now() >= atMs)
     say('the keys expire')
     const during = await probe(
       context,
-      cluster,
+      clocks,
       writer,
       async writes => writes % 100 === 99 && Number(await counter.call(['DBSIZE'])) <= probeKeys,
     )
@@ -101,22 +112,23 @@ async function forEachKey(
   await Promise.all(connections.map(load))
 }
 
+/** Each clock returns a CPU time per node. The result has the most that any node added to each during one write. */
 async function probe(
   { signal }: Context,
-  cluster: OwnCluster,
+  clocks: readonly (() => number[])[],
   connection: RedisConnection,
   isDone: (writes: number) => Promise<boolean>,
 ): Promise<Cell[]> {
-  const cpuMs = () => cluster.nodes.map(node => mainThreadCpuMs(node.process.pid))
   const startMs = performance.now()
   const waitsMs: number[] = []
-  let cpuMsMax = 0
+  const cpuMsMax = clocks.map(() => 0)
   do {
-    const cpuBefore = cpuMs()
+    const before = clocks.map(clock => clock())
     const sentMs = performance.now()
     const reply = await connection.call(['SET', `probe${waitsMs.length % probeKeys}`, 'v'])
     waitsMs.push(performance.now() - sentMs)
-    cpuMsMax = Math.max(cpuMsMax, ...cpuMs().map((ms, i) => ms - cpuBefore[i]!))
+    for (const [at, clock] of clocks.entries())
+      cpuMsMax[at] = Math.max(cpuMsMax[at]!, ...clock().map((ms, i) => ms - before[at]![i]!))
     if (reply !== 'OK') throw new Error(`SET returned ${JSON.stringify(reply)}`)
     signal.throwIfAborted()
   } while (!(await isDone(waitsMs.length)))
@@ -127,8 +139,12 @@ async function probe(
     waitsMs.length,
     p99Ms,
     waitsMs.at(-1)!,
-    Number.isNaN(cpuMsMax) ? null : cpuMsMax,
+    ...cpuMsMax.map(ms => (Number.isNaN(ms) ? null : ms)),
   ]
+}
+
+function backgroundCpuMs(directory: string, pid: number): number {
+  return process.platform === 'linux' ? readFileSync(join(directory, String(pid))).readDoubleLE() : Number.NaN
 }
 
 /** NaN where the system does not report it. */
