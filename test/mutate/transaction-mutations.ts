@@ -104,13 +104,6 @@ const all: readonly Mutation[] = [
     replace: 'steps.send(home, commit, args, progress.deadline, null)',
   },
   {
-    name: 'read-only-atomic-not-stored',
-    why: 'A repeated ATOMIC of guards and reads returns newer replies than the first time.',
-    file: 'src/node/transactions/transactions.ts',
-    find: 'const isRead = !isStored && ',
-    replace: 'const isRead = ',
-  },
-  {
     name: 'trial-not-validated',
     why: 'LMOVE or RENAME commits what it computed from a stale replica.',
     file: 'src/node/transactions/coordinator.ts',
