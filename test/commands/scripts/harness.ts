@@ -40,7 +40,7 @@ export class ScriptedNode implements RedisDoor {
     this.scripts = new Scripts({
       commands,
       random: this.random,
-      clock: { now: () => 0 } as Clock,
+      clock: { now: () => 0, after: (_: number, run: () => void) => run() } as Clock,
       shardCount: () => this.shards.length,
       metadata: () => ({ level: this.level, nodes: [] }) as unknown as ClusterMetadata,
       execute: async (call, run) => run?.() ?? this.route(call),

@@ -161,6 +161,7 @@ describe('the gRPC server', () => {
         '/clusterpb.ClusterNode/RunCommand',
         '/clusterpb.ClusterNode/StreamCommand',
         '/clusterpb.ClusterNode/Atomic',
+        '/clusterpb.ClusterNode/StreamAtomic',
       ],
     )
   })
