@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
 import { requestOf } from '../lib/cluster-client.ts'
-import { Cluster, fastFlags } from '../lib/cluster-harness.ts'
+import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { Load, numberOf, textOf } from '../lib/cluster-load.ts'
 
 const soon = () => Date.now() + 20_000
@@ -52,11 +52,12 @@ describe('three nodes', () => {
       await assert.rejects(client.run(addresses[0]!, once), { code: 'SESSION_STALE' })
 
       for (const node of nodes) {
+        // A new cluster is still balancing its leaders, and a shard has none during a transfer.
+        await eventually('every shard has a leader', 20_000, async () => {
+          const { shards, nodes: members } = await client.status(node.address)
+          return members.reduce((sum, each) => sum + each.leaders, 0) === shards.length
+        })
         const { shards, nodes: members } = await client.status(node.address)
-        assert.equal(
-          members.reduce((sum, each) => sum + each.leaders, 0),
-          shards.length,
-        )
         for (const each of members) assert.equal(each.replicas, shards.length)
         for (const shard of shards) assert.deepEqual([...shard.voters].sort(), ['node1', 'node2', 'node3'])
       }
