@@ -6,7 +6,7 @@
  * sizes every sweep by the time that its previous one took. The size travels in the entry, so all replicas use the same.
  *
  * Expired keys are already invisible, so sweeping is not urgent. The node rests between its sweeps, which leaves the processor
- * and the disk to clients. Client writes shorten the rests, so sweeps keep up with any rate at which keys are created.
+ * and the disk to clients. Client writes shorten the rests, so that sweeps follow the rate at which keys are created.
  */
 import { limits } from '../keyspace/limits.ts'
 import type { Clock } from '../lib/clock.ts'
