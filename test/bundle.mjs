@@ -19,7 +19,7 @@ const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
 /** The directory of a killed run is removed at this age, which no run reaches. */
 const unusedMsMax = 6 * 3_600_000
 /** The program starts these by name, from its own directory. */
-const threads = ['src/storage/state-worker.ts', 'src/storage/state-scrub-child.ts']
+const threads = ['src/storage/state/state-worker.ts', 'src/storage/state/state-scrub-child.ts']
 
 /** Programs that tests start, and modules that those programs import (lib/program.ts). */
 const programs = [
@@ -31,8 +31,8 @@ const programs = [
   'test/client/locks/holder-program.ts',
   'test/lib/logging-child.ts',
   'test/storage/data-directory-child.ts',
-  'test/storage/journal-child.ts',
-  'test/storage/state-child.ts',
+  'test/storage/journal/journal-child.ts',
+  'test/storage/state/state-child.ts',
 ]
 
 /**

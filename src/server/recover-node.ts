@@ -6,10 +6,10 @@ import { FileDisk } from '../log/file-disk.ts'
 import { metaGroup } from '../metadata/metadata.ts'
 import { decodeConfiguration, encodeConfiguration, startOf } from '../shard/configuration.ts'
 import { configurationAtEnd, forceConfiguration } from '../shard/forced.ts'
-import { examineCrash } from '../storage/crash-examination.ts'
 import { openDataDirectory } from '../storage/data-directory.ts'
-import { Journal } from '../storage/journal.ts'
-import { LmdbStateStore } from '../storage/lmdb-state.ts'
+import { Journal } from '../storage/journal/journal.ts'
+import { examineCrash } from '../storage/state/crash-examination.ts'
+import { LmdbStateStore } from '../storage/state/lmdb-state.ts'
 
 /**
  * Opens a stopped node's directory to find the groups that have lost their majority, and to force those with a

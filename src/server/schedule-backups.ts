@@ -8,7 +8,7 @@ import { systemClock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Node } from '../node/node.ts'
 import { plainCall } from '../node/ports.ts'
-import { LmdbStateStore } from '../storage/lmdb-state.ts'
+import { LmdbStateStore } from '../storage/state/lmdb-state.ts'
 
 export function scheduleBackups(
   settings: Settings,

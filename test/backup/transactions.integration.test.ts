@@ -13,7 +13,7 @@ import { runCli } from '../../src/cli/core/cli.ts'
 import { type Client, connect } from '../../src/client/entry.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { barrierLimits } from '../../src/node/backup/barrier-copies.ts'
-import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
 

@@ -10,9 +10,9 @@ import { FileDisk } from '../../src/log/file-disk.ts'
 import { openSurvivors } from '../../src/server/recover-node.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
-import { Journal } from '../../src/storage/journal.ts'
-import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
-import { ReadMarks } from '../../src/storage/read-marks.ts'
+import { Journal } from '../../src/storage/journal/journal.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
+import { ReadMarks } from '../../src/storage/state/read-marks.ts'
 
 const path = mkdtempSync(join(tmpdir(), 'recover-node-'))
 after(() => rmSync(path, { recursive: true }))

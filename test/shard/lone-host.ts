@@ -9,10 +9,10 @@ import { Host } from '../../src/shard/host.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
 import type { FreeSpace, JournalRecord, PeerMessage, ReplicaRecovery } from '../../src/shard/ports.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
-import { Journal } from '../../src/storage/journal.ts'
+import { Journal } from '../../src/storage/journal/journal.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { ProcessClock, World } from '../sim/world.ts'
-import { MemoryDisk, MemoryStateStore } from '../storage/memory-state.ts'
+import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
 import { defaultRaftSettings } from './raft-settings.ts'
 
 /** Journal segments are small here, so that a test can make the journal recycle them. */

@@ -17,7 +17,7 @@ import type { Node } from '../../src/node/node.ts'
 import type { ShardCut } from '../../src/node/ports.ts'
 import { linesOf } from '../backup/one-shard.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
-import { MemoryDisk, MemoryStateStore } from '../storage/memory-state.ts'
+import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
 import { type Argument, type Client, itemsOf, type Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 

@@ -7,7 +7,7 @@
 import { RoundhouseError } from '../../src/errors.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import type { Random } from '../../src/lib/prng.ts'
-import { MemoryDisk } from '../storage/memory-state.ts'
+import { MemoryDisk } from '../storage/state/memory-state.ts'
 
 type Table = MemoryDisk['tables'] extends Map<number, infer Value> ? Value : never
 

@@ -11,10 +11,10 @@ import { after, describe, it } from 'node:test'
 import { systemClock } from '../../src/lib/clock.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { FileDisk } from '../../src/log/file-disk.ts'
-import { examineCrash } from '../../src/storage/crash-examination.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
-import { Journal } from '../../src/storage/journal.ts'
-import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
+import { Journal } from '../../src/storage/journal/journal.ts'
+import { examineCrash } from '../../src/storage/state/crash-examination.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
 import { extractArchive } from '../lib/archive.ts'
 
 const path = mkdtempSync(join(tmpdir(), 'earlier-release-'))

@@ -6,11 +6,11 @@ import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { Prng, systemRandom } from '../../src/lib/prng.ts'
 import type { ReplicaState } from '../../src/shard/ports.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
-import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
-import type { LayeredStateStore } from '../../src/storage/state.ts'
-import { scrubState } from '../../src/storage/state-scrub.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
+import type { LayeredStateStore } from '../../src/storage/state/state.ts'
+import { scrubState } from '../../src/storage/state/state-scrub.ts'
 import { SmallDisk } from '../lib/small-disk.ts'
-import { MemoryDisk, MemoryStateStore } from './memory-state.ts'
+import { MemoryDisk, MemoryStateStore } from './state/memory-state.ts'
 
 const disk = SmallDisk.make(24 * 2 ** 20)
 after(() => disk?.remove())

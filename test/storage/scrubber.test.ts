@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { Scrubber, type ScrubberOptions } from '../../src/storage/scrubber.ts'
 import { ProcessClock, World } from '../sim/world.ts'
-import { Harness, record } from './journal-harness.ts'
+import { Harness, record } from './journal/journal-harness.ts'
 
 /** A journal of replicas 1 and 2 across several segments, fully cached. */
 function written(): Harness {

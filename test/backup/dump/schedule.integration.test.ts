@@ -8,7 +8,7 @@ import { sourceOf } from '../../../src/cli/backup/backup.ts'
 import { Nodes } from '../../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
-import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 

@@ -18,7 +18,7 @@ import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { AdminClient, type RestoreRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
-import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 

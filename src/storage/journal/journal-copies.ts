@@ -1,0 +1,97 @@
+/**
+ * Relocates the entries that pin the oldest segment. If the journal is at its budget and their replicas cannot be
+ * checkpointed in time, the few remaining entries are rewritten as `copy` records and the segment is freed. Copies only
+ * restate existing entries, so they never truncate the log on replay.
+ */
+import type { Entry } from '../../raft/types.ts'
+import type { FrameRecord } from './frame.ts'
+import type { SegmentReferences } from './journal-index.ts'
+import { segmentKey } from './journal-index.ts'
+import type { ReplicaLog } from './journal-log.ts'
+import type { Segment } from './journal-segments.ts'
+
+/** The most copied bytes per batch, which bounds the added client latency. */
+export const copyBytesMax = 512 * 1024
+
+type CopyRecord = Extract<FrameRecord<Entry>, { kind: 'copy' }>
+
+/** The old location of a copied entry. If the entry is still there when the copy is durable, it moves to the copy. */
+export interface Relocation {
+  readonly log: ReplicaLog
+  readonly index: number
+  readonly oldSegment: number
+  readonly oldPosition: number
+  readonly entry: Entry
+}
+
+export class Copier {
+  private readonly pins: SegmentReferences
+  /** The last segment that was too full to be worth copying, and its number of live entries then. */
+  private refused = { segment: 0, count: 0 }
+
+  constructor(pins: SegmentReferences) {
+    this.pins = pins
+  }
+
+  /**
+   * Returns the next copies of the entries that pin `segment`, or none if it is too full for copying to pay off. If
+   * `read` throws CORRUPT, that replica's entries stay in place.
+   */
+  next(
+    { number: segment, bytes: segmentBytes }: Segment,
+    logs: Iterable<ReplicaLog>,
+    read: (log: ReplicaLog, from: number, to: number) => Entry[],
+  ): { records: CopyRecord[]; relocations: Relocation[] } {
+    const key = segmentKey(segment)
+    const count = this.pins.count(key)
+    const records: CopyRecord[] = []
+    const relocations: Relocation[] = []
+    if (count === 0) return { records, relocations }
+    if (this.refused.segment === segment && count > this.refused.count / 2) return { records, relocations }
+    const pinning = [...logs].filter(log => log.index.pins.count(key) > 0)
+    if (pinning.reduce((sum, log) => sum + bytesIn(log, key), 0) > segmentBytes / 2) {
+      this.refused = { segment, count }
+      return { records, relocations }
+    }
+    let bytes = 0
+    for (const log of pinning) {
+      for (const run of runsIn(log, key)) {
+        let to = run.from
+        while (to < run.to && bytes < copyBytesMax) bytes += log.index.lengthAt(to++)
+        if (to === run.from) return { records, relocations }
+        let entries: Entry[]
+        try {
+          entries = read(log, run.from, to)
+        } catch {
+          break
+        }
+        records.push({ kind: 'copy', replica: log.replica, first: run.from, entries })
+        for (const entry of entries) {
+          const oldPosition = log.index.positionAt(entry.index)
+          relocations.push({ log, index: entry.index, oldSegment: segment, oldPosition, entry })
+        }
+      }
+    }
+    return { records, relocations }
+  }
+}
+
+function bytesIn(log: ReplicaLog, key: number): number {
+  let bytes = 0
+  for (const { from, to } of runsIn(log, key)) {
+    for (let index = from; index < to; index++) bytes += log.index.lengthAt(index)
+  }
+  return bytes
+}
+
+/** Yields the index ranges [from, to) of `log` that are stored in the segment with this `key`. */
+function* runsIn(log: ReplicaLog, key: number): Generator<{ from: number; to: number }> {
+  let left = log.index.pins.count(key)
+  for (let index = log.index.first; left > 0; index++) {
+    if (log.index.keyAt(index) !== key) continue
+    const from = index
+    while (index <= log.lastIndex && log.index.keyAt(index) === key) index++
+    left -= index - from
+    yield { from, to: index }
+  }
+}

@@ -1,0 +1,563 @@
+import { RoundhouseError } from '../../errors.ts'
+import type { RecordStore } from '../../keyspace/rows/row-store.ts'
+import { decodePartition, logStart, partitionIdOf, partitionLog } from '../../keyspace/streams/partitions.ts'
+import { sumAt, sumBytes, timestampOf } from '../../keyspace/streams/record.ts'
+import { assert } from '../../lib/assert.ts'
+import { firstWhere } from '../../lib/bisect.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { type Packed, PackedWalk } from '../../lib/packed.ts'
+import type { Random } from '../../lib/prng.ts'
+import type { MapFile } from '../../log/mapped-file.ts'
+import type { Disk } from '../../log/ports.ts'
+import { RecordBlock, recordHeaderBytes } from '../../log/record-block.ts'
+import { SegmentedLog } from '../../log/segmented-log.ts'
+import type { WarmSegments } from '../../log/warm-segments.ts'
+import { isNoSpace } from '../no-space.ts'
+
+/**
+ * The record logs of one replica. Each is a segmented log in
+ *
+ *     streams/<replica>/<generation>/<stream>/<partition>-<birth>/
+ *
+ * The generation is that of the replica's rows (checkpoint-record.ts). A snapshot is installed as a new generation, so
+ * switching the checkpoint replaces rows and records atomically.
+ *
+ * The rows are authoritative for each log's start and end. Appended records are buffered until there are enough for a
+ * write or a checkpoint needs them, and for as long as the disk is full. They are readable throughout. Only checkpoints
+ * sync, since the journal has the entries. At startup, each log is truncated to its checkpointed end, and later entries
+ * are replayed. A log that ends earlier has lost records and is reported as CORRUPT.
+ *
+ * A file is unlinked only after a checkpoint that does not need it is durable, and never while a snapshot is being
+ * taken. Unlinks run one at a time, off the main thread.
+ */
+export interface RecordHome {
+  readonly disk: Disk
+  readonly map: MapFile
+  readonly random: Random
+  /** The open files of all replicas of the node. */
+  readonly warm: WarmSegments
+  readonly segmentBytesMax?: number
+}
+
+/** The most bytes that a log buffers, unless the disk is full. */
+const unwrittenBytesMax = 256 * 1024
+/** The size of a buffered block, which is one allocation and one write. A single record may exceed the maximum. */
+const blockBytes = { min: 1024, max: 64 * 1024 }
+/** The most logs that a checkpoint writes and syncs concurrently, which bounds its descriptors. */
+const syncsAtOnceMax = 16
+const root = 'streams'
+
+/** The current extent of a record file, for a snapshot. */
+export interface RecordFile {
+  /** `<stream>/<partition>-<birth>` */
+  readonly log: string
+  readonly baseOffset: number
+  readonly path: string
+  readonly bytes: number
+}
+
+interface OpenLog {
+  /** Null until the first write. Until then, the log has no files and starts at `base`. */
+  segments: SegmentedLog | null
+  base: number
+  /** Buffered records that follow the end of `segments`, in order. */
+  unwritten: RecordBlock[]
+  unwrittenCount: number
+  unwrittenBytes: number
+  /** The buffered size that triggers the next write. It backs off while the disk is full. */
+  writeAt: number
+  /** The first readable offset. The files are trimmed to it when possible. */
+  start: number
+}
+
+/** The state of the logs when a checkpoint froze the rows. */
+export interface FrozenLogs {
+  readonly starts: ReadonlyMap<string, number>
+  readonly dropped: readonly string[]
+  /** The logs that need a write or a sync, by name. */
+  readonly due: ReadonlyMap<string, OpenLog>
+}
+
+export class RecordLogs implements RecordStore {
+  readonly directory: string
+  private readonly home: RecordHome
+  private readonly logs = new Map<string, OpenLog>()
+  /** Dropped logs, whose files remain until the next checkpoint. */
+  private readonly dropped = new Map<string, OpenLog>()
+  private pins = 0
+  private waiting = 0
+  /** True during a checkpoint, which must write every record that existed when it started. */
+  private isFrozen = false
+  /**
+   * Directories with unsynced entries. Logs add them when they sync their files. The set outlives a failed checkpoint,
+   * because the next one must still sync them.
+   */
+  private readonly unsyncedDirectories = new Set<string>()
+
+  constructor(home: RecordHome, directory: string) {
+    this.home = home
+    this.directory = directory
+  }
+
+  /** Opens a log with the bounds from a durable checkpoint. Throws CORRUPT if records are missing. */
+  resume(log: string, start: number, end: number): void {
+    this.add(log, start === end ? null : this.openSegments(log, start, end), start)
+  }
+
+  private openSegments(log: string, start: number, end: number): SegmentedLog {
+    const { disk, map, random, warm, segmentBytesMax } = this.home
+    const opening = SegmentedLog.open({
+      ...{ disk, map, random, warm, timeOf: timestampOf, noted: { start, end } },
+      directory: `${this.directory}/${log}`,
+      ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }),
+    })
+    if (opening.kind === 'data_loss') {
+      const { path, wantedOffset, foundOffset, why } = opening
+      const what = `records ${foundOffset} to ${wantedOffset - 1} are missing: ${why}`
+      throw new RoundhouseError('CORRUPT', { where: path, what })
+    }
+    return opening.log
+  }
+
+  private add(log: string, segments: SegmentedLog | null, start: number): OpenLog {
+    const opened: OpenLog = {
+      segments,
+      base: start,
+      unwritten: [],
+      unwrittenCount: 0,
+      unwrittenBytes: 0,
+      writeAt: unwrittenBytesMax,
+      start,
+    }
+    this.logs.set(log, opened)
+    return opened
+  }
+
+  append(log: string, first: number, records: readonly Packed[], stamp: Bytes): void {
+    const found = this.logs.get(log) ?? this.add(log, null, first)
+    assert(first === endOf(found), `${this.directory}/${log}: append at ${first}, it ends at ${endOf(found)}`)
+    for (const packed of records) {
+      const { dataBytes, memoryBytes } = addTo(found.unwritten, packed, stamp)
+      found.unwrittenCount += packed.count
+      found.unwrittenBytes += dataBytes
+      this.waiting += memoryBytes
+    }
+    if (found.unwrittenBytes < found.writeAt) return
+    // At the descriptor limit, keep buffering. The buffer counts as memory, so a checkpoint will soon sync the logs.
+    if (this.home.warm.isCrowded && found.segments?.needsSync !== true) return
+    if (!this.write(log, found)) found.writeAt = 2 * found.unwrittenBytes
+  }
+
+  /** Returns false if the disk is full. The records stay buffered; the journal retains their entries and stops too. */
+  private write(name: string, log: OpenLog): boolean {
+    if (log.unwritten.length === 0) return true
+    try {
+      log.segments ??= this.openSegments(name, log.base, log.base)
+      while (log.unwritten.length > 0) {
+        const block = log.unwritten[0]!
+        log.segments.appendBlock(block)
+        this.took(log, block.count)
+      }
+    } catch (error) {
+      if (isNoSpace(error)) return false
+      throw error
+    }
+    log.writeAt = unwrittenBytesMax
+    return true
+  }
+
+  read(log: string, from: number, to: number, bytesMax: number): readonly Bytes[] {
+    const found = this.logs.get(log)
+    assert(
+      found !== undefined && from >= found.start && to <= endOf(found),
+      `${this.directory}/${log}: read of [${from}, ${to})`,
+    )
+    const written = writtenTo(found)
+    if (found.segments === null || from >= written)
+      return unwrittenWithin(found, from - written, to - written, bytesMax)
+    const result = this.readable(log, () => found.segments!.range(from, Math.min(to, written), bytesMax))
+    assert(result.kind === 'records', `${this.directory}/${log}: read at ${from}, before its start`)
+    return result.records
+  }
+
+  seek(log: string, timestampMs: number): number {
+    const found = this.logs.get(log)
+    assert(found !== undefined, `${this.directory}/${log}: seek in a log that does not exist`)
+    const { segments, unwritten, start } = found
+    // Buffered records are the newest. The result can be in the files only if the first buffered record matches.
+    const waiting = firstIn(unwritten, data => timestampOf(data) >= timestampMs)
+    const offset =
+      waiting > 0 || segments === null
+        ? writtenTo(found) + waiting
+        : this.readable(log, () => segments.seek(timestampMs))
+    // The files may still hold trimmed records.
+    return Math.max(start, offset)
+  }
+
+  /**
+   * Classifies read errors. A missing file is corruption, to be repaired from other replicas. Running out of
+   * descriptors or memory is temporary.
+   */
+  private readable<T>(log: string, read: () => T): T {
+    try {
+      return read()
+    } catch (error) {
+      const { code, message } = error as NodeJS.ErrnoException
+      if (code === 'EMFILE' || code === 'ENFILE' || code === 'ENOMEM')
+        throw new RoundhouseError('NOT_READY', { why: message })
+      // An I/O error may be transient, so it is not reported as corruption. The scrub finds permanent damage.
+      if (code === 'EIO')
+        throw new RoundhouseError('STORAGE_FAILED', { what: `${this.directory}/${log}`, why: message })
+      if (code !== 'ENOENT') throw error
+      throw new RoundhouseError('CORRUPT', { where: `${this.directory}/${log}`, what: message })
+    }
+  }
+
+  trim(log: string, start: number): void {
+    const found = this.logs.get(log)
+    assert(found !== undefined, `${this.directory}/${log}: trim of a log that does not exist`)
+    found.start = start
+    this.cut(found)
+  }
+
+  /**
+   * Trims the log to its start. If the disk is full, a later checkpoint retries. Trimmed records that are still
+   * buffered are discarded without being written, since a full disk would have no space for them.
+   */
+  private cut(log: OpenLog): void {
+    if ((log.segments?.lowestOffset ?? log.base) >= log.start) return
+    const unwritten = log.start - writtenTo(log)
+    if (unwritten > 0 && this.isFrozen) return
+    try {
+      if (unwritten <= 0) log.segments!.truncateBefore(log.start)
+      else {
+        log.segments?.restartAt(log.start)
+        log.base = log.start
+        this.took(log, unwritten)
+      }
+    } catch (error) {
+      if (!isNoSpace(error)) throw error
+    }
+  }
+
+  /** Removes the first `count` records from the buffer. */
+  private took(log: OpenLog, count: number): void {
+    let left = count
+    while (left > 0) {
+      const block = log.unwritten[0]!
+      const part = Math.min(left, block.count)
+      log.unwrittenBytes -= block.dataBytes
+      if (part === block.count) {
+        log.unwritten.shift()
+        this.waiting -= block.capacity
+      } else {
+        block.skip(part)
+        log.unwrittenBytes += block.dataBytes
+      }
+      left -= part
+    }
+    log.unwrittenCount -= count
+  }
+
+  /** The memory used by buffered records. */
+  get waitingBytes(): number {
+    return this.waiting
+  }
+
+  /** The total size of all segment files. */
+  get fileBytes(): number {
+    let bytes = 0
+    for (const { segments } of this.logs.values()) bytes += segments?.bytes ?? 0
+    return bytes
+  }
+
+  drop(log: string): void {
+    const found = this.logs.get(log)
+    if (found === undefined) return
+    this.logs.delete(log)
+    // A checkpoint in progress still refers to this log's end, so keep its buffer until its files are removed.
+    this.dropped.set(log, found)
+  }
+
+  bytesOf(log: string): number {
+    const found = this.logs.get(log)
+    return found === undefined ? 0 : (found.segments?.bytes ?? 0) + found.unwrittenBytes
+  }
+
+  cutFor(log: string, bytesMax: number): number {
+    const found = this.logs.get(log)
+    if (found === undefined) return 0
+    return Math.max(
+      found.start,
+      this.readable(log, () => found.segments?.proposeStart({ bytesMax }) ?? 0),
+    )
+  }
+
+  /** Must be called at the moment when the rows are frozen. */
+  freeze(): FrozenLogs {
+    // An earlier checkpoint may have failed. This one supersedes it.
+    this.isFrozen = false
+    for (const log of this.logs.values()) this.cut(log)
+    this.isFrozen = true
+    const isDue = ({ unwritten, segments }: OpenLog) => unwritten.length > 0 || segments?.needsSync === true
+    return {
+      starts: new Map([...this.logs].map(([name, log]) => [name, log.segments?.lowestOffset ?? log.base])),
+      dropped: [...this.dropped.keys()],
+      due: new Map([...this.logs].filter(([, log]) => isDue(log))),
+    }
+  }
+
+  /**
+   * Makes the frozen records durable. Each log is written in full, possibly with newer records. Rejects with NO_SPACE
+   * if the disk is full.
+   */
+  async sync({ due }: FrozenLogs): Promise<void> {
+    const directories = this.unsyncedDirectories
+    const left = due.entries()
+    const inTurn = async () => {
+      for (const [name, log] of left) {
+        if (!this.write(name, log)) {
+          const what = `${this.directory}/${name}`
+          throw new RoundhouseError('NO_SPACE', { what, why: 'no disk space for its records' })
+        }
+        await settled(done => log.segments!.sync(done, directories))
+      }
+    }
+    const results = await Promise.allSettled(Array.from({ length: syncsAtOnceMax }, inTurn))
+    for (const result of results) if (result.status === 'rejected') throw result.reason
+    for (const directory of directories) {
+      await settled(done => this.home.disk.syncDirectoryAside(directory, done))
+      directories.delete(directory)
+    }
+  }
+
+  /** Called once the checkpoint for `frozen` is durable. Removes the files that it does not need. */
+  settle(frozen: FrozenLogs): void {
+    this.isFrozen = false
+    if (this.pins > 0) return
+    for (const [name, start] of frozen.starts)
+      for (const path of this.logs.get(name)?.segments?.releaseBefore(start) ?? [])
+        this.home.disk.removeAside(path, ignoreUntilNextStart)
+    for (const name of frozen.dropped) {
+      const log = this.dropped.get(name)
+      if (log === undefined) continue
+      this.dropped.delete(name)
+      for (const { capacity } of log.unwritten) this.waiting -= capacity
+      if (log.segments === null) continue
+      log.segments.close()
+      this.home.disk.removeAside(`${this.directory}/${name}`, ignoreUntilNextStart)
+    }
+  }
+
+  /** Retains all files until `unpin`, including every one that `files` lists now. */
+  pin(): void {
+    this.pins++
+  }
+
+  unpin(): void {
+    this.pins--
+  }
+
+  /** Lists all files, including trimmed and dropped ones. They always cover the last durable checkpoint. */
+  files(): RecordFile[] {
+    return [...this.logs, ...this.dropped].flatMap(([log, { segments }]) =>
+      (segments?.allFiles() ?? []).map(({ path, from, bytes }) => ({ log, baseOffset: from, path, bytes })),
+    )
+  }
+
+  /** Closes without syncing. Buffered records are recovered from the journal. */
+  close(): void {
+    for (const { segments } of [...this.logs.values(), ...this.dropped.values()]) segments?.close()
+    this.logs.clear()
+    this.dropped.clear()
+  }
+}
+
+/**
+ * Opens the logs that `rows` describe in a generation's directory. Throws CORRUPT if records are missing, and
+ * STORAGE_FAILED on a possibly transient error. The node's other replicas are unaffected.
+ */
+export function openLogs(
+  home: RecordHome,
+  directory: string,
+  rows: Iterable<readonly [row: string, value: Bytes]>,
+): RecordLogs {
+  const logs = new RecordLogs(home, directory)
+  try {
+    const named = new Set<string>()
+    for (const [row, value] of rows) {
+      const partition = decodePartition(value)
+      const { end, birth } = partition
+      const start = logStart(partition)
+      const log = partitionLog(partitionIdOf(row), birth)
+      logs.resume(log, start, end)
+      // An empty log needs no files.
+      if (start < end) named.add(log)
+    }
+    for (const stream of home.disk.list(directory))
+      for (const log of home.disk.list(`${directory}/${stream}`))
+        if (!named.has(`${stream}/${log}`)) setAside(home, `${directory}/${stream}/${log}`)
+    return logs
+  } catch (error) {
+    logs.close()
+    const { code, message } = error as NodeJS.ErrnoException
+    // The error may be transient and affect several nodes, so do not quarantine. The scrub finds permanent damage.
+    if (code !== undefined && transientCodes.includes(code))
+      throw new RoundhouseError('STORAGE_FAILED', { what: directory, why: message })
+    if (code === undefined || !damageCodes.includes(code)) throw error
+    throw new RoundhouseError('CORRUPT', { where: directory, what: message })
+  }
+}
+
+/** Errors that may be transient. */
+const transientCodes = ['EIO', 'EMFILE', 'ENFILE', 'ENOMEM']
+
+/** Errors that concern a single file, unlike process-wide ones such as descriptor limits or permissions. */
+const damageCodes = ['EIO', 'ENOENT', 'EUCLEAN', 'EBADMSG', 'ENOTDIR', 'EISDIR']
+
+/** No row references a file that could not be removed, so the next start removes it. */
+const ignoreUntilNextStart = () => {}
+
+/** Renames a path and removes it in the background. Journal replay can reuse the name immediately. */
+function setAside({ disk, random }: RecordHome, path: string): void {
+  const aside = `${path}.gone.${random.below(2 ** 32)}`
+  try {
+    disk.rename(path, aside)
+  } catch (error) {
+    // A removal started by an earlier owner of the directory has finished.
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return
+    throw error
+  }
+  disk.removeAside(aside, ignoreUntilNextStart)
+}
+
+/** Removes the generations below `generation`. A higher one may belong to an install in progress. */
+export function removeOlderLogs({ disk }: RecordHome, replica: number, generation: number): void {
+  const parent = directoryOf(replica)
+  try {
+    // Generation numbers are never reused.
+    for (const name of disk.list(parent))
+      if (Number(name) < generation) disk.removeAside(`${parent}/${name}`, ignoreUntilNextStart)
+  } catch (error) {
+    // The error surfaces when the replica's logs are opened.
+    if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+  }
+}
+
+function settled(begin: (done: (error: Error | null) => void) => void): Promise<void> {
+  return new Promise((resolve, reject) => begin(error => (error === null ? resolve() : reject(error))))
+}
+
+/** Appends `records` to `blocks`, each prefixed with `stamp`. Returns the data size and the memory allocated. */
+function addTo(
+  blocks: RecordBlock[],
+  records: Packed,
+  stamp: Bytes,
+): { dataBytes: number; memoryBytes: number } {
+  const aheadBytes = recordHeaderBytes + stamp.length
+  let last = blocks.at(-1)
+  let dataBytes = 0
+  let memoryBytes = 0
+  // An overestimate of the remaining size, since the packed bytes include length prefixes.
+  let left = records.bytes.length + records.count * aheadBytes
+  for (const walk = new PackedWalk(records.bytes); walk.next(); ) {
+    const needed = aheadBytes + walk.to - walk.from
+    if (last === undefined || last.room < needed) {
+      // Fit the remaining records, or double the last block. A large record gets its own block, as two would not fit.
+      const wanted = Math.max(left, 2 * (last?.capacity ?? 0), blockBytes.min)
+      const isLarge = 2 * needed > blockBytes.max
+      last = new RecordBlock(isLarge ? needed : Math.max(needed, Math.min(wanted, blockBytes.max)))
+      blocks.push(last)
+      memoryBytes += last.capacity
+    }
+    const { bytes } = records
+    const tailBytes = Math.max(0, walk.to - walk.from - sumBytes)
+    last.add(stamp, bytes, walk.from, walk.to, tailBytes, sumAt(bytes, walk.from))
+    left -= needed
+    dataBytes += needed - recordHeaderBytes
+  }
+  return { dataBytes, memoryBytes }
+}
+
+/** Returns the buffered records [from, to), up to `bytesMax` but at least one. */
+function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: number): Bytes[] {
+  const found: Bytes[] = []
+  let bytes = 0
+  let first = 0
+  for (const block of log.unwritten) {
+    const end = Math.min(block.count, to - first)
+    for (let at = Math.max(0, from - first); at < end; at++) {
+      bytes += block.dataBytesOf(at)
+      if (found.length > 0 && bytes > bytesMax) return found
+      found.push(block.data(at))
+    }
+    first += block.count
+  }
+  return found
+}
+
+/** Counts the records before the first that satisfies `is`. All later records must satisfy it too. */
+function firstIn(blocks: readonly RecordBlock[], is: (data: Bytes) => boolean): number {
+  let before = 0
+  for (const block of blocks) {
+    if (is(block.data(block.count - 1))) return before + firstWhere(0, block.count, at => is(block.data(at)))
+    before += block.count
+  }
+  return before
+}
+
+function writtenTo(log: OpenLog): number {
+  return log.segments?.nextOffset ?? log.base
+}
+
+function endOf(log: OpenLog): number {
+  return writtenTo(log) + log.unwrittenCount
+}
+
+export function directoryOf(replica: number): string {
+  return `${root}/${replica}`
+}
+
+/**
+ * Removes at startup the logs that no checkpoint references. They are either replayed from the journal or belong to a
+ * snapshot that was never installed.
+ * @param generationOf returns null for a replica without a checkpoint, or 'unknown' to leave its files untouched
+ */
+export function removeStrayLogs(
+  home: RecordHome,
+  generationOf: (replica: number) => number | 'unknown' | null,
+): void {
+  const { disk } = home
+  for (const replica of disk.list(root)) {
+    const named = generationOf(Number(replica))
+    if (named === 'unknown') continue
+    try {
+      for (const generation of disk.list(`${root}/${replica}`))
+        if (generation !== String(named)) setAside(home, `${root}/${replica}/${generation}`)
+    } catch (error) {
+      // Only this replica is affected: opening its logs will fail.
+      if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
+    }
+  }
+}
+
+export function generationDirectory(replica: number, generation: number): string {
+  return `${directoryOf(replica)}/${generation}`
+}
+
+// --- In snapshots ---------------------------------------------------------------------------------------------------
+
+/** The name of the snapshot part for a record file: `log.<stream>.<partition>-<birth>.<base offset>`. */
+export function recordPartName({ log, baseOffset }: RecordFile): string {
+  return `log.${log.replace('/', '.')}.${baseOffset}`
+}
+
+const partName = /^log\.(\d+)\.(\d+-\d+)\.(\d+)$/
+
+/** Parses a part name into its log and base offset. Returns null for other kinds of parts. */
+export function parseRecordPartName(
+  name: string,
+): { readonly log: string; readonly baseOffset: number } | null {
+  const match = partName.exec(name)
+  return match === null ? null : { log: `${match[1]}/${match[2]}`, baseOffset: Number(match[3]) }
+}

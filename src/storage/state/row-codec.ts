@@ -1,0 +1,136 @@
+import type { Bytes } from '../../lib/bytes.ts'
+import { crc32, crc32Latin1 } from '../../lib/crc.ts'
+
+/**
+ * The encoding, checksums and digest of rows.
+ *
+ * Packed rows are used between threads and in snapshot blocks (little-endian):
+ *
+ *     keyLength u32 | valueLength u32 (0xffffffff = deleted) | key | checksum u32 | value     (deleted: ends after the key)
+ *
+ * The checksum is a CRC-32 of key and value, seeded with the key length so that it also covers the boundary between
+ * them. LMDB has no page checksums, so this one is stored before the value and verified on every read.
+ */
+const tombstone = 0xffff_ffff
+const headBytes = 8
+
+/** The maximum row key length of RowStore. LMDB allows 1,978 bytes. */
+export const keyBytesMax = 1_900
+
+interface LatinBuffer extends Buffer {
+  latin1Write(text: string, offset: number): number
+  latin1Slice(from: number, to: number): string
+}
+
+export function bufferOf(bytes: Bytes): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+}
+
+export function rowChecksum(key: string, value: Bytes): number {
+  return crc32(value, crc32Latin1(key, key.length))
+}
+
+export function packedBytes(key: string, value: Bytes | null): number {
+  return headBytes + key.length + (value === null ? 0 : 4 + value.length)
+}
+
+/** Writes one row at `position` and returns its end. Computes the checksum if none is given. */
+export function packRow(
+  target: Buffer,
+  position: number,
+  key: string,
+  value: Bytes | null,
+  checksum?: number,
+): number {
+  target.writeUInt32LE(key.length, position)
+  target.writeUInt32LE(value === null ? tombstone : value.length, position + 4)
+  ;(target as LatinBuffer).latin1Write(key, position + headBytes)
+  const afterKey = position + headBytes + key.length
+  if (value === null) return afterKey
+  target.writeUInt32LE(checksum ?? rowChecksum(key, value), afterKey)
+  target.set(value, afterKey + 4)
+  return afterKey + 4 + value.length
+}
+
+export interface PackedRow {
+  readonly key: string
+  readonly deleted: boolean
+  /** The packed checksum. For an intact row, it equals `rowChecksum` of the key and value. */
+  readonly checksum: number
+  /** Views of the packed bytes. `stored` is the checksum followed by the value, as a base stores them. */
+  readonly value: Bytes
+  readonly stored: Buffer
+}
+
+const nothing = Buffer.alloc(0)
+
+/** Yields the rows of a packed buffer. Throws the result of `fail` if the lengths are inconsistent. */
+export function* unpackRows(packed: Bytes, fail: (what: string) => Error): Generator<PackedRow> {
+  const buffer = bufferOf(packed) as LatinBuffer
+  let position = 0
+  while (position < buffer.length) {
+    if (position + headBytes > buffer.length) throw fail('truncated row')
+    const keyLength = buffer.readUInt32LE(position)
+    const valueLength = buffer.readUInt32LE(position + 4)
+    const keyEnd = position + headBytes + keyLength
+    if (keyLength > keyBytesMax || keyEnd > buffer.length) throw fail(`a key of ${keyLength} bytes`)
+    const key = buffer.latin1Slice(position + headBytes, keyEnd)
+    if (valueLength === tombstone) {
+      yield { key, deleted: true, checksum: 0, value: nothing, stored: nothing }
+      position = keyEnd
+      continue
+    }
+    const end = keyEnd + 4 + valueLength
+    if (end > buffer.length) throw fail(`a value of ${valueLength} bytes`)
+    yield {
+      key,
+      deleted: false,
+      checksum: buffer.readUInt32LE(keyEnd),
+      value: buffer.subarray(keyEnd + 4, end),
+      stored: buffer.subarray(keyEnd, end),
+    }
+    position = end
+  }
+}
+
+/**
+ * The row count and an order-independent digest: two 32-bit sums of the row checksums. The second sum mixes each
+ * checksum first, so changes that cancel out in one sum do not in the other. The digest is updated incrementally and
+ * depends only on the rows, so all replicas of a shard agree on it at the same index.
+ */
+export class RowDigest {
+  count: number
+  sum: number
+  mixed: number
+
+  constructor(from: { readonly count: number; readonly sum: number; readonly mixed: number } | null = null) {
+    this.count = from?.count ?? 0
+    this.sum = from?.sum ?? 0
+    this.mixed = from?.mixed ?? 0
+  }
+
+  add(checksum: number): void {
+    this.count++
+    this.sum = (this.sum + checksum) >>> 0
+    this.mixed = (this.mixed + mix(checksum)) >>> 0
+  }
+
+  remove(checksum: number): void {
+    this.count--
+    this.sum = (this.sum - checksum) >>> 0
+    this.mixed = (this.mixed - mix(checksum)) >>> 0
+  }
+
+  equals(other: { readonly count: number; readonly sum: number; readonly mixed: number }): boolean {
+    return this.count === other.count && this.sum === other.sum && this.mixed === other.mixed
+  }
+}
+
+/** MurmurHash3's finalizer: each input bit flips about half of the output bits. */
+function mix(value: number): number {
+  let z = value ^ (value >>> 16)
+  z = Math.imul(z, 0x85ebca6b)
+  z ^= z >>> 13
+  z = Math.imul(z, 0xc2b2ae35)
+  return (z ^ (z >>> 16)) >>> 0
+}

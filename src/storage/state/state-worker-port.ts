@@ -1,0 +1,172 @@
+import { extname } from 'node:path'
+import { Worker } from 'node:worker_threads'
+import { RoundhouseError } from '../../errors.ts'
+import { type Deferred, deferred } from '../../lib/deferred.ts'
+import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
+import type { RepackJob } from './state-repack.ts'
+
+/** A request from the main thread to a state worker (state-worker.ts). */
+export type WorkerRequest =
+  /** Rows are not in shared memory: V8 copies to and from it slowly, and lmdb-js cannot write from it. */
+  | { kind: 'commit'; replica: number; meta: CheckpointMeta; rows: readonly Uint8Array[] }
+  | { kind: 'drop'; replica: number; broken: boolean }
+  /** A null replica sweeps all replicas. */
+  | { kind: 'sweep'; replica: number | null }
+  | { kind: 'snapshot'; replica: number; directory: string; partBytes: number }
+  /** Hard-links record files into a snapshot's directory. */
+  | { kind: 'link'; directory: string; files: readonly StagedFile[] }
+  /** Returns the CRC of a file's first `bytes` bytes. */
+  | { kind: 'sum'; path: string; bytes: number }
+  /** Returns the name of a part that does not match the manifest, or null. */
+  | { kind: 'verify'; files: readonly (StagedFile & SnapshotPart)[] }
+  | {
+      kind: 'install'
+      replica: number
+      generation: number
+      meta: CheckpointMeta
+      files: readonly StagedFile[]
+      /** The node's data directory. `records` is the path of this generation's record logs within it. */
+      home: string
+      records: string
+    }
+  /** The methods of `StateSpace` and `StateRepacker`. */
+  | { kind: 'measure' }
+  | { kind: 'advance' }
+  | { kind: 'punch'; fromPage: number }
+  | { kind: 'findSparse' }
+  | ({ kind: 'repack' } & RepackJob)
+  | { kind: 'close' }
+
+export interface StagedFile {
+  readonly name: string
+  readonly path: string
+}
+
+export type WorkerReply =
+  | { readonly id: number; readonly result: unknown }
+  | {
+      readonly id: number
+      readonly failure: {
+        readonly text: string
+        readonly corrupt: { readonly where: string; readonly what: string } | null
+        /** True if the disk was full. The request had no effect and may be retried. */
+        readonly noSpace: boolean
+        readonly fatal: boolean
+      }
+    }
+
+// The first buffer transfer makes V8 discard all compiled code that reads bytes. Trigger that at load time. Otherwise
+// the first checkpoint would trigger it under load.
+const first = new ArrayBuffer(1)
+structuredClone(first, { transfer: [first] })
+
+/**
+ * A worker thread that starts with the first request. It keeps the process alive only while a request is pending. If
+ * the worker dies, its requests are lost, which is as fatal as a failed write.
+ */
+export class StateWorker {
+  private readonly path: string
+  private readonly replicasMax: number
+  private readonly isTemporary: boolean
+  /** A bulk worker throttles itself (throttle.ts) until the store closes. */
+  private readonly isBulk: boolean
+  private readonly hurry = new Int32Array(new SharedArrayBuffer(4))
+  private readonly onFatal: (why: string) => Error
+  private worker: Worker | null = null
+  private closed = false
+  private nextId = 0
+  private readonly waiting = new Map<number, Deferred<unknown>>()
+
+  /** `onFatal` marks the state as failed and returns the error for all pending and later requests. */
+  constructor(
+    { path, replicasMax, isTemporary }: Pick<WorkerData, 'path' | 'replicasMax' | 'isTemporary'>,
+    isBulk: boolean,
+    onFatal: (why: string) => Error,
+  ) {
+    this.path = path
+    this.replicasMax = replicasMax
+    this.isTemporary = isTemporary
+    this.isBulk = isBulk
+    this.onFatal = onFatal
+  }
+
+  request<T>(request: WorkerRequest, transfer: readonly ArrayBuffer[] = []): Promise<T> {
+    this.worker ??= this.start()
+    const id = this.nextId++
+    const response = deferred<unknown>()
+    this.waiting.set(id, response)
+    this.worker.ref()
+    this.worker.postMessage({ id, request }, [...transfer])
+    return response.promise as Promise<T>
+  }
+
+  /** Turns off throttling. */
+  stopThrottling(): void {
+    Atomics.store(this.hurry, 0, 1)
+    Atomics.notify(this.hurry, 0)
+  }
+
+  async close(): Promise<void> {
+    this.stopThrottling()
+    if (this.worker === null) return
+    const worker = this.worker
+    const exited = new Promise(resolve => worker.once('exit', resolve))
+    const closing = this.request({ kind: 'close' })
+    this.closed = true
+    await closing
+    worker.ref()
+    await exited
+  }
+
+  private start(): Worker {
+    const { path, replicasMax, isTemporary, isBulk, hurry } = this
+    const worker = startThread({ path, replicasMax, isTemporary, isBulk, hurry })
+    worker.unref()
+    worker.on('message', (reply: WorkerReply) => this.settle(reply))
+    worker.on('error', error => this.died(error.message))
+    worker.on('exit', code => this.died(`its worker thread exited with ${code}`))
+    return worker
+  }
+
+  private settle(reply: WorkerReply): void {
+    const response = this.waiting.get(reply.id)!
+    this.waiting.delete(reply.id)
+    if (this.waiting.size === 0) this.worker?.unref()
+    if (!('failure' in reply)) response.resolve(reply.result)
+    else if (reply.failure.fatal) response.reject(this.onFatal(reply.failure.text))
+    else if (reply.failure.noSpace)
+      response.reject(new RoundhouseError('NO_SPACE', { what: 'state', why: reply.failure.text }))
+    else if (reply.failure.corrupt !== null)
+      response.reject(new RoundhouseError('CORRUPT', reply.failure.corrupt))
+    else response.reject(new RoundhouseError('STORAGE_FAILED', { what: 'snapshot', why: reply.failure.text }))
+  }
+
+  private died(why: string): void {
+    if (this.closed && this.waiting.size === 0) return
+    const error = this.onFatal(why)
+    for (const response of this.waiting.values()) response.reject(error)
+    this.waiting.clear()
+  }
+}
+
+export interface WorkerData {
+  readonly path: string
+  readonly replicasMax: number
+  /** Disables syncing. */
+  readonly isTemporary: boolean
+  readonly isBulk: boolean
+  readonly hurry: Int32Array
+}
+
+/**
+ * A compiled .js entry point runs directly. From source it is a .ts file, and workers inherit no loader on Node 20, so
+ * a short script registers tsx first.
+ */
+function startThread(workerData: WorkerData): Worker {
+  const extension = extname(import.meta.url)
+  const entry = new URL(`./state-worker${extension}`, import.meta.url)
+  if (extension === '.js') return new Worker(entry, { workerData, execArgv: [] })
+  const tsx = import.meta.resolve('tsx/esm/api')
+  const script = `import(${JSON.stringify(tsx)}).then(tsx => { tsx.register(); return import(${JSON.stringify(entry.href)}) })`
+  return new Worker(script, { workerData, execArgv: [], eval: true })
+}

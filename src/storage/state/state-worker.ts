@@ -1,0 +1,530 @@
+import {
+  closeSync,
+  existsSync,
+  fdatasyncSync,
+  fsyncSync,
+  linkSync,
+  mkdirSync,
+  openSync,
+  readSync,
+  rmSync,
+  writeSync,
+} from 'node:fs'
+import { constants } from 'node:os'
+import { dirname, join } from 'node:path'
+import { parentPort, workerData } from 'node:worker_threads'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { endOf, prefixes } from '../../keyspace/rows/rows.ts'
+import { crc32 } from '../../lib/crc.ts'
+import { systemRandom } from '../../lib/prng.ts'
+import { FileDisk } from '../../log/file-disk.ts'
+import { freeBytes } from '../../log/free-bytes.ts'
+import { heapMapper } from '../../log/mapped-file.ts'
+import { segmentName, storeSuffix } from '../../log/segment-home.ts'
+import { WarmSegments } from '../../log/warm-segments.ts'
+import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
+import { isNoSpace } from '../no-space.ts'
+import { openLogs, parseRecordPartName } from '../records/record-logs.ts'
+import { readCheckpoint } from './checked-rows.ts'
+import { type CheckpointRecord, decodeRecord, encodeRecord } from './checkpoint-record.ts'
+import {
+  abandoned,
+  checkedValue,
+  databaseNames,
+  directoryKey,
+  directoryName,
+  isAbandoned,
+  openEnvironment,
+  openRows,
+  parseRowsName,
+  type Root,
+  type Rows,
+  rowSalt,
+  rowsName,
+} from './lmdb-env.ts'
+import { reading, workerMarks } from './read-marks.ts'
+import { type PackedRow, RowDigest, rowChecksum, unpackRows } from './row-codec.ts'
+import {
+  isRowsPart,
+  type PartReader,
+  readPartBlocks,
+  readPartTotals,
+  SnapshotWriter,
+} from './snapshot-format.ts'
+import { StateRepacker } from './state-repack.ts'
+import { StateSpace } from './state-space.ts'
+import type { StagedFile, WorkerData, WorkerReply, WorkerRequest } from './state-worker-port.ts'
+import { stepBack, Throttle } from './throttle.ts'
+
+/**
+ * The worker thread for slow state operations: write transactions and their syncs, copying checkpoints to snapshot
+ * files, and verifying and loading received snapshots. Requests run one at a time, and each takes effect completely or
+ * not at all. A failed transaction is reported as fatal, and the main thread then sends no more requests.
+ */
+
+/** A snapshot is loaded in transactions of about this size, so that other replicas' checkpoints can interleave. */
+const installBytes = 4 * 1024 * 1024
+/** Files are read in pieces of this size. */
+const readBytes = 1024 * 1024
+
+class Writer {
+  readonly space: StateSpace
+  readonly repacker: StateRepacker
+  private readonly root: Root
+  private readonly directory: Rows
+  private readonly rests: Throttle
+
+  constructor({ path, replicasMax, isTemporary }: WorkerData, rests: Throttle) {
+    this.rests = rests
+    this.root = openEnvironment(path, replicasMax, false, isTemporary)
+    this.directory = openRows(this.root, directoryName)
+    this.space = new StateSpace(this.root, this.directory, path)
+    this.repacker = new StateRepacker(this.root, this.directory, this.space)
+  }
+
+  commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
+    const fail = (what: string) => new Error(`packed rows: ${what}`)
+    // Writing in key order fills adjacent pages. Keys are unique.
+    const sorted = packed
+      .flatMap(each => [...unpackRows(each, fail)])
+      .sort((a, b) => (a.key < b.key ? -1 : 1))
+    this.root.transactionSync(() => {
+      const before = this.record(replica)
+      const generation = before?.generation ?? 1
+      const rows = openRows(this.root, rowsName(replica, generation))
+      const salt = rowSalt(replica, generation)
+      const digest = new RowDigest(before)
+      for (const row of sorted) {
+        const old = rows.getBinaryFast(row.key)
+        // Subtract the stored checksum. Verifying it against the old value is left to readers.
+        if (old !== undefined) digest.remove((Buffer.prototype.readUInt32LE.call(old, 0) ^ salt) >>> 0)
+        if (row.deleted) {
+          if (old !== undefined) void rows.remove(row.key)
+        } else {
+          this.put(rows, row, rowChecksum(row.key, row.value), salt, digest)
+        }
+      }
+      this.flip(replica, meta, generation, digest)
+    })
+  }
+
+  /** Copies the value directly from the packed bytes into LMDB, after salting its checksum in place. */
+  private put(
+    rows: Rows,
+    { key, stored }: PackedRow,
+    checksum: number,
+    salt: number,
+    digest: RowDigest,
+  ): void {
+    stored.writeUInt32LE((checksum ^ salt) >>> 0, 0)
+    void rows.put(key, stored)
+    digest.add(checksum)
+  }
+
+  private flip(replica: number, meta: CheckpointMeta, generation: number, digest: RowDigest): void {
+    const { index, term, configuration } = meta
+    const { count, sum, mixed } = digest
+    const record: CheckpointRecord = { index, term, configuration, generation, count, sum, mixed }
+    void this.directory.put(directoryKey(replica), encodeRecord(replica, record))
+  }
+
+  private record(replica: number): CheckpointRecord | null {
+    const bytes = this.directory.getBinary(directoryKey(replica))
+    return bytes === undefined || isAbandoned(bytes) ? null : decodeRecord(replica, bytes)
+  }
+
+  /**
+   * Drops the directory entry and all generations in one transaction. A drop traverses a database and frees the pages
+   * that it references. A corrupt database might reference other replicas' pages, so it is abandoned instead.
+   */
+  drop(replica: number, broken: boolean): void {
+    if (broken) {
+      this.root.transactionSync(() => void this.directory.put(directoryKey(replica), abandoned))
+      return
+    }
+    const names = databaseNames(this.root).filter(name => parseRowsName(name)?.replica === replica)
+    this.root.transactionSync(() => {
+      void this.directory.remove(directoryKey(replica))
+      for (const name of names) openRows(this.root, name).dropSync()
+    })
+  }
+
+  /** Drops the generations that the directory does not reference, as left by installs and crashes. */
+  sweep(replica: number | null): void {
+    for (const name of databaseNames(this.root)) {
+      const rows = parseRowsName(name)
+      if (rows === null || (replica !== null && rows.replica !== replica)) continue
+      this.root.resetReadTxn()
+      if (!this.isLeftover(rows.replica, rows.generation)) continue
+      this.root.transactionSync(() => openRows(this.root, name).dropSync())
+    }
+  }
+
+  private isLeftover(replica: number, generation: number): boolean {
+    const bytes = this.directory.get(directoryKey(replica))
+    if (bytes === undefined) return true
+    try {
+      return !isAbandoned(bytes) && decodeRecord(replica, bytes).generation !== generation
+    } catch {
+      // The valid generation is unknown, so keep all of them.
+      return false
+    }
+  }
+
+  snapshot(
+    replica: number,
+    directory: string,
+    partBytes: number,
+  ): { record: CheckpointRecord; parts: SnapshotPart[] } {
+    mkdirSync(directory, { recursive: true })
+    const sink = new FileSink(directory, this.rests)
+    try {
+      let writer: SnapshotWriter | undefined
+      const record = readCheckpoint(this.root, this.directory, replica, totals => {
+        const begun = new SnapshotWriter(sink, totals, partBytes)
+        writer = begun
+        return (key, value, checksum) => begun.add(key, value, checksum)
+      })
+      writer!.end()
+      return { record, parts: sink.end() }
+    } finally {
+      sink.close()
+    }
+  }
+
+  install(request: Extract<WorkerRequest, { kind: 'install' }>): void {
+    const { replica, generation, meta, files } = request
+    const fail = (what: string) =>
+      new RoundhouseError('CORRUPT', { where: `a snapshot for replica ${replica}`, what })
+    const salt = rowSalt(replica, generation)
+    const digest = new RowDigest()
+    let totals = { count: 0, sum: 0, mixed: 0 }
+    let blocks: Uint8Array[] = []
+    let bytes = 0
+    const load = () =>
+      this.root.transactionSync(() => {
+        const rows = openRows(this.root, rowsName(replica, generation))
+        for (const block of blocks) {
+          for (const row of unpackRows(block, fail)) {
+            if (row.deleted || rowChecksum(row.key, row.value) !== row.checksum)
+              throw fail('row checksum mismatch')
+            this.put(rows, row, row.checksum, salt, digest)
+          }
+        }
+        blocks = []
+        bytes = 0
+      })
+    load()
+    for (const file of files.filter(file => isRowsPart(file.name))) {
+      withFile(file.path, read => {
+        totals = readPartTotals(file.name, read)
+        for (const block of readPartBlocks(file.name, read)) {
+          blocks.push(block)
+          bytes += block.length
+          if (bytes < installBytes) continue
+          load()
+          this.rests.rest()
+        }
+      })
+    }
+    load()
+    if (!digest.equals(totals)) throw fail('rows are missing')
+    placeRecords(request.home, request.records, files, this.partitions(replica, generation, salt))
+    this.root.transactionSync(() => this.flip(replica, meta, generation, digest))
+  }
+
+  private partitions(replica: number, generation: number, salt: number): [row: string, value: Uint8Array][] {
+    this.root.resetReadTxn()
+    const rows = openRows(this.root, rowsName(replica, generation))
+    const found: [string, Uint8Array][] = []
+    for (const { key, value } of rows.getRange({
+      ...{ start: prefixes.partition, end: endOf(prefixes.partition) },
+    }))
+      found.push([key, Uint8Array.from(checkedValue(value, key, replica, salt))])
+    return found
+  }
+
+  async close(): Promise<void> {
+    await this.root.close()
+  }
+}
+
+/** Hard-links the files into the snapshot's directory, so that they outlive their original names. */
+function link(directory: string, files: readonly StagedFile[]): void {
+  for (const { name, path } of files) linkSync(path, join(directory, name))
+}
+
+/** The checksum of a file's first `bytes` bytes. */
+function sum(path: string, bytes: number, rests: Throttle): number {
+  let crc = 0
+  withFile(path, read => {
+    for (let at = 0; at < bytes; ) {
+      const chunk = read(at, Math.min(readBytes, bytes - at))
+      if (chunk.length === 0)
+        throw new RoundhouseError('CORRUPT', { where: path, what: `it ends before ${bytes} bytes` })
+      crc = crc32(chunk, crc)
+      at += chunk.length
+      rests.rest()
+    }
+  })
+  return crc
+}
+
+/**
+ * Turns the received record files into the logs of a generation that is not referenced yet. Links each file into place,
+ * builds the indexes so that the main thread does not have to, and syncs the directories.
+ */
+function placeRecords(
+  home: string,
+  records: string,
+  files: readonly StagedFile[],
+  partitions: readonly (readonly [row: string, value: Uint8Array])[],
+): void {
+  const disk = new FileDisk(home)
+  // Remove what an earlier attempt left under the same generation.
+  disk.removeTree(records)
+  const places = files.flatMap(({ name, path }) => {
+    const place = parseRecordPartName(name)
+    return place === null ? [] : [{ ...place, path }]
+  })
+  if (places.length === 0 && partitions.length === 0) return
+  for (const { log, baseOffset, path } of places) {
+    disk.makeDirectory(`${records}/${log}`)
+    linkSync(path, join(home, records, log, `${segmentName(baseOffset)}${storeSuffix}`))
+  }
+  const recordHome = { disk, map: heapMapper(disk), random: systemRandom, warm: new WarmSegments() }
+  openLogs(recordHome, records, partitions).close()
+  const directories = new Set<string>()
+  for (const { log } of places)
+    for (let path = `${records}/${log}`; path !== '.'; path = dirname(path))
+      // The sender may still have had a file for an emptied partition. `openLogs` has removed that directory.
+      if (existsSync(join(home, path))) directories.add(path)
+  for (const directory of [...directories, '']) disk.syncDirectory(directory)
+}
+
+/** The total pause allowed per copy. While its transaction is open, pages freed by checkpoints cannot be reused. */
+const copyRestsMsMax = 5_000
+
+/**
+ * Writes a snapshot's files. They need not survive a restart, but each chunk is synced anyway. Otherwise the kernel
+ * would flush many copies at once half a minute later, and the journal's syncs would wait behind them.
+ */
+class FileSink {
+  private readonly directory: string
+  private readonly rests: Throttle
+  private readonly parts: { name: string; bytes: number; crc: number }[] = []
+  private file: number | null = null
+  private pending: Uint8Array[] = []
+  private pendingBytes = 0
+  private restedMs = 0
+
+  constructor(directory: string, rests: Throttle) {
+    this.directory = directory
+    this.rests = rests
+  }
+
+  begin(name: string): void {
+    this.close()
+    this.file = openSync(join(this.directory, name), 'w')
+    this.parts.push({ name, bytes: 0, crc: 0 })
+  }
+
+  write(bytes: Uint8Array): void {
+    // The writer reuses its block: keep a copy until there is enough for a write.
+    this.pending.push(new Uint8Array(bytes))
+    this.pendingBytes += bytes.length
+    if (this.pendingBytes < 1024 * 1024) return
+    this.flush()
+    if (this.restedMs < copyRestsMsMax) this.restedMs += this.rests.rest()
+  }
+
+  private flush(): void {
+    const bytes = Buffer.concat(this.pending)
+    this.pending = []
+    this.pendingBytes = 0
+    const part = this.parts.at(-1)!
+    part.bytes += bytes.length
+    part.crc = crc32(bytes, part.crc)
+    writeWhole(this.file!, bytes)
+    if (!(workerData as WorkerData).isTemporary) fdatasyncSync(this.file!)
+  }
+
+  end(): SnapshotPart[] {
+    this.close()
+    return this.parts
+  }
+
+  close(): void {
+    if (this.file === null) return
+    try {
+      this.flush()
+    } finally {
+      closeSync(this.file)
+      this.file = null
+    }
+  }
+}
+
+function writeWhole(file: number, bytes: Uint8Array): void {
+  let written = 0
+  while (written < bytes.length) written += writeSync(file, bytes, written)
+}
+
+function withFile(path: string, use: (read: PartReader) => void): void {
+  const file = openSync(path, 'r')
+  try {
+    use((position, length) => {
+      const bytes = Buffer.allocUnsafeSlow(length)
+      let filled = 0
+      while (filled < length) {
+        const got = readSync(file, bytes, filled, length - filled, position + filled)
+        if (got === 0) break
+        filled += got
+      }
+      return bytes.subarray(0, filled)
+    })
+  } finally {
+    closeSync(file)
+  }
+}
+
+/** Returns the first part that does not match the manifest. If all match, syncs them and their directory. */
+function verify(
+  files: readonly (StagedFile & SnapshotPart)[],
+  rests: Throttle,
+  isTemporary: boolean,
+): string | null {
+  for (const part of files) {
+    let crc = 0
+    let length = 0
+    withFile(part.path, read => {
+      for (;;) {
+        const bytes = read(length, readBytes)
+        if (bytes.length === 0) break
+        crc = crc32(bytes, crc)
+        length += bytes.length
+        rests.rest()
+      }
+    })
+    if (length !== part.bytes || crc !== part.crc) return part.name
+  }
+  if (isTemporary) return null
+  for (const part of files) syncFile(part.path, 'r+', fdatasyncSync)
+  const first = files[0]
+  if (first !== undefined) syncFile(dirname(first.path), 'r', fsyncSync)
+  return null
+}
+
+function syncFile(path: string, mode: string, sync: (file: number) => void): void {
+  const file = openSync(path, mode)
+  try {
+    sync(file)
+  } finally {
+    closeSync(file)
+  }
+}
+
+async function perform(writer: Writer, request: WorkerRequest, rests: Throttle): Promise<unknown> {
+  rests.begin()
+  switch (request.kind) {
+    case 'commit':
+      return writer.commit(request.replica, request.meta, request.rows)
+    case 'drop':
+      return writer.drop(request.replica, request.broken)
+    case 'sweep':
+      return writer.sweep(request.replica)
+    case 'snapshot':
+      try {
+        return writer.snapshot(request.replica, request.directory, request.partBytes)
+      } catch (error) {
+        rmSync(request.directory, { recursive: true, force: true })
+        throw error
+      }
+    case 'link':
+      return link(request.directory, request.files)
+    case 'sum':
+      return sum(request.path, request.bytes, rests)
+    case 'verify':
+      return verify(request.files, rests, (workerData as WorkerData).isTemporary)
+    case 'install':
+      return writer.install(request)
+    case 'measure':
+      return writer.space.measure()
+    case 'advance':
+      return writer.space.advance()
+    case 'punch':
+      return writer.space.punch(request.fromPage)
+    case 'findSparse':
+      return writer.repacker.findSparse()
+    case 'repack':
+      return writer.repacker.repack(request)
+    case 'close':
+      return await writer.close()
+  }
+}
+
+/** The read mark for a request (read-marks.ts). */
+function markOf(request: WorkerRequest): number {
+  if (request.kind === 'sweep') return reading.leftovers
+  if (request.kind === 'advance') return reading.shared
+  return ['commit', 'drop', 'snapshot', 'install', 'repack'].includes(request.kind) && 'replica' in request
+    ? request.replica!
+    : reading.nothing
+}
+
+/** A failed read affects one replica, but a failed write means that the disk cannot be trusted. */
+function isFatal(request: WorkerRequest, error: unknown): boolean {
+  // These commit nothing. A hole that could not be punched leaves a free page as it was.
+  if (['measure', 'findSparse', 'punch'].includes(request.kind)) return false
+  const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)
+  return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
+}
+
+/**
+ * Whether a request failed for lack of space. Such a transaction has changed nothing, because LMDB writes new pages
+ * beside the live ones and switches to them last. Even if it was the sync that failed, a retry rewrites every page that
+ * may have been lost, so this is the one failed sync that is safe to retry. `verify` is excluded, because its failed
+ * sync of staged parts is indistinguishable from a lost write.
+ */
+function isOutOfSpace(request: WorkerRequest, error: unknown): boolean {
+  if (request.kind === 'verify' || request.kind === 'close' || !(error instanceof Error)) return false
+  const { code } = error as { code?: unknown }
+  if (isNoSpace(error) || code === mapFull) return true
+  // LMDB reports a short write on a full disk as EIO, so check the free space to tell the two apart.
+  return code === constants.errno.EIO && freeBytes((workerData as WorkerData).path) < fullBytes
+}
+
+/** MDB_MAP_FULL from lmdb.h. LMDB errors carry either its own codes or errno values. */
+const mapFull = -30_792
+/** A disk with less free space counts as full. A short write leaves practically none. */
+const fullBytes = 1024 * 1024
+
+if (parentPort !== null) {
+  const port = parentPort
+  const { path, isBulk, hurry } = workerData as WorkerData
+  const rests = new Throttle(hurry)
+  if (isBulk) stepBack()
+  const writer = new Writer(workerData as WorkerData, rests)
+  const mark = workerMarks(path, isBulk)
+  let last: Promise<void> = Promise.resolve()
+  port.on('message', ({ id, request }: { id: number; request: WorkerRequest }) => {
+    last = last.then(async () => {
+      let reply: WorkerReply
+      mark(markOf(request))
+      try {
+        reply = { id, result: await perform(writer, request, rests) }
+      } catch (error) {
+        const text = error instanceof Error ? error.message : String(error)
+        const facts = isError(error, 'CORRUPT') ? error.facts : null
+        const noSpace = facts === null && isOutOfSpace(request, error)
+        // Add the file name, which LMDB's errors omit.
+        const named = facts === null ? `${join(path, 'data.mdb')}: ${text}` : text
+        reply = { id, failure: { text: named, corrupt: facts, noSpace, fatal: isFatal(request, error) } }
+      }
+      mark(reading.nothing)
+      port.postMessage(reply)
+      if (request.kind === 'close') port.close()
+      else if (isBulk) rests.rest()
+    })
+  })
+}

@@ -1,0 +1,428 @@
+import { isError } from '../../errors.ts'
+import type { RecordStore } from '../../keyspace/rows/row-store.ts'
+import { encodeHeader, endOf, prefixes } from '../../keyspace/rows/rows.ts'
+import { isPutOnce } from '../../keyspace/sessions.ts'
+import { assert } from '../../lib/assert.ts'
+import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import type {
+  CheckpointMeta,
+  ReplicaState,
+  RowsDigest,
+  Snapshot,
+  SnapshotManifest,
+  StagedSnapshot,
+  StateStore,
+} from '../../shard/ports.ts'
+import {
+  generationDirectory,
+  openLogs,
+  type RecordFile,
+  type RecordHome,
+  type RecordLogs,
+  removeOlderLogs,
+  removeStrayLogs,
+} from '../records/record-logs.ts'
+import type { CheckpointRecord } from './checkpoint-record.ts'
+import { headersEndOf, type IndexBudget, isHeaderRow, KeyIndex, keyIndexLimits, shapes } from './key-index.ts'
+import { LastRows } from './last-rows.ts'
+import { LongRows } from './long-rows.ts'
+import { Memtable, mergeLayers } from './memtable.ts'
+import { keyBytesMax } from './row-codec.ts'
+
+/**
+ * A replica's rows are three layers: the memtable, a frozen memtable, and a base of checkpointed rows. This file holds
+ * the logic that LMDB and the simulated base share. A base only stores rows and changes them in atomic transactions.
+ *
+ * A checkpoint freezes the memtable, starts a new one for writes, and passes the frozen one to the base. Reads check
+ * the layers from top to bottom, so the commit is invisible to them: the frozen rows hide their copies in the base.
+ *
+ * Invariant: the frozen memtable is dropped only after a *new* read transaction on the base shows the checkpoint's
+ * index. A read in an older transaction would otherwise find the rows in neither layer.
+ */
+
+/** The durable layer below the memtables of a node. */
+export interface StateBase {
+  /** The location of record logs, or null if this base does not support them. */
+  readonly recordHome: RecordHome | null
+  /** Set after a failed commit. All later calls fail with it. */
+  readonly failure: Error | null
+  replicas(): readonly number[]
+  /** The durable checkpoint as a new read transaction shows it. */
+  record(replica: number): CheckpointRecord | null
+  /** See `RowStore.get` for `isGlance`. */
+  get(replica: number, key: string, isGlance?: boolean): Bytes | undefined
+  range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]>
+  /** The key of the last row before `end`, or '' if there is none. If that row is corrupt, it returns `end`. */
+  lastBefore(replica: number, end: string): string
+  /** The space that the replica's checkpointed rows take. */
+  bytesOf?(replica: number): number
+  /** Commits the rows and tombstones of the frozen `rows`, and `meta`, in one durable transaction. */
+  commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void>
+  /** Durably deletes all data of the replica. */
+  drop(replica: number): Promise<void>
+  /** `recordFiles` is called after the rows are copied, and must list at least the files that they reference. */
+  snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot>
+  stage(replica: number, manifest: SnapshotManifest): BaseStaged
+  close(): Promise<void>
+}
+
+export interface BaseStaged extends Omit<StagedSnapshot, 'install'> {
+  /** Calls `flipped` at the exact moment when the staged rows become visible in the base. */
+  install(flipped: () => void): Promise<void>
+}
+
+/** The generation of a replica that has never installed a snapshot. */
+export const firstGeneration = 1
+
+const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: null, value: emptyBytes })
+
+/**
+ * After a start or an install, inserts pay for completing the key index: a step of the scan reads this many rows, and
+ * the next one follows after `lookupsMin` futile lookups, or one per `bytesPerLookup` that it read.
+ */
+const scanStep = { rowsMax: 80, bytesMax: 128 * 1024, lookupsMin: 16, bytesPerLookup: 1024 } as const
+
+class LayeredState implements ReplicaState {
+  private readonly replica: number
+  private readonly base: StateBase
+  private memtable = new Memtable()
+  /** The memtable being checkpointed, or null. */
+  private frozen: Memtable | null = null
+  private longRows = new LongRows()
+  private readonly lastRows = new LastRows(end => this.base.lastBefore(this.replica, end))
+  private readonly indexBudget: IndexBudget
+  private keys: KeyIndex
+  private lookupsUntilScan: number = scanStep.lookupsMin
+  private record: CheckpointRecord | null
+  /** The checkpoint or install in progress. Never rejects. */
+  private running: Promise<void> | null = null
+  /** The error of a failed checkpoint. Its rows stay readable in `frozen`, and no further checkpoint starts. */
+  private refused: Error | null = null
+  private destroyed = false
+  /** Opened on first use. */
+  private logs: RecordLogs | null = null
+
+  constructor(replica: number, base: StateBase, indexBudget: IndexBudget) {
+    this.replica = replica
+    this.base = base
+    this.record = base.record(replica)
+    this.indexBudget = indexBudget
+    this.keys = new KeyIndex(indexBudget, this.record === null)
+  }
+
+  get checkpointed(): CheckpointMeta | null {
+    return this.record
+  }
+
+  get checkpointDigest(): RowsDigest | null {
+    if (this.record === null) return null
+    const { count, sum, mixed } = this.record
+    return { count, sum, mixed }
+  }
+
+  /** The size of the rows and records that are only in memory, including those being checkpointed. */
+  get memtableBytes(): number {
+    return this.memtable.bytes + (this.frozen?.bytes ?? 0) + (this.logs?.waitingBytes ?? 0)
+  }
+
+  get storedBytes(): number {
+    return (this.base.bytesOf?.(this.replica) ?? 0) + this.memtableBytes + (this.logs?.fileBytes ?? 0)
+  }
+
+  /** As of the last checkpoint, since a put does not check the base for an existing row. */
+  get rowCount(): number {
+    return this.record?.count ?? 0
+  }
+
+  get(key: string, isGlance = false): Bytes | undefined {
+    const fresh = this.memtable.get(key)
+    if (fresh !== undefined) return fresh ?? undefined
+    const frozen = this.frozen?.get(key)
+    if (frozen !== undefined) return frozen ?? undefined
+    if (this.isBeyondBase(key)) return undefined
+    if (isHeaderRow(key) && this.keys.shapeOf(key) === shapes.missing) return undefined
+    return (isGlance ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isGlance)
+  }
+
+  /**
+   * Whether the base is known to have no row in [from, to), or at `from`. While a checkpoint is being committed, this may
+   * describe the base before or after it. They differ only in the rows of the frozen layer, which hides both.
+   */
+  private isBeyondBase(from: string, to?: string): boolean {
+    return this.record === null || this.lastRows.isEmpty(from, to)
+  }
+
+  getReplaced(key: string): Bytes | undefined {
+    const shape = this.keys.shapeOf(key)
+    if (shape === shapes.plain) return plainStandIn
+    if (shape === shapes.missing) return undefined
+    // The scan comes first, because it would invalidate a glance.
+    if (this.lookupsUntilScan <= 0) this.scanKeys()
+    const found = this.get(key, true)
+    if (found === undefined) this.lookupsUntilScan--
+    return found
+  }
+
+  /** Adds the next rows of the base to the key index. Rows that are only in a memtable were added when they were put. */
+  private scanKeys(): void {
+    const { keys } = this
+    let rows = 0
+    let bytes = 0
+    // Databases without keys cost no step of their own.
+    for (let from = keys.scanFrom; from !== null && rows === 0; from = keys.scanFrom) {
+      let to = headersEndOf(from)
+      for (const [key, value] of this.base.range(this.replica, from, to)) {
+        // A newer version in a memtable is already in the index.
+        if (this.memtable.get(key) === undefined && this.frozen?.get(key) === undefined) keys.note(key, value)
+        bytes += value.length
+        if (++rows < scanStep.rowsMax && bytes < scanStep.bytesMax) continue
+        to = `${key}\x00`
+        break
+      }
+      keys.scanned(to)
+    }
+    this.lookupsUntilScan = Math.max(scanStep.lookupsMin, Math.ceil(bytes / scanStep.bytesPerLookup))
+  }
+
+  get records(): RecordStore {
+    return this.recordLogs
+  }
+
+  openRecords(): void {
+    if (this.base.recordHome !== null) void this.recordLogs
+  }
+
+  private get recordLogs(): RecordLogs {
+    this.logs ??= this.openLogs()
+    return this.logs
+  }
+
+  /** Opens the logs as of the last durable checkpoint. Throws CORRUPT if records are missing. */
+  private openLogs(): RecordLogs {
+    const home = this.base.recordHome
+    assert(home !== null, `replica ${this.replica}: this state keeps no records`)
+    const { replica, record, base } = this
+    const partitions =
+      record === null ? [] : base.range(replica, prefixes.partition, endOf(prefixes.partition))
+    const generation = record?.generation ?? firstGeneration
+    removeOlderLogs(home, replica, generation)
+    return openLogs(home, generationDirectory(replica, generation), partitions)
+  }
+
+  put(key: string, value: Bytes): void {
+    this.write(key, value)
+  }
+
+  delete(key: string): void {
+    if (!(this.isOnlyInMemtable(key) && this.memtable.retract(key))) this.write(key, null)
+  }
+
+  /** A row that no lower layer has needs no tombstone. Header rows always get one, because the indexes must see the write. */
+  private isOnlyInMemtable(key: string): boolean {
+    // As in RocksDB's SingleDelete, a write-once row in this memtable is nowhere else.
+    if (isPutOnce(key)) return true
+    return !isHeaderRow(key) && this.frozen?.get(key) === undefined && this.isBeyondBase(key)
+  }
+
+  private write(key: string, value: Bytes | null): void {
+    assert(!this.destroyed, () => `replica ${this.replica} is written after it was destroyed`)
+    assert(
+      key.length > 0 && key.length <= keyBytesMax,
+      () => `a row's key has 1 to ${keyBytesMax} bytes, not ${key.length}`,
+    )
+    this.memtable.set(key, value)
+    this.longRows.note(key, value)
+    if (isHeaderRow(key)) this.keys.note(key, value)
+  }
+
+  range(from: string, to: string): Iterable<readonly [string, Bytes]> {
+    if (from >= to) return []
+    const base = this.isBeyondBase(from, to) ? [] : this.base.range(this.replica, from, to)
+    const above = [this.memtable, this.frozen].filter(layer => layer?.touches(from, to) === true)
+    return above.length === 0 ? base : mergeLayers([...above.map(layer => layer!.range(from, to)), base])
+  }
+
+  checkpoint(meta: CheckpointMeta): Promise<void> {
+    assert(this.running === null, `replica ${this.replica}: a checkpoint or an install is in progress`)
+    assert(!this.destroyed, `replica ${this.replica} is checkpointed after it was destroyed`)
+    assert(
+      this.record === null || meta.index >= this.record.index,
+      `replica ${this.replica}: a checkpoint at ${meta.index} after one at ${this.record?.index}`,
+    )
+    const refused = this.refused ?? this.base.failure
+    if (refused !== null) return Promise.reject(refused)
+    const logs = this.logs?.freeze() ?? null
+    // Later puts go to the new memtable.
+    const frozen = this.memtable
+    this.frozen = frozen
+    this.memtable = new Memtable()
+    return this.run(async () => {
+      try {
+        // Sync the records before committing the rows that reference them.
+        if (logs !== null) await this.recordLogs.sync(logs)
+        await this.base.commit(this.replica, frozen, meta)
+      } catch (error) {
+        if (isError(error, 'NO_SPACE')) this.thaw(frozen)
+        else this.refused = error as Error
+        throw error
+      }
+      this.showRecord(meta)
+      this.frozen = null
+      if (logs !== null) this.recordLogs.settle(logs)
+    })
+  }
+
+  /** Undoes a freeze after a failed commit. Newer rows override the frozen ones, and the next checkpoint takes all. */
+  private thaw(frozen: Memtable): void {
+    for (const [key, value] of this.memtable.all()) frozen.set(key, value)
+    this.memtable = frozen
+    this.frozen = null
+  }
+
+  async takeSnapshot(): Promise<Snapshot> {
+    assert(
+      this.record !== null,
+      `replica ${this.replica}: a snapshot is a copy of a checkpoint, and there is none`,
+    )
+    // Retain this checkpoint's files until they are linked, even if later checkpoints no longer need them.
+    const logs = this.base.recordHome === null ? null : this.recordLogs
+    logs?.pin()
+    try {
+      return await this.base.snapshot(this.replica, () => logs?.files() ?? [])
+    } finally {
+      logs?.unpin()
+    }
+  }
+
+  stage(manifest: SnapshotManifest): StagedSnapshot {
+    const staged = this.base.stage(this.replica, manifest)
+    return {
+      manifest: staged.manifest,
+      get bytesStaged() {
+        return staged.bytesStaged
+      },
+      next: () => staged.next(),
+      write: (part, position, bytes) => staged.write(part, position, bytes),
+      verify: () => staged.verify(),
+      install: () => this.install(staged),
+      discard: () => staged.discard(),
+    }
+  }
+
+  /** Discards all rows put before the switch, since the snapshot replaces that history. */
+  private async install(staged: BaseStaged): Promise<void> {
+    const { manifest } = staged
+    while (this.running !== null) await this.running
+    assert(!this.destroyed, `replica ${this.replica}: a snapshot is installed after it was destroyed`)
+    assert(
+      this.record === null || manifest.index >= this.record.index,
+      `replica ${this.replica}: a snapshot of ${manifest.index} over a checkpoint at ${this.record?.index}`,
+    )
+    await this.run(() =>
+      staged.install(() => {
+        this.memtable = new Memtable()
+        this.frozen = null
+        this.longRows = new LongRows()
+        this.keys.clear()
+        this.keys = new KeyIndex(this.indexBudget, false)
+        this.refused = null
+        this.showRecord(manifest)
+        // Close the old generation's logs. The new ones are opened on first use.
+        this.logs?.close()
+        this.logs = null
+      }),
+    )
+  }
+
+  private showRecord(expected: CheckpointMeta): void {
+    this.record = this.base.record(this.replica)
+    this.lastRows.clear()
+    assert(
+      this.record?.index === expected.index && this.record.term === expected.term,
+      `replica ${this.replica}: a new read shows the checkpoint at ${this.record?.index}, committed is ${expected.index}`,
+    )
+  }
+
+  private async run(work: () => Promise<void>): Promise<void> {
+    const working = work()
+    this.running = working.then(
+      () => undefined,
+      () => undefined,
+    )
+    try {
+      await working
+    } finally {
+      this.running = null
+    }
+  }
+
+  /** Stops writes, and resolves when no checkpoint or install is in progress. */
+  async retire(): Promise<void> {
+    this.destroyed = true
+    while (this.running !== null) await this.running
+    this.keys.clear()
+    this.logs?.close()
+    this.logs = null
+  }
+}
+
+function generationOf(base: StateBase, replica: number): number | 'unknown' | null {
+  try {
+    return base.record(replica)?.generation ?? null
+  } catch (error) {
+    if (!isError(error, 'CORRUPT')) throw error
+    return 'unknown'
+  }
+}
+
+/** All replicas' states of a node over one base. */
+export class LayeredStateStore implements StateStore {
+  private readonly base: StateBase
+  private readonly states = new Map<number, LayeredState>()
+  private readonly indexBudget: IndexBudget
+
+  /** `keyIndexBytesMax` limits the key indexes of all replicas together. */
+  constructor(base: StateBase, keyIndexBytesMax: number = keyIndexLimits.nodeBytesMax) {
+    this.base = base
+    this.indexBudget = { bytesLeft: keyIndexBytesMax }
+    if (base.recordHome === null) return
+    const named = new Map<number, number | 'unknown'>()
+    for (const replica of base.replicas()) {
+      // Keep the files of an unreadable checkpoint for inspection.
+      const generation = generationOf(base, replica)
+      if (generation !== null) named.set(replica, generation)
+    }
+    removeStrayLogs(base.recordHome, replica => named.get(replica) ?? null)
+  }
+
+  /** Set after a failed commit. Nothing can be made durable after that, and the host stops the process. */
+  get failure(): Error | null {
+    return this.base.failure
+  }
+
+  replicas(): readonly number[] {
+    return this.base.replicas()
+  }
+
+  open(replica: number): ReplicaState {
+    assert(Number.isSafeInteger(replica) && replica > 0, `a replica id is an integer above 0, not ${replica}`)
+    let state = this.states.get(replica)
+    if (state === undefined) {
+      state = new LayeredState(replica, this.base, this.indexBudget)
+      this.states.set(replica, state)
+    }
+    return state
+  }
+
+  async destroy(replica: number): Promise<void> {
+    await this.states.get(replica)?.retire()
+    this.states.delete(replica)
+    await this.base.drop(replica)
+  }
+
+  /** Waits for checkpoints in progress. Rows in memtables are recovered from the journal. */
+  async close(): Promise<void> {
+    await Promise.all([...this.states.values()].map(state => state.retire()))
+    await this.base.close()
+  }
+}

@@ -1,0 +1,407 @@
+import sortedBtree from 'sorted-btree'
+import { RoundhouseError } from '../../../src/errors.ts'
+import { assert } from '../../../src/lib/assert.ts'
+import type { Bytes } from '../../../src/lib/bytes.ts'
+import { crc32 } from '../../../src/lib/crc.ts'
+import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
+import type { Random } from '../../../src/lib/prng.ts'
+import { segmentName, storeSuffix } from '../../../src/log/segment-home.ts'
+import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/shard/ports.ts'
+import {
+  directoryOf,
+  generationDirectory,
+  parseRecordPartName,
+  type RecordFile,
+  type RecordHome,
+  recordPartName,
+} from '../../../src/storage/records/record-logs.ts'
+import type { CheckpointRecord } from '../../../src/storage/state/checkpoint-record.ts'
+import { compareKeys, type Memtable } from '../../../src/storage/state/memtable.ts'
+import { RowDigest, rowChecksum, unpackRows } from '../../../src/storage/state/row-codec.ts'
+import {
+  isRowsPart,
+  partBytesDefault,
+  readPartBlocks,
+  readPartTotals,
+  SnapshotWriter,
+} from '../../../src/storage/state/snapshot-format.ts'
+import { StagingProgress } from '../../../src/storage/state/staging.ts'
+import {
+  type BaseStaged,
+  firstGeneration,
+  LayeredStateStore,
+  type StateBase,
+} from '../../../src/storage/state/state.ts'
+
+/**
+ * The in-memory counterpart of lmdb-state for simulation and tests: the same layers over a base in memory. Durable data
+ * is on a `MemoryDisk`, which outlives the store as a disk outlives a process. Each durable step completes when the
+ * injected scheduler runs it, in the order in which the steps started (LMDB has one writer), so a seed always produces
+ * the same run.
+ */
+const BTree = sortedBtree.default
+type Rows = InstanceType<typeof BTree<string, Bytes>>
+
+interface Table {
+  readonly record: CheckpointRecord
+  readonly rows: Rows
+}
+
+interface StagedParts {
+  readonly manifest: SnapshotManifest
+  /** The written parts, and how many of their bytes are synced. */
+  readonly parts: Uint8Array[]
+  readonly lengths: number[]
+  readonly synced: number[]
+}
+
+/** The state that survives the process. */
+export class MemoryDisk {
+  readonly tables = new Map<number, Table>()
+  readonly staged = new Map<number, StagedParts>()
+}
+
+export interface MemoryStateOptions {
+  readonly stateDisk: MemoryDisk
+  /** Runs `run` later, after everything that was scheduled before it. */
+  readonly schedule: (run: () => void) => void
+  readonly random: Random
+  readonly snapshotPartBytes?: number
+  readonly keyIndexBytesMax?: number
+  /** Where record logs are stored, if anywhere. The caller simulates crashes of that disk. */
+  readonly recordHome?: RecordHome
+  /** Called before a transaction becomes durable. False means that the disk is full. By default it never is. */
+  readonly hasCapacity?: () => boolean
+}
+
+interface Step {
+  readonly apply: () => void
+  readonly done: Deferred<void>
+}
+
+class MemoryBase implements StateBase {
+  failure: Error | null = null
+  readonly recordHome: RecordHome | null
+  private readonly stateDisk: MemoryDisk
+  private readonly schedule: (run: () => void) => void
+  private readonly random: Random
+  private readonly partBytes: number
+  private readonly hasCapacity: () => boolean
+  /** The steps that have started and are not yet durable, oldest first. */
+  private readonly steps: Step[] = []
+
+  constructor(options: MemoryStateOptions) {
+    this.stateDisk = options.stateDisk
+    this.schedule = options.schedule
+    this.random = options.random
+    this.partBytes = options.snapshotPartBytes ?? partBytesDefault
+    this.recordHome = options.recordHome ?? null
+    this.hasCapacity = options.hasCapacity ?? (() => true)
+  }
+
+  replicas(): readonly number[] {
+    return [...this.stateDisk.tables.keys()].sort((a, b) => a - b)
+  }
+
+  record(replica: number): CheckpointRecord | null {
+    return this.stateDisk.tables.get(replica)?.record ?? null
+  }
+
+  get(replica: number, key: string): Bytes | undefined {
+    return this.stateDisk.tables.get(replica)?.rows.get(key)
+  }
+
+  *range(replica: number, from: string, to: string): Generator<readonly [string, Bytes]> {
+    const rows = this.stateDisk.tables.get(replica)?.rows
+    if (rows === undefined) return
+    for (const row of rows.entries(from)) {
+      if (row[0] >= to) return
+      yield row
+    }
+  }
+
+  lastBefore(replica: number, end: string): string {
+    return this.stateDisk.tables.get(replica)?.rows.nextLowerKey(end) ?? ''
+  }
+
+  commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void> {
+    return this.step(() => {
+      this.needRoom()
+      const old = this.stateDisk.tables.get(replica)
+      const next: Rows = old?.rows.clone() ?? new BTree<string, Bytes>(undefined, compareKeys)
+      const digest = new RowDigest(old?.record ?? null)
+      for (const [key, value] of rows.all()) {
+        const before = next.get(key)
+        if (before !== undefined) digest.remove(rowChecksum(key, before))
+        if (value === null) next.delete(key)
+        else {
+          next.set(key, value)
+          digest.add(rowChecksum(key, value))
+        }
+      }
+      this.stateDisk.tables.set(replica, {
+        record: recordOf(meta, old?.record.generation ?? firstGeneration, digest),
+        rows: next,
+      })
+    })
+  }
+
+  private needRoom(): void {
+    if (!this.hasCapacity())
+      throw new RoundhouseError('NO_SPACE', { what: 'state', why: 'the stateDisk is full' })
+  }
+
+  drop(replica: number): Promise<void> {
+    return this.step(() => {
+      this.stateDisk.tables.delete(replica)
+      this.stateDisk.staged.delete(replica)
+      this.recordHome?.disk.removeTree(directoryOf(replica))
+    })
+  }
+
+  async snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot> {
+    let taken: Snapshot | undefined
+    await this.step(() => {
+      const table = this.stateDisk.tables.get(replica)!
+      const logs = recordFiles().map(file => ({ name: recordPartName(file), body: this.readFile(file) }))
+      taken = copyTable(table, hex(this.random.bytes(16)), this.partBytes, logs)
+    })
+    return taken!
+  }
+
+  private readFile({ path, bytes }: RecordFile): Uint8Array {
+    const file = this.recordHome!.disk.open(path)
+    try {
+      return new Uint8Array(file.read(0, bytes))
+    } finally {
+      file.close()
+    }
+  }
+
+  /** Makes the received record files durable in the directory of their generation, which nothing references yet. */
+  private placeRecords(directory: string, manifest: SnapshotManifest, parts: readonly Uint8Array[]): void {
+    if (this.recordHome === null) return
+    const { disk } = this.recordHome
+    disk.removeTree(directory)
+    for (const [i, { name }] of manifest.parts.entries()) {
+      const place = parseRecordPartName(name)
+      if (place === null) continue
+      const home = `${directory}/${place.log}`
+      disk.makeDirectory(home)
+      const file = disk.open(`${home}/${segmentName(place.baseOffset)}${storeSuffix}`, { create: true })
+      file.write(0, parts[i]!)
+      file.sync()
+      file.close()
+      for (let path = home; path !== ''; path = path.slice(0, Math.max(0, path.lastIndexOf('/'))))
+        disk.syncDirectory(path)
+    }
+    disk.syncDirectory('')
+  }
+
+  stage(replica: number, manifest: SnapshotManifest): BaseStaged {
+    let staged = this.stateDisk.staged.get(replica)
+    if (staged?.manifest.id !== manifest.id) {
+      staged = {
+        manifest,
+        parts: manifest.parts.map(part => new Uint8Array(part.bytes)),
+        lengths: manifest.parts.map(() => 0),
+        synced: manifest.parts.map(() => 0),
+      }
+      this.stateDisk.staged.set(replica, staged)
+    }
+    const { parts, lengths, synced } = staged
+    const progress = new StagingProgress(manifest, lengths)
+    const forget = () => {
+      if (this.stateDisk.staged.get(replica)?.manifest.id === manifest.id)
+        this.stateDisk.staged.delete(replica)
+      progress.lengths.fill(0)
+      lengths.fill(0)
+      synced.fill(0)
+    }
+    let verified = false
+    return {
+      manifest,
+      get bytesStaged() {
+        return progress.bytesStaged
+      },
+      next: () => progress.next(),
+      write: (name, position, bytes) => {
+        const i = progress.admit(name, position, bytes.byteLength)
+        parts[i]!.set(bytes, position)
+        const length = position + bytes.byteLength
+        progress.lengths[i] = length
+        lengths[i] = length
+        void this.step(() => {
+          if (lengths[i]! >= length) synced[i] = Math.max(synced[i]!, length)
+        }).catch(() => undefined)
+      },
+      verify: () =>
+        this.step(() => {
+          for (const [i, part] of manifest.parts.entries()) {
+            if (lengths[i] === part.bytes && crc32(parts[i]!) === part.crc) continue
+            forget()
+            throw new RoundhouseError('CORRUPT', {
+              where: `snapshot part ${part.name}`,
+              what: 'checksum mismatch',
+            })
+          }
+          for (const [i, part] of manifest.parts.entries()) synced[i] = part.bytes
+          verified = true
+        }),
+      install: flipped => {
+        assert(verified, `snapshot ${manifest.id} is installed before it was verified`)
+        return this.step(() => {
+          this.needRoom()
+          const generation = (this.stateDisk.tables.get(replica)?.record.generation ?? firstGeneration) + 1
+          this.placeRecords(generationDirectory(replica, generation), manifest, parts)
+          this.stateDisk.tables.set(replica, loadTable(manifest, parts, generation))
+          forget()
+          flipped()
+        })
+      },
+      discard: forget,
+    }
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.steps.map(step => step.done.promise.catch(() => undefined)))
+    this.failure ??= new RoundhouseError('STORAGE_FAILED', { what: 'state', why: 'it is closed' })
+  }
+
+  /**
+   * Simulates the death of the process. The oldest step in flight is either fully applied or lost, and later ones are
+   * lost. Their promises never settle, because no caller is left.
+   */
+  crash(): void {
+    this.failure = new RoundhouseError('STORAGE_FAILED', { what: 'state', why: 'the process is gone' })
+    const oldest = this.steps[0]
+    this.steps.length = 0
+    if (oldest !== undefined && this.random.next() < 0.5) {
+      try {
+        oldest.apply()
+      } catch {
+        // The step would have failed.
+      }
+    }
+    for (const staged of this.stateDisk.staged.values()) {
+      for (const [i, length] of staged.synced.entries()) staged.lengths[i] = length
+    }
+  }
+
+  private step(apply: () => void): Promise<void> {
+    if (this.failure !== null) return Promise.reject(this.failure)
+    const step: Step = { apply, done: deferred<void>() }
+    this.steps.push(step)
+    this.schedule(() => this.finish(step))
+    return step.done.promise
+  }
+
+  private finish(step: Step): void {
+    // Whatever order the scheduler chose, transactions commit in the order in which they started.
+    while (this.steps.includes(step)) {
+      const oldest = this.steps.shift()!
+      try {
+        oldest.apply()
+        oldest.done.resolve()
+      } catch (error) {
+        oldest.done.reject(error as Error)
+      }
+    }
+  }
+}
+
+function recordOf(meta: CheckpointMeta, generation: number, digest: RowDigest): CheckpointRecord {
+  return {
+    index: meta.index,
+    term: meta.term,
+    configuration: meta.configuration,
+    generation,
+    count: digest.count,
+    sum: digest.sum,
+    mixed: digest.mixed,
+  }
+}
+
+function hex(bytes: Bytes): string {
+  return [...bytes].map(byte => byte.toString(16).padStart(2, '0')).join('')
+}
+
+function copyTable(
+  table: Table,
+  id: string,
+  partBytes: number,
+  logs: readonly { readonly name: string; readonly body: Uint8Array }[],
+): Snapshot {
+  const chunks: { name: string; pieces: Bytes[] }[] = []
+  const sink = {
+    begin: (name: string) => void chunks.push({ name, pieces: [] }),
+    write: (bytes: Bytes) => void chunks.at(-1)!.pieces.push(new Uint8Array(bytes)),
+  }
+  const writer = new SnapshotWriter(sink, table.record, partBytes)
+  for (const [key, value] of table.rows.entries()) writer.add(key, value, rowChecksum(key, value))
+  writer.end()
+  const bodies = new Map<string, Uint8Array>()
+  for (const { name, pieces } of chunks) {
+    const body = new Uint8Array(pieces.reduce((sum, piece) => sum + piece.byteLength, 0))
+    let position = 0
+    for (const piece of pieces) {
+      body.set(piece, position)
+      position += piece.byteLength
+    }
+    bodies.set(name, body)
+  }
+  for (const { name, body } of logs) bodies.set(name, body)
+  const { index, term, configuration } = table.record
+  return {
+    manifest: {
+      id,
+      index,
+      term,
+      configuration,
+      parts: [...bodies].map(([name, body]) => ({ name, bytes: body.byteLength, crc: crc32(body) })),
+    },
+    read(part, position, length) {
+      const body = bodies.get(part)
+      assert(body !== undefined, `snapshot ${id} has no part ${part}, or was released`)
+      return body.slice(position, position + length)
+    },
+    release: () => bodies.clear(),
+  }
+}
+
+function loadTable(manifest: SnapshotManifest, parts: readonly Uint8Array[], generation: number): Table {
+  const rows = new BTree<string, Bytes>(undefined, compareKeys)
+  const digest = new RowDigest()
+  const fail = (what: string) => new RoundhouseError('CORRUPT', { where: `snapshot ${manifest.id}`, what })
+  let totals = { count: 0, sum: 0, mixed: 0 }
+  for (const [i, part] of manifest.parts.entries()) {
+    if (!isRowsPart(part.name)) continue
+    const read = (position: number, length: number) => parts[i]!.subarray(position, position + length)
+    totals = readPartTotals(part.name, read)
+    for (const block of readPartBlocks(part.name, read)) {
+      for (const row of unpackRows(block, fail)) {
+        if (rowChecksum(row.key, row.value) !== row.checksum) throw fail('row checksum mismatch')
+        rows.set(row.key, new Uint8Array(row.value))
+        digest.add(row.checksum)
+      }
+    }
+  }
+  if (!digest.equals(totals)) throw fail('rows are missing')
+  return { record: recordOf(manifest, generation, digest), rows }
+}
+
+/** A state store without a disk. */
+export class MemoryStateStore extends LayeredStateStore {
+  private readonly memory: MemoryBase
+
+  constructor(options: MemoryStateOptions) {
+    const memory = new MemoryBase(options)
+    super(memory, options.keyIndexBytesMax)
+    this.memory = memory
+  }
+
+  /** Simulates the death of the process. Open a new store on the same stateDisk afterward. */
+  crash(): void {
+    this.memory.crash()
+  }
+}
