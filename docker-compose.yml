@@ -6,7 +6,7 @@
 #   docker-compose --profile all down       # stop all nodes; -v also deletes their data
 #
 # From the host, nodeN is at 127.0.0.1:808N (set PORTN to change it), and at 127.0.0.1:700N for Redis Cluster clients
-# (REDIS_PORTN). Inside the Compose network, all clients use nodeN:8080.
+# (REDIS_PORTN). Inside the Compose network, clients use nodeN:8080 and nodeN:700N.
 # Each node stays within 1 GiB of memory (set NODE_MEMORY to change it).
 # Ports are published on 127.0.0.1 only, because without TLS or users anyone who can connect has full access.
 x-node: &node

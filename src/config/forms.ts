@@ -3,6 +3,7 @@
  * parses a string and formats a value so that it parses again.
  */
 
+import { isIP } from 'node:net'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../lib/units.ts'
 
 /** The syntax of a value. `parse` returns undefined for invalid input. `accepted` completes the phrase "is not …". */
@@ -140,6 +141,21 @@ export const addresses: Form<readonly string[]> = {
     return items.every(item => address.parse(item) !== undefined) ? items : undefined
   },
   format: value => value.join(','),
+}
+
+export const networks: Form<readonly string[]> = {
+  name: 'list',
+  accepted: 'a comma-separated list of IP addresses or CIDR blocks, such as 10.244.0.0/16,fd00::/64',
+  parse: value => {
+    const list = value.split(',').flatMap(each => each.trim() || [])
+    return list.every(isNetwork) ? list : undefined
+  },
+  format: value => value.join(','),
+}
+
+function isNetwork(value: string): boolean {
+  const [, address = '', prefix = '0'] = /^([^/%]+)(?:\/(\d{1,3}))?$/.exec(value) ?? []
+  return isIP(address) !== 0 && Number(prefix) <= (isIP(address) === 4 ? 32 : 128)
 }
 
 export const hostNames: Form<readonly string[]> = {

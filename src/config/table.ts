@@ -10,6 +10,7 @@ import {
   host,
   hostNames,
   integer,
+  networks,
   oneOf,
   powerOfTwo,
   secondsOrDuration,
@@ -81,6 +82,13 @@ export const table = {
     '',
     'Address that clients outside the cluster’s network use to reach this node.',
     { fallbackText: 'advertise_addr' },
+  ),
+  internalNetworks: setting(
+    'internal_networks',
+    networks,
+    [] as readonly string[],
+    'Clients from these networks are told the advertise_addr of each node, and all others its advertise_client_addr.',
+    { fallbackText: 'this node’s subnet, except its gateway' },
   ),
   dataDir: path('data_dir', 'Directory for all data of this node.', { fallbackText: './data/NODE_ID' }),
   bootstrap: setting(

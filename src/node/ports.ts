@@ -457,6 +457,7 @@ export interface StreamDescription {
 
 export interface LogServer {
   readonly nodeId: string
+  readonly address: string
   readonly clientAddress: string
   readonly isLeader: boolean
 }

@@ -343,6 +343,11 @@ async function bind(
     openFilesMax: openFiles,
     limits: { connectionBytesMax: plan.connectionBytes, allBytesMax: plan.allConnectionsBytes },
     isShortOfMemory: () => router.callBytes > plan.busyCallsBytes || memory.isUnderPressure(),
+    advertise: {
+      address: settings.advertiseAddr,
+      clientAddress: settings.advertiseClientAddr,
+      internalNetworks: settings.internalNetworks,
+    },
     allowedHosts: settings.httpAllowedHost,
     loggerhead: {
       connectionsMax: settings.loggerheadConnectionsMax,

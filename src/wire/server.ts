@@ -9,6 +9,7 @@ import { httpService } from './http/routes.ts'
 import { LoggerheadWire } from './loggerhead/wire.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
 import { RespWire } from './resp/wire.ts'
+import { AddressChooser } from './shared/advertised.ts'
 import { Connections } from './shared/connections.ts'
 import { Http2Wire } from './shared/http2.ts'
 import { Listener, type Wire } from './shared/listener.ts'
@@ -49,7 +50,8 @@ export function createServer(given: ServerOptions): Server {
   const rejections = new RejectionReporter(clock, given.onRejected ?? (() => {}))
   const connectionsMax = connectionsWithin(given.openFilesMax ?? null)
   const limits = { ...connectionLimits, connectionsMax, ...given.limits }
-  const connections = new Connections(limits, clock, rejections, given.isShortOfMemory)
+  const addresses = given.advertise === undefined ? null : new AddressChooser(given.advertise)
+  const connections = new Connections(limits, clock, rejections, given.isShortOfMemory, addresses)
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
   const authenticate = authenticator({ service, peerService, clock, checksCertificates, access })
   const grpc = new GrpcService(options, connections)

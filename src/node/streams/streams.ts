@@ -283,8 +283,9 @@ export class Streams implements StreamService {
     const stream = this.names.known(named(name)) ?? { name: named(name) }
     const leader = this.options.leaderOf(this.shardOf(partitionKey(stream, partition)))
     const nodes = this.options.metadata()?.nodes.filter(node => node.state !== 'left') ?? []
-    return nodes.map(({ nodeId, clientAddress }) => ({
+    return nodes.map(({ nodeId, peerAddress, clientAddress }) => ({
       nodeId,
+      address: this.options.addressOf(nodeId) ?? peerAddress,
       clientAddress: this.options.clientAddressOf(nodeId) ?? clientAddress,
       isLeader: nodeId === leader,
     }))

@@ -12,7 +12,7 @@ import { GrpcReader } from '../../net/grpc/reader.ts'
 import type { Respond, ServerCall, ServerMethod } from '../../net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../net/grpc/status.ts'
 import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
-import type { CallMemory } from '../shared/connections.ts'
+import type { CallMemory, Connection } from '../shared/connections.ts'
 import { okTrailers, responseHeaders, statusAlone, statusTrailers } from './answer.ts'
 import { grpcLimits } from './limits.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
@@ -21,6 +21,7 @@ import { notOneMessage, unreadable } from './unreadable.ts'
 export interface Call<Request> extends ServerCall<Request> {
   readonly principal: Principal
   readonly memory: CallMemory
+  readonly connection: Pick<Connection, 'addressKind'>
 }
 
 /** A method with one response ends its call through `respond`. */
@@ -48,6 +49,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   request: unknown
   readonly principal: Principal
   readonly memory: CallMemory
+  readonly connection: Connection
   isCancelled = false
   private readonly method: ServerMethod<unknown>
   private readonly handler: Handler<unknown>
@@ -74,6 +76,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     readonly stream: Stream
     readonly principal: Principal
     readonly memory: CallMemory
+    readonly connection: Connection
     readonly deadlineMs: number
     readonly encoding: Encoding
     readonly onDenied: (why: string) => void
@@ -86,6 +89,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.encoding = options.encoding
     this.reader = new GrpcReader(grpcLimits.messageBytesMax, unreadable, this.encoding !== 'identity')
     this.memory = options.memory
+    this.connection = options.connection
     this.deadlineMs = options.deadlineMs
     this.onDenied = options.onDenied
   }

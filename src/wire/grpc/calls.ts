@@ -172,6 +172,7 @@ export class GrpcCalls implements RequestService {
         memory,
         deadlineMs,
         encoding,
+        connection,
         onDenied,
       })
       call.begin()

@@ -26,6 +26,7 @@ import {
 } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import { callLimits } from '../../peer/call-codec.ts'
+import { advertisedAddress } from '../shared/advertised.ts'
 import { type Position, startOf } from '../shared/follow.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Call, Handler, Handlers } from './call.ts'
@@ -93,10 +94,10 @@ export class LogHandlers {
         const isDefault = (stream === '' || stream === defaultStream) && partition === 0
         if (!isDefault) await streams.find(stream, partition)
         return encodeMessage(GetServersResponse, {
-          servers: streams.servers(stream, partition).map(({ nodeId, clientAddress, isLeader }) => ({
-            id: nodeId,
-            rpcAddr: clientAddress,
-            isLeader,
+          servers: streams.servers(stream, partition).map(server => ({
+            id: server.nodeId,
+            rpcAddr: advertisedAddress(server, call.connection.addressKind),
+            isLeader: server.isLeader,
           })),
         })
       }),

@@ -3,7 +3,9 @@
 import { slotCount, slotOf } from '../../api/slot.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
+import { splitAddress } from '../../net/address.ts'
 import type { ClusterStatus } from '../../node/ports.ts'
+import { advertisedAddress } from '../shared/advertised.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
 import type { Conversation } from './conversation.ts'
 import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
@@ -97,10 +99,9 @@ function info(nodes: readonly MapNode[], { epoch }: ClusterMap, { shards }: Clus
     .join('')
 }
 
-/** A node may have an internal and an external address. Returns the kind that the client connected to. */
-export function hostFor({ connection: { socket } }: Conversation, { host, innerHost }: MapNode): string {
-  const own = socket.localAddress?.replace(/^::ffff:/, '')
-  return own === innerHost ? innerHost : host
+/** The host at which this client can reach the node. */
+export function hostFor({ connection }: Conversation, node: MapNode): string {
+  return splitAddress(advertisedAddress(node, connection.addressKind)).host
 }
 
 const of = (text: string, summary: string) => describe(text, 'cluster', summary)

@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto'
 import { shardOfSlot } from '../../api/slot.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { NodeStatus, ShardStatus } from '../../node/ports.ts'
+import type { NodeAddresses } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 
 /** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down. */
@@ -15,14 +16,11 @@ const freshMs = 100
 /** The same for a command that this node serves itself, which is correct however old the map is. */
 const servedFreshMs = 500
 
-export interface MapNode {
+export interface MapNode extends NodeAddresses {
   /** The Roundhouse node ID, and a Redis-style ID of 40 hexadecimal digits. */
   readonly nodeId: string
   readonly redisId: string
   readonly port: number
-  /** `host` is for external clients, and `innerHost` for clients that connected to the peer address. */
-  readonly host: string
-  readonly innerHost: string
   readonly isUp: boolean
   /** When this node last received anything from it, in ms since 1970. 0 for this node itself, or if unknown. */
   readonly lastContactAtMs: number
@@ -163,15 +161,10 @@ function mapNode(node: NodeStatus, ranges: MapNode['ranges'], lastContactAtMs: n
     nodeId: node.nodeId,
     redisId: createHash('sha1').update(node.nodeId).digest('hex'),
     port: node.redisClusterPort!,
-    host: hostOf(node.clientAddress),
-    innerHost: hostOf(node.address),
+    address: node.address,
+    clientAddress: node.clientAddress,
     isUp: isUp(node),
     lastContactAtMs,
     ranges,
   }
-}
-
-/** Extracts the host from `host:port`, without the brackets of an IPv6 address. */
-export function hostOf(address: string): string {
-  return address.slice(0, address.lastIndexOf(':')).replace(/^\[|\]$/g, '')
 }

@@ -20,6 +20,7 @@ import type { Need, Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { RejectionReporter } from '../../net/refusals.ts'
+import type { AddressChooser, AddressKind } from './advertised.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
 
@@ -61,6 +62,7 @@ export class Connection {
   readonly credentials: Credentials
   readonly accepted: AcceptedSocket
   private readonly connections: Connections
+  private chosenKind: AddressKind | null = null
 
   constructor(socket: Socket, accepted: AcceptedSocket, credentials: Credentials, connections: Connections) {
     this.socket = socket
@@ -68,6 +70,12 @@ export class Connection {
     this.from = accepted.from
     this.credentials = credentials
     this.connections = connections
+  }
+
+  /** The kind of node address that this client can reach. It never changes, so that no response mixes the kinds. */
+  get addressKind(): AddressKind {
+    this.chosenKind ??= this.connections.addresses?.kindOf(this.socket) ?? 'client'
+    return this.chosenKind
   }
 
   /** Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. */
@@ -248,6 +256,8 @@ export class Connections {
   readonly rejections: RejectionReporter
   readonly table: ConnectionTable
   readonly isShortOfMemory: () => boolean
+  /** Without it, every client gets client addresses. */
+  readonly addresses: AddressChooser | null
   slowSubscribers = 0
   /** The connections that a protocol serves, each with the function that closes it. */
   private readonly open = new Map<Connection, () => void>()
@@ -260,7 +270,9 @@ export class Connections {
     clock: Clock,
     rejections: RejectionReporter,
     isShortOfMemory: () => boolean = () => false,
+    addresses: AddressChooser | null = null,
   ) {
+    this.addresses = addresses
     this.isShortOfMemory = isShortOfMemory
     this.limits = limits
     this.clock = clock

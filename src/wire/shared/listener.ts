@@ -245,6 +245,7 @@ export class Listener {
   }
 
   private tickLater(): () => void {
+    void this.connections.addresses?.refresh()
     return this.clock.after(listenerLimits.aliveMs, () => {
       for (const session of [...this.sessions.keys()]) session.tick?.()
       this.cancelTick = this.tickLater()

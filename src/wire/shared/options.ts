@@ -5,6 +5,7 @@ import type { Rejection } from '../../net/refusals.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import type { PeerService, Service } from '../../node/ports.ts'
+import type { AdvertiseSettings } from './advertised.ts'
 
 /** What `createServer` takes. It keeps the unrestricted node and the security settings from the protocols. */
 export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
@@ -20,6 +21,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly openFilesMax?: number | null
   /** While it returns true, a client's next requests wait for its earlier ones. */
   readonly isShortOfMemory?: () => boolean
+  /** Without it, every client is told the client addresses of the nodes. */
+  readonly advertise?: AdvertiseSettings
   /** Overrides of `connectionLimits`. */
   readonly limits?: Partial<ConnectionLimits>
 }

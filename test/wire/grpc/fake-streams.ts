@@ -211,6 +211,7 @@ export class FakeStreams implements StreamService {
   servers(_name: string, partition: number): readonly LogServer[] {
     return ['n1', 'n2'].map((nodeId, i) => ({
       nodeId,
+      address: `${nodeId}:8080`,
       clientAddress: `${nodeId}.example:8080`,
       isLeader: i === partition % 2,
     }))

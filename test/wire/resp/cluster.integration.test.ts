@@ -34,7 +34,7 @@ describe('Redis clients of three nodes', () => {
   before(async () => {
     for (let i = 0; i < 3; i++) clusterPorts.push(await freePort())
     // Each node reads its settings when it is added, and needs its own cluster port.
-    const settings = { redis_cluster_port: `${clusterPorts[0]}` }
+    const settings = { redis_cluster_port: `${clusterPorts[0]}`, advertise_client_addr: '127.0.1.1' }
     cluster = await startCluster({ nodes: 1, shardCount: 4, settings })
     for (const port of clusterPorts.slice(1)) {
       settings.redis_cluster_port = `${port}`
@@ -79,6 +79,14 @@ describe('Redis clients of three nodes', () => {
       assert.ok(!replies.some(Array.isArray))
       return replies.some(reply => String(reply).startsWith('-CROSSSLOT'))
     })
+  })
+
+  it('get the peer address of every node, because they connected to one', async () => {
+    const connection = await open(clusterPorts[0]!)
+    for (const line of ['CLUSTER SLOTS', 'CLUSTER SHARDS', 'CLUSTER NODES']) {
+      const hosts = JSON.stringify(await call(connection, line)).match(/127\.0\.\d+\.\d+/g)
+      assert.deepEqual(new Set(hosts), new Set(['127.0.0.1']), line)
+    }
   })
 
   it('see each key on exactly one cluster port', async () => {
