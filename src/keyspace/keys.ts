@@ -61,7 +61,7 @@ export class Keys {
   revision = 0
   /** The limits for the current entry or read. */
   limits: ApplyLimits = firstLimits
-  /** The feature level recorded in the entry being applied, or `readLevel`. */
+  /** The feature level recorded in the entry or piece being applied, or `readLevel`. */
   level = 1
   /** Raft term of the entry that is being applied. */
   term = 0

@@ -16,7 +16,7 @@ const envelopes: fc.Arbitrary<Envelope> = fc.record(
     timestampMs: fc.maxSafeNat(),
     session: fc.option(session),
     operations: fc.array(operation, { maxLength: 5 }),
-    level: fc.constantFrom(1, 3, 4),
+    level: fc.constantFrom(1, 3, 4, 5),
     isIndependent: fc.boolean(),
   },
   plain,
@@ -101,12 +101,12 @@ describe('a batch', () => {
   const batchOf = (parts: readonly Envelope[]) =>
     Uint8Array.from([1, 0b101010, ...parts.flatMap(part => [...encodeEnvelope(part)])])
 
-  it('decodes only if it has at least two envelopes, all of feature level 4', () =>
+  it('decodes only if it has at least two envelopes, all of feature level 4 or above', () =>
     fc.assert(
       fc.property(fc.array(envelopes, { maxLength: 3 }), parts => {
         const current = parts.map(part => ({ ...part, level: 4 }))
         if (parts.length >= 2) assert.deepEqual(decodeEntry(batchOf(current)), current)
-        assert.equal(decodes(batchOf(parts)), parts.length >= 2 && parts.every(({ level }) => level === 4))
+        assert.equal(decodes(batchOf(parts)), parts.length >= 2 && parts.every(({ level = 1 }) => level >= 4))
       }),
     ))
 

@@ -38,7 +38,7 @@ function pieceOf(lines: string, timeMs = 0): Piece {
     const [command = '', ...args] = line.split(' ')
     return { command, args: args.map(toBytes), position }
   })
-  return { timeMs, seed: 7, isIndependent: false, operations }
+  return { timeMs, seed: 7, level: 4, isIndependent: false, operations }
 }
 
 class Participant extends Shard {

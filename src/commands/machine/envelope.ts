@@ -16,7 +16,7 @@ import type { Command, PrepareContext } from '../command.ts'
  *  version  1 byte, 1
  *  flags    1 byte, bit 0: a session follows; bit 1: the limits of feature level 3 apply;
  *           bit 2: operations are independent; bit 3 (only with bit 1): feature level 4;
- *           bit 4 (only with bit 3): a database follows
+ *           bit 4 (only with bit 3): a database follows; bit 6 (only with bit 3): feature level 5
  *  stamp    varint, ms since 1970
  * [database 1 byte, 1 to 15]
  * [session  16 bytes, varint sequence, varint acked_below]
@@ -25,7 +25,7 @@ import type { Command, PrepareContext } from '../command.ts'
  *             varint number of arguments, each: varint length, bytes
  * ```
  * Since feature level 4, an entry can instead be a *batch*: the version, the flags with only bits 1, 3 and 5, and then two
- * or more envelopes of that level. Each is applied as if it were an entry of its own.
+ * or more envelopes of that level or above. Each is applied as if it were an entry of its own.
  *
  * The encoding is canonical: trailing bytes, padded varints and unknown flags are rejected.
  */
@@ -67,6 +67,7 @@ const flagIndependent = 4
 const flagLevel4 = 8
 const flagDatabase = 16
 const flagBatch = 32
+const flagLevel5 = 64
 const batchFlags = flagLevel3 | flagLevel4 | flagBatch
 export const sessionIdBytes = 16
 export const batchLevel = 4
@@ -87,7 +88,8 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   const { session, operations, level = 1, isIndependent = false, database = 0 } = envelope
   assert(operations.length <= limits.operationsMax, 'too many operations for one entry')
   writer.byte(version)
-  const levelFlags = level >= 4 ? flagLevel3 | flagLevel4 : level === 3 ? flagLevel3 : 0
+  const levelFlags =
+    (level >= 3 ? flagLevel3 : 0) | (level >= 4 ? flagLevel4 : 0) | (level >= 5 ? flagLevel5 : 0)
   writer.byte(
     (session === null ? 0 : flagSession) |
       levelFlags |
@@ -169,7 +171,7 @@ function readEnvelope(reader: ByteReader): Envelope {
   if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
   const flags = reader.byte()
   const isWide = (flags & flagLevel3) !== 0
-  const level4Flags = isWide && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase : 0
+  const level4Flags = isWide && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase | flagLevel5 : 0
   if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags)) !== 0)
     throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
   const timestampMs = reader.varint()
@@ -186,7 +188,7 @@ function readEnvelope(reader: ByteReader): Envelope {
     for (let k = 0; k < args.length; k++) args[k] = reader.sized()
     operations[i] = { command, args }
   }
-  const level = (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
+  const level = (flags & flagLevel5) !== 0 ? 5 : (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
   const isIndependent = (flags & flagIndependent) !== 0
   return database === 0
     ? { timestampMs, session, operations, level, isIndependent }

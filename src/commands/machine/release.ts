@@ -10,12 +10,12 @@ import type { CommandTable } from './machine.ts'
  * level is in the cluster metadata, rises when every member supports a higher one, and never falls (`META.LEVEL`).
  *
  * There are four ways to depend on a level:
- * - A new command sets `since: 4`. Below that level the leader rejects it with LEVEL_TOO_LOW and proposes nothing.
+ * - A new command sets `since: 5`. Below that level the leader rejects it with LEVEL_TOO_LOW and proposes nothing.
  * - A new option of an existing command sets `sinceOf`, with the same effect.
- * - A change in how an existing command is applied tests `keyspace.level >= 4`. That is the level recorded in the entry,
+ * - A change in how an existing command is applied tests `keyspace.level >= 5`. That is the level recorded in the entry,
  *   so all replicas decide alike, also on replay. Entries that a replica proposes by itself (sweeps, clock, verification)
- *   record level 1; reads always run at the newest level.
- * - Code outside the state machine tests `register.level >= 4`. A stale copy reports a lower level, never a higher one.
+ *   record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
+ * - Code outside the state machine tests `register.level >= 5`. A stale copy reports a lower level, never a higher one.
  *
  * | level | adds |
  * |---|---|
@@ -23,8 +23,9 @@ import type { CommandTable } from './machine.ts'
  * | 2 | STREAM.BATCH |
  * | 3 | the remaining Redis commands, larger limits, partition slots in the stream catalog |
  * | 4 | the level recorded in each entry, and whatever depends on level 4 in one of the ways above |
+ * | 5 | the level recorded in each piece of a transaction |
  */
-export const supportedLevel = 4
+export const supportedLevel = 5
 
 export interface Release {
   /** The release understands everything written at this level or below. */

@@ -165,7 +165,7 @@ export class Participant {
   }
 
   /**
-   * Cannot fail. The piece runs at its own time, with its own seed, on keys that have not changed, so it does what it did
+   * Cannot fail. The piece runs with its own time, seed and level, on keys that have not changed, so it does what it did
    * in PREPARE. The one exception is an append to a stream that was deleted meanwhile, which is dropped with the stream.
    */
   finish({ id, verdict, revision }: Finish): Reply {
@@ -237,9 +237,9 @@ export class Participant {
   }
 
   private timed(piece: Piece, storedMs: number): Piece {
-    const { seed, isIndependent, operations } = piece
+    const { seed, level, isIndependent, operations } = piece
     return piece.timeMs === 0
-      ? { timeMs: storedMs || this.keyspace.nowMs, seed, isIndependent, operations }
+      ? { timeMs: storedMs || this.keyspace.nowMs, seed, level, isIndependent, operations }
       : piece
   }
 
@@ -248,8 +248,8 @@ export class Participant {
   }
 
   private dryRunner(): PieceRunner {
-    const { revision, nowMs, level } = this.keyspace
-    return PieceRunner.dry(this.rows, this.table, this.isEntry ? revision : revision + 1, nowMs, level)
+    const { revision, nowMs } = this.keyspace
+    return PieceRunner.dry(this.rows, this.table, this.isEntry ? revision : revision + 1, nowMs)
   }
 
   /** Makes the runner respect the locks of other transactions and, if `timeMs` is given, the shard's clock. */
@@ -274,7 +274,7 @@ export class Participant {
     const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
     if (operations.length === 0) return emptyBytes
     const writer = new ByteWriter()
-    writePiece(writer, { timeMs: piece.timeMs, seed: piece.seed, isIndependent: true, operations })
+    writePiece(writer, { ...piece, isIndependent: true, operations })
     return writer.finish()
   }
 

@@ -4,6 +4,7 @@ import { limits } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
+import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
@@ -19,18 +20,22 @@ import { keysOf } from '../shared/scatter.ts'
 import { partitionOf } from '../shared/stream-arguments.ts'
 
 /**
- * The part of a transaction that runs on one shard. It carries its own time and random seed, so it gives the same
- * replies whenever and wherever it runs on the same values.
+ * The part of a transaction that runs on one shard. It carries its own time, random seed and feature level, so it gives
+ * the same replies whenever and wherever it runs on the same values.
  *
  * ```
- *  varint time · varint seed · independent(1) · varint count · each: varint position · sized command · varint count ·
- *  each argument sized
+ *  varint time · varint seed · flags(1) · [varint level] · varint count · each: varint position · sized command ·
+ *  varint count · each argument sized
+ *
+ *  flags  bit 0: independent; bit 1: a level above 4 follows
  * ```
  */
 export interface Piece {
   /** In ms since 1970. With 0, the shard uses its own clock when it first runs the piece. */
   readonly timeMs: number
   readonly seed: number
+  /** It replaces the level of the entry, which may rise between PREPARE and FINISH. */
+  readonly level: number
   /** A rejected operation does not fail the piece, unless it is a guard (server/exec.ts). */
   readonly isIndependent: boolean
   readonly operations: readonly PieceOperation[]
@@ -42,12 +47,25 @@ export interface PieceOperation extends Operation {
   readonly position: number
 }
 
-export const emptyPiece: Piece = { timeMs: 0, seed: 0, isIndependent: true, operations: [] }
+export const emptyPiece: Piece = {
+  timeMs: 0,
+  seed: 0,
+  level: transactionLevel,
+  isIndependent: true,
+  operations: [],
+}
 
-export function writePiece(writer: ByteWriter, { timeMs, seed, isIndependent, operations }: Piece): void {
+const flagIndependent = 1
+const flagLevel = 2
+
+export function writePiece(
+  writer: ByteWriter,
+  { timeMs, seed, level, isIndependent, operations }: Piece,
+): void {
   writer.varint(timeMs)
   writer.varint(seed)
-  writer.byte(isIndependent ? 1 : 0)
+  writer.byte((isIndependent ? flagIndependent : 0) | (level > transactionLevel ? flagLevel : 0))
+  if (level > transactionLevel) writer.varint(level)
   writer.varint(operations.length)
   for (const { position, command, args } of operations) {
     writer.varint(position)
@@ -61,7 +79,8 @@ export function writePiece(writer: ByteWriter, { timeMs, seed, isIndependent, op
 export function readPiece(reader: ByteReader): Piece {
   const timeMs = reader.varint()
   const seed = reader.varint()
-  const isIndependent = reader.byte() !== 0
+  const flags = reader.byte()
+  const level = (flags & flagLevel) === 0 ? transactionLevel : reader.varint()
   const operations: PieceOperation[] = []
   for (let left = reader.count(); left > 0; left--) {
     const position = reader.varint()
@@ -70,7 +89,7 @@ export function readPiece(reader: ByteReader): Piece {
     for (let i = 0; i < args.length; i++) args[i] = reader.sized()
     operations.push({ position, command, args })
   }
-  return { timeMs, seed, isIndependent, operations }
+  return { timeMs, seed, level, isIndependent: (flags & flagIndependent) !== 0, operations }
 }
 
 /** The encoding is canonical, so two runs gave the same replies if these bytes are equal. */
@@ -142,16 +161,10 @@ export class PieceRunner {
    * Returns a runner whose writes never reach `base`. No collection in `base` may have been created at `revision`,
    * because the revision names the rows of new collections.
    */
-  static dry(
-    base: RowStore,
-    table: CommandTable,
-    revision: number,
-    nowMs: number,
-    level: number,
-  ): PieceRunner {
+  static dry(base: RowStore, table: CommandTable, revision: number, nowMs: number): PieceRunner {
     const rows = new Overlay(base)
     const keyspace = new Keyspace(rows)
-    keyspace.beginEntry(revision, nowMs, 0, level)
+    keyspace.beginEntry(revision, nowMs, 0, transactionLevel)
     return new PieceRunner(keyspace, rows, table, null)
   }
 
@@ -180,10 +193,11 @@ export class PieceRunner {
     if (command === undefined)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
     const { keys } = this.keyspace
-    const { logNowMs, onAccess } = keys
+    const { logNowMs, level, onAccess } = keys
     const isExclusive = isWriting(command)
     // The timestamps of a partition's records must never decrease, and they are in no reply.
     if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
+    keys.level = piece.level
     // Each operation has its own seed, so that omitting the reads does not change the writes.
     const random = new Prng(piece.seed + operation.position)
     keys.useRandom(random)
@@ -204,6 +218,7 @@ export class PieceRunner {
     } finally {
       this.rows.meter = null
       keys.logNowMs = logNowMs
+      keys.level = level
       keys.onAccess = onAccess
     }
   }

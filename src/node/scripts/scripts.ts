@@ -9,7 +9,7 @@
 import { LRUCache } from 'lru-cache'
 import { shardOfDatabase } from '../../api/databases.ts'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import type { Reply } from '../../commands/command.ts'
+import type { Command, Reply } from '../../commands/command.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { scriptError } from '../../commands/scripts/engine.ts'
 import type { Grants } from '../../commands/scripts/grants.ts'
@@ -89,7 +89,7 @@ export class Scripts {
     if (call.hops > 0) return null
     const { commands } = this.options
     const command = commands.get(call.command) ?? commands.get(call.command.toUpperCase())
-    if (command === undefined || (command.since !== 4 && command.operations === undefined)) return null
+    if (command === undefined || !mayInvolveScripts(command)) return null
     try {
       const operations = call.args.length === 0 ? null : (command.operations?.(call.args) ?? null)
       const called = operations?.map(each => commands.get(each.command)) ?? [command]
@@ -100,9 +100,11 @@ export class Scripts {
       // A node of an earlier release would not know the command that this one forwards.
       rejectAbove(requireJoined(this.options.metadata()), [{ command: scripting.name }], commands)
       if (isScriptFlush(command, call.args)) return this.flush(call)
-      return called.some(isEvaluation)
-        ? this.start(new ScriptCall(call, command, operations, commands))
-        : null
+      if (!called.some(isEvaluation)) return null
+      const scriptCall = new ScriptCall(call, command, operations, commands)
+      // No leader checks the level of the other commands if the call runs across shards.
+      if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.steps, commands)
+      return this.start(scriptCall)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -391,6 +393,10 @@ export class Scripts {
     )
     return new Map(await Promise.all(found))
   }
+}
+
+function mayInvolveScripts({ redis, isRouted, operations }: Command): boolean {
+  return redis?.group === 'scripting' || isRouted === true || operations !== undefined
 }
 
 function ignore(): void {}

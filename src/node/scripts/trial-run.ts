@@ -15,7 +15,6 @@ import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
 import { isRejection } from '../../commands/transactions/piece.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Trial } from '../transactions/trial.ts'
 import type { ScriptAccess } from './ports.ts'
@@ -65,7 +64,7 @@ class Suspension {
 
 class TrialBackend implements Backend {
   readonly table: CommandTable
-  readonly level = transactionLevel
+  readonly level: number
   /** Every other database is in one shard. */
   readonly database = 0
   readonly may: Backend['may']
@@ -77,6 +76,7 @@ class TrialBackend implements Backend {
     const { table, access } = context
     this.context = context
     this.table = table
+    this.level = context.trial.level
     // A caller's rights are a snapshot of the rules, so a repeated run gets the same verdicts.
     this.may = access === undefined ? null : need => access.decide(need).verdict !== 'denied'
   }

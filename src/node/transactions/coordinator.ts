@@ -173,7 +173,7 @@ export class Coordinator {
     const seed = this.steps.options.random.below(2 ** 32)
     return [...split.pieces].map(([shard, operations]) => ({
       shard,
-      piece: { timeMs: 0, seed, isIndependent, operations },
+      piece: { timeMs: 0, seed, level: this.steps.level, isIndependent, operations },
     }))
   }
 
@@ -394,7 +394,7 @@ export class Coordinator {
       this.recent.add(shard, {
         id,
         revision,
-        piece: { timeMs, seed: piece.seed, isIndependent: true, operations },
+        piece: { ...piece, timeMs, isIndependent: true, operations },
       })
     }
   }

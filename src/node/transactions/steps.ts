@@ -22,6 +22,7 @@ import {
 } from '../../commands/transactions/messages.ts'
 import { dumpKey, putKey } from '../../commands/transactions/transfer.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { decodeOutcome, type Outcome } from '../../keyspace/transactions/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -68,6 +69,11 @@ export class Steps {
   /** The cluster time in ms since 1970. Only progress depends on its accuracy. */
   get timeMs(): number {
     return Math.floor(this.options.timeMs?.() || this.options.clock.wall())
+  }
+
+  /** The feature level of new pieces. */
+  get level(): number {
+    return Math.max(transactionLevel, this.options.metadata()?.level ?? 1)
   }
 
   /** `deadline` is on the node's monotonic clock. Without one, the step gets the time of a whole call. */

@@ -9,6 +9,7 @@ import { Split, type Step } from '../../commands/transactions/split.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
 import { isUnknown } from '../routing/failed-calls.ts'
 import { readInOrder } from '../routing/ordered-reads.ts'
@@ -108,6 +109,8 @@ export class Transactions {
 
   /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction, or else as level-switch.ts describes. */
   async execute(parsed: ParsedCall, call: Call, split = this.splitOf(parsed)): Promise<CallResult> {
+    // A leader checks the level of a step, but not that of the commands in its piece.
+    rejectAbove(this.options.metadata(), operationsOf(split.steps), this.options.commands)
     const deadline = this.deadlineOf(call)
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null

@@ -23,7 +23,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import type { RowMeter } from '../../keyspace/rows/overlay.ts'
-import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { Progress } from './attempt.ts'
@@ -34,6 +34,8 @@ import type { Steps } from './steps.ts'
 export interface Trial {
   /** The transaction's time in ms since 1970. */
   readonly nowMs: number
+  /** The feature level at which its commands run. */
+  readonly level: number
   /**
    * Runs a command on any keys and returns its reply, synchronously if this node has the replicas. The command's own error
    * is a reply (`rejectionIn`). Whatever is thrown ends the trial and must not be caught. Calls must not overlap.
@@ -50,14 +52,16 @@ export class TrialPiece {
   readonly replies: Bytes[] = []
   readonly writtenKeys = new Set<string>()
   readonly seed: number
+  readonly level: number
   readonly isIndependent = true
   timeMs = 0
   bytes = 0
   /** The writes so far on top of the local replica. It is valid until the replica applies another entry. */
   local: { readonly replica: Replica; readonly revision: number; readonly runner: PieceRunner } | null = null
 
-  constructor(seed: number) {
+  constructor(seed: number, level: number) {
     this.seed = seed
+    this.level = level
   }
 
   get expected(): Bytes {
@@ -65,7 +69,7 @@ export class TrialPiece {
   }
 
   pieceOf(operations: readonly PieceOperation[]): Piece {
-    return { timeMs: this.timeMs, seed: this.seed, isIndependent: true, operations }
+    return { timeMs: this.timeMs, seed: this.seed, level: this.level, isIndependent: true, operations }
   }
 }
 
@@ -82,6 +86,7 @@ const empty = new Keyspace(new MemoryRows())
  */
 export class TrialRun implements Trial {
   readonly nowMs: number
+  readonly level: number
   readonly pieces = new Map<number, TrialPiece>()
   /** Set if a shard could not be read. The body's result is then void, whatever the body did with the error. */
   failure: Error | null = null
@@ -101,6 +106,7 @@ export class TrialRun implements Trial {
     this.holder = holder
     this.shardCount = steps.options.shardCount()!
     this.nowMs = steps.timeMs
+    this.level = steps.level
   }
 
   call(name: string, args: readonly Bytes[], meter?: RowMeter): Reply | Promise<Reply> {
@@ -147,7 +153,8 @@ export class TrialRun implements Trial {
     const command = this.steps.options.commands.get(name)!
     const keys = keysOf(command, args)
     const shard = shardOfSlot(slotOf(keys[0]!), this.shardCount)
-    const piece = this.pieces.get(shard) ?? new TrialPiece(this.steps.options.random.below(2 ** 32))
+    const piece =
+      this.pieces.get(shard) ?? new TrialPiece(this.steps.options.random.below(2 ** 32), this.level)
     this.pieces.set(shard, piece)
     const operation = { command: name, args, position: this.positions++ }
     const record = (each: PieceOperation, reply: Reply, encoded = encodeReplies([reply])) => {
@@ -229,7 +236,7 @@ export class TrialRun implements Trial {
     const { revision, state } = replica
     if (piece.local?.replica === replica && piece.local.revision === revision) return piece.local.runner
     const { commands } = this.steps.options
-    const runner = PieceRunner.dry(state, commands, revision + 1, piece.timeMs, transactionLevel)
+    const runner = PieceRunner.dry(state, commands, revision + 1, piece.timeMs)
     for (const earlier of [...this.recent.missingFrom(replica), piece.pieceOf(piece.writes)])
       for (const operation of earlier.operations) runner.run(earlier, operation)
     piece.local = { replica, revision, runner }

@@ -2,6 +2,7 @@ import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import type { Command, Plan, Reply } from '../../../src/commands/command.ts'
 import { encodeEnvelope, prepareOperation } from '../../../src/commands/machine/envelope.ts'
 import { clockEnvelope } from '../../../src/commands/machine/machine.ts'
+import { supportedLevel } from '../../../src/commands/machine/release.ts'
 import { redisCommand } from '../../../src/commands/redis/call.ts'
 import { redisError, unknownCommandError } from '../../../src/commands/redis/error.ts'
 import { type RedisValue, redisValue } from '../../../src/commands/redis/reply.ts'
@@ -90,7 +91,12 @@ export class PureRedis implements RedisDoor {
       const prepared = operations.map(each =>
         prepareOperation(commands.get(each.command)!, each.args, context),
       )
-      const envelope = { timestampMs: shard.nowMs, session: null, operations: prepared, level: 4 }
+      const envelope = {
+        timestampMs: shard.nowMs,
+        session: null,
+        operations: prepared,
+        level: supportedLevel,
+      }
       const applied = shard.apply(encodeEnvelope(envelope))
       if (applied.kind === 'refused') throw applied.error
       return applied.replies[0]!

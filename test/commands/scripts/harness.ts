@@ -4,6 +4,7 @@ import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import type { Command, Plan, Reply } from '../../../src/commands/command.ts'
 import { encodeEnvelope, prepareOperation } from '../../../src/commands/machine/envelope.ts'
 import { clockEnvelope } from '../../../src/commands/machine/machine.ts'
+import { supportedLevel } from '../../../src/commands/machine/release.ts'
 import { redisCommand } from '../../../src/commands/redis/call.ts'
 import { redisError } from '../../../src/commands/redis/error.ts'
 import { redisValue } from '../../../src/commands/redis/reply.ts'
@@ -29,7 +30,7 @@ export class ScriptedNode implements RedisDoor {
   readonly published: string[] = []
   /** Applies to the following calls. */
   options: Partial<Call> = {}
-  level = 4
+  level = supportedLevel
   private readonly random: Prng
   private readonly scripts: Scripts
 
@@ -126,7 +127,14 @@ export class ScriptedNode implements RedisDoor {
     )
     const isIndependent = command.isIndependent === true
     const applied = shard.apply(
-      encodeEnvelope({ timestampMs: shard.nowMs, session, operations, level: 4, database, isIndependent }),
+      encodeEnvelope({
+        timestampMs: shard.nowMs,
+        session,
+        operations,
+        level: this.level,
+        database,
+        isIndependent,
+      }),
     )
     if (applied.kind === 'refused') throw applied.error
     return command.operations === undefined ? applied.replies[0]! : atomicReply(applied.replies)

@@ -54,6 +54,7 @@ class TwoShards {
         readable: (shard: number) => (shard === 0 ? this.replica : null),
       },
       shardCount: () => this.shards.length,
+      metadata: () => ({ level: 4, nodes: [] }),
       timeoutMsMax: 5_000,
     }
     const shards = { run: async (part, call) => this.step(part, call) } as ShardCalls
