@@ -6,6 +6,7 @@ import { GrpcService } from './grpc/service.ts'
 import { Http1Wire } from './http/http1.ts'
 import { Http2Requests } from './http/http2.ts'
 import { httpService } from './http/routes.ts'
+import { KafkaWire } from './kafka/wire.ts'
 import { LoggerheadWire } from './loggerhead/wire.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
 import { RespWire } from './resp/wire.ts'
@@ -59,7 +60,12 @@ export function createServer(given: ServerOptions): Server {
   const http1 = new Http1Wire(http, options.messageTimeoutMs)
   const http2 = new Http2Requests(http, options.messageTimeoutMs)
   const redis = new Dispatcher(options, connections)
-  const wires: readonly Wire[] = [new Http2Wire([grpc, http2]), http1, new RespWire(redis, 'standalone')]
+  const wires: readonly Wire[] = [
+    new Http2Wire([grpc, http2]),
+    http1,
+    new KafkaWire(options),
+    new RespWire(redis, 'standalone'),
+  ]
   /** These need ports of their own, because their first bytes do not distinguish them from the others. */
   const apart: readonly Wire[] = [
     new RespWire(redis, 'cluster'),

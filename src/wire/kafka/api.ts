@@ -1,0 +1,69 @@
+/** The interface between a Kafka connection and the handlers of its requests. */
+import type { Principal } from '../../auth/principal.ts'
+import type { Service } from '../../node/ports.ts'
+import type { CallOrder } from '../../node/routing/call-order.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { Lane } from '../shared/pipeline.ts'
+import type { BrokerView } from './brokers.ts'
+import type { ApiSchema, RequestOf, ResponseOf } from './codec/message.ts'
+import type { Failure, Resource } from './errors.ts'
+
+/** The connection of a request. It is the same object for all of them, so a WeakMap can attach state to it. */
+export interface ClientConnection {
+  /** The client's IP address. */
+  readonly host: string
+  /** Keeps overlapping writes in the order of their requests. */
+  readonly order: CallOrder
+  /** Aborts when the connection is closed. */
+  readonly closedSignal: AbortSignal
+  /** Aborts when the client has ended its input or the node is stopping. A request that waits must then respond. */
+  readonly interruptSignal: AbortSignal
+  /** Responds to the requests that have started, and closes. `why` is logged. */
+  close(why: string): void
+  /** Logs in with SASL/PLAIN. */
+  readonly sasl: SaslExchange
+}
+
+export interface SaslExchange {
+  /** Throws KafkaError. `isRaw`: the token follows without a request header, as in version 0 of the handshake. */
+  handshake(mechanism: string, isRaw: boolean): void
+  /** Rejects with KafkaError. */
+  authenticate(token: Buffer): Promise<void>
+}
+
+export interface RequestContext {
+  readonly version: number
+  readonly clientId: string
+  readonly principal: Principal
+  /** The node, restricted to what the principal may do. */
+  readonly service: Service
+  readonly options: ProtocolOptions
+  readonly connection: ClientConnection
+  /** The brokers, with the addresses that this client can reach. */
+  brokers(): BrokerView
+  /** Maps any error to Kafka's fields, and logs an unexpected one. The default resource is that of the API. */
+  failureOf(error: unknown, resource?: Resource): Failure
+}
+
+export interface Handler<Schema extends ApiSchema> {
+  readonly resource: Resource
+  /** Requests of one lane overlap. By default a request runs alone on its connection, as in Kafka. */
+  readonly lane?: Lane
+  /** It is served before the client has logged in. */
+  readonly isPublic?: true
+  /** Returns null to send no response. Requests start in order, so code before the first `await` runs in order. */
+  handle(
+    request: RequestOf<Schema>,
+    context: RequestContext,
+  ): ResponseOf<Schema> | null | Promise<ResponseOf<Schema> | null>
+  /** Builds the response to a request that failed as a whole: the caller is not admitted, or `handle` threw. */
+  reject(request: RequestOf<Schema>, failure: Failure, context: RequestContext): ResponseOf<Schema> | null
+}
+
+export interface Api extends Handler<ApiSchema> {
+  readonly schema: ApiSchema
+}
+
+export function defineApi<Schema extends ApiSchema>(schema: Schema, handler: Handler<Schema>): Api {
+  return { schema, ...handler }
+}

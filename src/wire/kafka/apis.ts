@@ -1,0 +1,13 @@
+import type { Api } from './api.ts'
+import { apiVersions } from './api-versions.ts'
+import { groupApis } from './groups/apis.ts'
+import { recordApis } from './records/apis.ts'
+import { saslAuthenticate, saslHandshake } from './sasl.ts'
+import { topicApis } from './topics/apis.ts'
+
+const advertised = [saslHandshake, saslAuthenticate, ...topicApis, ...recordApis, ...groupApis]
+
+/** Every supported API, by its key. */
+export const apis: ReadonlyMap<number, Api> = new Map(
+  [apiVersions(advertised.map(api => api.schema)), ...advertised].map(api => [api.schema.key, api]),
+)

@@ -1,0 +1,90 @@
+/** The nodes as Kafka brokers. Every node serves every request, so a stale leader costs only a forwarded call. */
+import { createHash } from 'node:crypto'
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { ClusterStatus, NodeStatus } from '../../node/ports.ts'
+
+export interface Broker {
+  readonly nodeId: number
+  readonly host: string
+  readonly port: number
+  readonly rack: string | null
+}
+
+const numberedName = /^node(0|[1-9]\d{0,5})$/
+const hashedIdMin = 1_000_000
+const hashedIds = 2 ** 31 - hashedIdMin
+
+/**
+ * `node7` is broker 7, and any other name is hashed. An ID depends only on the name, so all nodes agree on it, across
+ * restarts and membership changes. If two hashes collide, the later name in sort order is hashed again.
+ */
+export function brokerIds(names: readonly string[]): ReadonlyMap<string, number> {
+  const ids = new Map<string, number>()
+  const taken = new Set<number>()
+  const hash = (text: string) =>
+    hashedIdMin + (createHash('sha256').update(text).digest().readUInt32BE() % hashedIds)
+  for (const name of [...names].sort()) {
+    let id = Number(numberedName.exec(name)?.[1] ?? hash(name))
+    for (let attempt = 1; taken.has(id); attempt++) id = hash(`${name} ${attempt}`)
+    taken.add(id)
+    ids.set(name, id)
+  }
+  return ids
+}
+
+export class BrokerView {
+  readonly status: ClusterStatus
+  /** The node that responds. */
+  readonly self: Broker
+  /** The brokers that are up, in the order of their IDs. */
+  readonly live: readonly Broker[]
+  private readonly ids: ReadonlyMap<string, number>
+  private readonly liveByName = new Map<string, Broker>()
+
+  constructor(
+    status: ClusterStatus,
+    selfName: string,
+    addressOf: (node: NodeStatus | null) => { readonly host: string; readonly port: number },
+  ) {
+    this.status = status
+    this.ids = brokerIds([...new Set([selfName, ...status.nodes.map(node => node.nodeId)])])
+    const brokerOf = (name: string, node: NodeStatus | null): Broker => ({
+      nodeId: this.ids.get(name)!,
+      ...addressOf(node),
+      rack: node?.zone || null,
+    })
+    for (const node of status.nodes)
+      if (isUp(node)) this.liveByName.set(node.nodeId, brokerOf(node.nodeId, node))
+    this.self = brokerOf(selfName, status.nodes.find(node => node.nodeId === selfName) ?? null)
+    this.liveByName.set(selfName, this.self)
+    this.live = [...this.liveByName.values()].sort((a, b) => a.nodeId - b.nodeId)
+  }
+
+  /** Returns the shard's leader. During an election it returns a live voter or this node, where requests wait for one. */
+  leaderOf(shard: number): Broker {
+    const { leader = null, voters = [] } = this.status.shards[shard] ?? {}
+    const name = [leader ?? '', ...voters].find(each => this.liveByName.has(each))
+    return name === undefined ? this.self : this.liveByName.get(name)!
+  }
+
+  shardOf(key: Bytes): number {
+    return shardOfSlot(slotOf(key), Math.max(1, this.status.shardCount))
+  }
+
+  /** Returns the broker IDs of the shard's voters: all of them, and those that are up. */
+  replicasOf(shard: number): { readonly all: readonly number[]; readonly live: readonly number[] } {
+    const voters = this.status.shards[shard]?.voters ?? []
+    return {
+      all: voters.flatMap(name => this.ids.get(name) ?? []),
+      live: voters.flatMap(name => this.liveByName.get(name)?.nodeId ?? []),
+    }
+  }
+}
+
+/** A node of a release without this protocol would close the connection. */
+const kafkaLevel = 5
+
+function isUp({ state, isUnreachable, level, releaseLevel = level }: NodeStatus): boolean {
+  return (state === 'alive' || state === 'leaving') && isUnreachable !== true && releaseLevel >= kafkaLevel
+}

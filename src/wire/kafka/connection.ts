@@ -1,0 +1,176 @@
+/** One connection of a Kafka client. The pipeline keeps its responses in the order of its requests. */
+import { setMaxListeners } from 'node:events'
+import { Malformed } from '../../lib/byte-reader.ts'
+import { CallOrder } from '../../node/routing/call-order.ts'
+import type { Connection } from '../shared/connections.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import { exclusiveLane, type Lane, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
+import type { Api, ClientConnection, RequestContext } from './api.ts'
+import { apis } from './apis.ts'
+import { BrokerView } from './brokers.ts'
+import { FrameSplitter } from './codec/frames.ts'
+import {
+  apiVersionsKey,
+  encodeResponse,
+  type RequestHeader,
+  readHeader,
+  readRequest,
+} from './codec/message.ts'
+import { KafkaReader } from './codec/reader.ts'
+import { errorCodes, expectedFailure, type Failure, KafkaError, type Resource } from './errors.ts'
+import { Login, saslAuthenticate } from './sasl.ts'
+
+export const requestBytesMax = 100 * 1024 * 1024
+/** The memory that a queued request holds besides its bytes. */
+const requestOverheadBytes = 256
+const noResponse = Buffer.alloc(0)
+/** The response to a raw SASL token: a frame of no bytes. */
+const emptyFrame = Buffer.alloc(4)
+
+/** A frame is decoded only when it starts, because its meaning depends on the SASL state at that point. */
+type Request = Buffer | Malformed
+
+export class KafkaConnection implements PipelineProtocol<Request>, ClientConnection {
+  readonly pipeline: Pipeline<Request>
+  readonly host: string
+  readonly order = new CallOrder()
+  readonly closedSignal: AbortSignal
+  readonly interruptSignal: AbortSignal
+  readonly sasl: Login
+  private readonly connection: Connection
+  private readonly options: ProtocolOptions
+  private readonly onClosed = new AbortController()
+  private readonly onInterrupt = new AbortController()
+  /** Null after an invalid size, when the start of the next frame is unknown. */
+  private frames: FrameSplitter | null = new FrameSplitter()
+
+  constructor(connection: Connection, options: ProtocolOptions) {
+    this.connection = connection
+    this.options = options
+    this.host = connection.socket.remoteAddress ?? ''
+    this.sasl = new Login(connection.credentials)
+    this.closedSignal = this.onClosed.signal
+    this.interruptSignal = this.onInterrupt.signal
+    // Every partition of every request in flight may listen.
+    setMaxListeners(0, this.closedSignal, this.interruptSignal)
+    this.pipeline = new Pipeline(connection, this, options.clock)
+  }
+
+  parse(chunk: Buffer): number {
+    const { frames } = this
+    if (frames === null) return 0
+    frames.push(chunk)
+    try {
+      for (let frame = frames.next(requestBytesMax); frame !== null; frame = frames.next(requestBytesMax))
+        this.pipeline.enqueue(frame, frame.length + requestOverheadBytes)
+      return frames.heldBytes
+    } catch (error) {
+      if (!(error instanceof Malformed)) throw error
+      this.frames = null
+      this.pipeline.enqueue(error, 0)
+      return 0
+    }
+  }
+
+  laneOf(request: Request): Lane {
+    if (request instanceof Malformed || request.length < 2 || this.sasl.state !== 'idle') return exclusiveLane
+    return apis.get(request.readInt16BE())?.lane ?? exclusiveLane
+  }
+
+  start(request: Request, respond: (response: Buffer) => void): void {
+    this.serve(request).then(respond, error => {
+      // The protocol has no error response that is independent of the API, so Kafka also closes the connection.
+      if (error instanceof Malformed) this.close(`invalid Kafka request: ${error.message}`)
+      else this.close(this.failureOf(error, 'cluster').errorMessage)
+      respond(noResponse)
+    })
+  }
+
+  close(why: string): void {
+    this.connection.reportDenied('connection', why)
+    this.pipeline.drain()
+  }
+
+  interrupt(): void {
+    this.onInterrupt.abort()
+  }
+
+  closed(): void {
+    this.onClosed.abort()
+  }
+
+  private async serve(frame: Request): Promise<Buffer> {
+    if (frame instanceof Malformed) throw frame
+    if (this.sasl.state === 'raw-token') {
+      await this.sasl.authenticate(frame)
+      return emptyFrame
+    }
+    const reader = new KafkaReader(frame)
+    const header = readHeader(reader)
+    const api = apis.get(header.key)
+    if (api === undefined) throw new Malformed(`API key ${header.key} is not supported`)
+    const { schema } = api
+    const context = this.contextOf(api, header)
+    const [min, max] = schema.versions
+    if (header.version < min || header.version > max) {
+      const errorMessage = `${schema.name} version ${header.version} is not supported: expected ${min} to ${max}`
+      if (schema.key !== apiVersionsKey) throw new Malformed(errorMessage)
+      // A newer client learns our versions from a response of version 0 (KIP-511).
+      const response = api.reject({}, { errorCode: errorCodes.UNSUPPORTED_VERSION, errorMessage }, context)
+      return encodeResponse(schema, { ...header, version: 0 }, response)
+    }
+    if (this.sasl.state === 'token' && api !== saslAuthenticate && api.isPublic !== true)
+      throw new KafkaError('ILLEGAL_SASL_STATE', `${schema.name} was sent in the middle of a SASL exchange`)
+    const request = readRequest(reader, schema, header.version)
+    let response: unknown
+    try {
+      if (api.isPublic !== true) this.connection.admit(context.principal, 'client', `call ${schema.name}`)
+      response = await api.handle(request, context)
+    } catch (error) {
+      response = api.reject(request, context.failureOf(error), context)
+    }
+    return response === null ? noResponse : encodeResponse(schema, header, response)
+  }
+
+  private contextOf(api: Api, { version, clientId }: RequestHeader): RequestContext {
+    const { options, sasl } = this
+    return {
+      version,
+      clientId,
+      // Getters, so that a client that is about to log in does not first appear as anonymous in the audit stream.
+      get principal() {
+        return sasl.principal
+      },
+      get service() {
+        return sasl.principal.service
+      },
+      options,
+      connection: this,
+      brokers: () => this.brokers(),
+      failureOf: (error, resource = api.resource) => this.failureOf(error, resource),
+    }
+  }
+
+  private brokers(): BrokerView {
+    const { node } = this.options
+    const { localAddress = '', localPort = 0 } = this.connection.socket
+    return new BrokerView(node.status(), node.nodeId, member => {
+      if (member === null) return { host: localAddress, port: localPort }
+      const colon = member.clientAddress.lastIndexOf(':')
+      return {
+        host: member.clientAddress.slice(0, colon),
+        port: Number(member.clientAddress.slice(colon + 1)),
+      }
+    })
+  }
+
+  private failureOf(error: unknown, resource: Resource): Failure {
+    const failure = expectedFailure(error, resource)
+    if (failure !== null) return failure
+    this.options.onUnexpected(error)
+    return {
+      errorCode: errorCodes.UNKNOWN_SERVER_ERROR,
+      errorMessage: 'internal error: this node logged the cause',
+    }
+  }
+}
