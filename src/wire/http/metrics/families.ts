@@ -7,7 +7,7 @@
 import type { DurationCounts, Durations } from '../../../lib/durations.ts'
 import type { ClusterStatus, NodeStatus } from '../../../node/ports.ts'
 import type { Measured } from '../../shared/options.ts'
-import type { GroupLag } from './group-lag.ts'
+import { type GroupLag, lagLimits } from './group-lag.ts'
 
 /** The input of one scrape. */
 export interface Scrape {
@@ -19,6 +19,7 @@ export interface Scrape {
   readonly wallMs: number
   /** The number of times that this node became the leader of a shard. */
   readonly leaderChanges: number
+  /** The largest lag first. */
   readonly lags: readonly GroupLag[]
   readonly measured: Measured | null
 }
@@ -315,7 +316,15 @@ export const families: readonly Family[] = [
   ofCluster(
     'consumer_lag_records',
     'Records that a consumer group has not committed yet, by stream.',
-    ({ lags }) => lags.map(({ stream, group, records }) => ({ value: records, labels: { stream, group } })),
+    ({ lags }) =>
+      lags
+        .slice(0, lagLimits.seriesMax)
+        .map(({ stream, group, records }) => ({ value: records, labels: { stream, group } })),
+  ),
+  ofCluster(
+    'consumer_lag_omitted',
+    `Series omitted from consumer_lag_records, which has only the ${lagLimits.seriesMax} with the largest lag.`,
+    ({ lags }) => Math.max(0, lags.length - lagLimits.seriesMax),
   ),
 ]
 

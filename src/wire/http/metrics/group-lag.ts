@@ -1,11 +1,11 @@
 /**
- * Tracks the lag of consumer groups. Computing it queries many shards, so a scrape never waits: it gets the cached
+ * Tracks the lag of all consumer groups. Computing it queries many shards, so a scrape never waits: it gets the cached
  * result and triggers a refresh.
  */
 import { partitionLag, totalLag } from '../../../api/group-lag.ts'
-import { toUtf8 } from '../../../lib/bytes.ts'
+import { type Bytes, toLatin1, toUtf8 } from '../../../lib/bytes.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { plainCall, type Service, type StreamDescription } from '../../../node/ports.ts'
+import { plainCall, type Service, type StreamDescription, type StreamService } from '../../../node/ports.ts'
 
 export interface GroupLag {
   readonly stream: string
@@ -13,66 +13,96 @@ export interface GroupLag {
   readonly records: number
 }
 
-const lagLimits = { freshMs: 10_000, timeoutMs: 5_000, groupsMax: 100, streamsMax: 100 } as const
+export const lagLimits = {
+  freshMs: 10_000,
+  timeoutMs: 5_000,
+  groupsInFlightMax: 16,
+  /** Pairs of a group and a stream in `/metrics`. Those with the least lag are omitted, and counted. */
+  seriesMax: 10_000,
+} as const
+
+type LagSource = Pick<Service, 'execute'> & { readonly streams: Pick<StreamService, 'list' | 'describe'> }
+
+/** Returns null for a stream that no longer exists. */
+type Describe = (streamId: string) => Promise<StreamDescription> | null
 
 export class GroupLags {
-  private readonly service: Service
+  private readonly service: LagSource
   private readonly clock: Clock
-  private found: readonly GroupLag[] = []
-  private lookedMs = Number.NEGATIVE_INFINITY
-  private isLooking = false
+  /** Keyed by the bytes of the group's name, as Latin-1. The keyspace limits the number of groups. */
+  private byGroup = new Map<string, readonly GroupLag[]>()
+  private sorted: readonly GroupLag[] = []
+  private refreshedMs = Number.NEGATIVE_INFINITY
+  private isRefreshing = false
 
-  constructor(service: Service, clock: Clock) {
+  constructor(service: LagSource, clock: Clock) {
     this.service = service
     this.clock = clock
   }
 
-  /** Returns the result of the last refresh. */
+  /** Returns the result of the last refresh, the largest lag first. */
   read(): readonly GroupLag[] {
-    if (!this.isLooking && this.clock.now() - this.lookedMs >= lagLimits.freshMs) void this.look()
-    return this.found
+    if (!this.isRefreshing && this.clock.now() - this.refreshedMs >= lagLimits.freshMs) void this.refresh()
+    return this.sorted
   }
 
-  /** Never rejects. Unless all shards respond, the previous result stays in place. */
-  async look(): Promise<void> {
-    this.isLooking = true
-    try {
-      const names = (await this.list('GROUP.LIST')).slice(0, lagLimits.groupsMax).map(([name]) => name)
-      const streams = new Map(this.service.streams.list().map(each => [String(each.id), each.name]))
-      const described = new Map<string, StreamDescription>()
-      const found: GroupLag[] = []
-      for (const group of names) {
-        const committed = new Map(await this.list('GROUP.OFFSETS', group))
-        for (const id of new Set([...committed.keys()].map(each => each.split(' ')[0]!))) {
-          const stream = streams.get(id)
-          if (stream === undefined || described.size >= lagLimits.streamsMax) continue
-          const description = described.get(stream) ?? (await this.service.streams.describe(stream))
-          described.set(stream, description)
-          const lags = description.partitions.map(part =>
-            part.error === null
-              ? partitionLag(part, Number(committed.get(`${id} ${part.partition}`) ?? 0))
-              : null,
-          )
-          found.push({ stream, group, records: totalLag(lags) })
-        }
-      }
-      this.found = found
-    } catch {
-      // A shard without a leader has its own alerts.
-    } finally {
-      this.isLooking = false
-      this.lookedMs = this.clock.now()
+  /**
+   * Never rejects. A group whose shard is unavailable keeps its previous lag, and the others are still updated. A shard
+   * without a leader has its own alerts.
+   */
+  async refresh(): Promise<void> {
+    this.isRefreshing = true
+    const names = await this.list('GROUP.LIST').then(
+      groups => groups.map(([name]) => name),
+      () => [...this.byGroup.keys()],
+    )
+    const describe = this.describer()
+    const found = new Map<string, readonly GroupLag[]>()
+    const remaining = names.values()
+    const work = async () => {
+      for (const name of remaining)
+        found.set(name, await this.lagsOf(name, describe).catch(() => this.byGroup.get(name) ?? []))
+    }
+    await Promise.all(Array.from({ length: lagLimits.groupsInFlightMax }, work))
+    this.byGroup = found
+    this.sorted = names.flatMap(name => found.get(name)!).sort((a, b) => b.records - a.records)
+    this.isRefreshing = false
+    this.refreshedMs = this.clock.now()
+  }
+
+  /** Returns a function that describes each stream at most once. */
+  private describer(): Describe {
+    const { streams } = this.service
+    const names = new Map(streams.list().map(each => [String(each.id), each.name]))
+    const described = new Map<string, Promise<StreamDescription>>()
+    return id => {
+      const name = names.get(id)
+      if (name === undefined) return null
+      if (!described.has(id)) described.set(id, streams.describe(name))
+      return described.get(id)!
     }
   }
 
-  private async list(command: string, ...args: string[]): Promise<[key: string, value: string][]> {
-    const call = plainCall(
-      command,
-      args.map(each => Buffer.from(each, 'latin1')),
-      lagLimits.timeoutMs,
-    )
-    const { reply } = await this.service.execute(call)
+  private async lagsOf(name: string, describe: Describe): Promise<readonly GroupLag[]> {
+    const group = Buffer.from(name, 'latin1')
+    const committed = new Map(await this.list('GROUP.OFFSETS', group))
+    const found: GroupLag[] = []
+    for (const id of new Set([...committed.keys()].map(each => each.split(' ')[0]!))) {
+      const description = await describe(id)
+      if (description === null) continue
+      const lags = description.partitions.map(part =>
+        part.error === null
+          ? partitionLag(part, Number(committed.get(`${id} ${part.partition}`) ?? 0))
+          : null,
+      )
+      found.push({ stream: description.stream.name, group: toUtf8(group), records: totalLag(lags) })
+    }
+    return found
+  }
+
+  private async list(command: string, ...args: Bytes[]): Promise<[key: string, value: string][]> {
+    const { reply } = await this.service.execute(plainCall(command, args, lagLimits.timeoutMs))
     if (reply.kind !== 'list') return []
-    return reply.items.map(({ key, value }) => [toUtf8(key!), toUtf8(value!)])
+    return reply.items.map(({ key, value }) => [toLatin1(key!), toLatin1(value!)])
   }
 }

@@ -221,7 +221,7 @@ export class Feed {
       ...{ clusterId, nodeId: this.service.nodeId, timeMs, level, metaLeader: meta.leader },
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
       rebalance: { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy },
-      lags: [...this.lags.read()].sort((a, b) => b.records - a.records).slice(0, lagsMax),
+      lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),
       backup: backups[0] === undefined ? null : { completeMs, error: backups[0].error },
     }
