@@ -88,6 +88,13 @@ const src = resolve(import.meta.dirname, '../src')
 const files = readdirSync(src, { recursive: true, encoding: 'utf8' }).filter(name => /\.tsx?$/.test(name))
 const folderOf = (name: string) => name.split('/')[0]!
 
+const isPure = (name: string) => pure.some(folder => name.startsWith(folder))
+/** A pure folder implements no port of a higher layer. */
+const isPortFor = (name: string, target: string) =>
+  !isPure(name) && /(^|\/)(ports|storage|row-store)\.ts$/.test(target)
+const codeOf = (name: string) =>
+  readFileSync(join(src, name), 'utf8').replaceAll(/\/\*[\s\S]*?\*\/|\/\/.*$/gm, '')
+
 /** Returns the paths inside src that `name` imports, and whether each import is type-only. */
 function importsOf(name: string): { target: string; typeOnly: boolean }[] {
   const text = readFileSync(join(src, name), 'utf8')
@@ -121,19 +128,18 @@ describe('architecture', () => {
       importsOf(name)
         .filter(({ target }) => folderOf(target) !== folderOf(name))
         .filter(({ target }) => !allowedImports[folderOf(name)]!.includes(folderOf(target)))
-        .filter(({ target, typeOnly }) => !(typeOnly && /(^|\/)(ports|storage|row-store)\.ts$/.test(target)))
+        .filter(({ target, typeOnly }) => !(typeOnly && isPortFor(name, target)))
         .map(({ target }) => `${name} → ${target}`),
     )
     assert.deepEqual(wrong, [])
   })
 
-  it('has no import cycles between files, apart from imports of types', () => {
+  it('has no import cycles between files, not even of types', () => {
     const checked = new Set<string>()
     const visit = (name: string, path: readonly string[]) => {
       assert.ok(!path.includes(name), `cycle: ${[...path.slice(path.indexOf(name)), name].join(' → ')}`)
       if (checked.has(name)) return
-      for (const { target, typeOnly } of importsOf(name))
-        if (!typeOnly) visit(target.replace(/\.js$/, '.ts'), [...path, name])
+      for (const { target } of importsOf(name)) visit(target.replace(/\.js$/, '.ts'), [...path, name])
       checked.add(name)
     }
     for (const name of files) visit(name, [])
@@ -156,12 +162,20 @@ describe('architecture', () => {
   })
 
   it('keeps the pure folders pure', () => {
-    const wrong = files
-      .filter(name => pure.some(folder => name.startsWith(folder)))
-      .filter(name =>
-        impure.test(readFileSync(join(src, name), 'utf8').replaceAll(/\/\*[\s\S]*?\*\/|\/\/.*$/gm, '')),
-      )
-    assert.deepEqual(wrong, [])
+    assert.deepEqual(
+      files.filter(name => isPure(name) && impure.test(codeOf(name))),
+      [],
+    )
+  })
+
+  it('keeps lua pure, except that it uses Buffer and vm.ts loads the interpreter', () => {
+    const allowed = (name: string) =>
+      name === 'lua/vm.ts' ? /from 'node:(crypto|fs|module)'/g : /\bBuffer\b/g
+    const lua = files.filter(name => folderOf(name) === 'lua')
+    assert.deepEqual(
+      lua.filter(name => impure.test(codeOf(name).replaceAll(allowed(name), ''))),
+      [],
+    )
   })
 
   it('keeps koffi in one file', () => {

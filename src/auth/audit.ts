@@ -7,7 +7,6 @@ import { type Clock, sleep } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
 import type { Session, StreamService } from '../node/ports.ts'
-import type { AccessEvent } from './events.ts'
 
 export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, timeoutMs: 5_000 } as const
 
@@ -108,4 +107,17 @@ export class AuditTrail {
     id.writeUIntBE(clock.wall(), 0, 6)
     return { id, sequence: 1, ackedBelow: 1 }
   }
+}
+
+export interface AccessEvent {
+  readonly event: 'login' | 'refusal' | 'administration' | 'rules'
+  /** A user, or what is known of an unauthenticated caller. */
+  readonly who: string
+  readonly what: string
+  /** The caller's address, if the event belongs to a connection. */
+  readonly from?: string
+  /** Why an administrative call failed. */
+  readonly error?: string
+  /** How many earlier rejections of this caller were left out. */
+  readonly unreported?: number
 }

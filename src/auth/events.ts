@@ -3,20 +3,7 @@ import { LRUCache } from 'lru-cache'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { RejectionReporter } from '../net/refusals.ts'
-import type { AuditTrail } from './audit.ts'
-
-export interface AccessEvent {
-  readonly event: 'login' | 'refusal' | 'administration' | 'rules'
-  /** A user, or what is known of an unauthenticated caller. */
-  readonly who: string
-  readonly what: string
-  /** The caller's address, if the event belongs to a connection. */
-  readonly from?: string
-  /** Why an administrative call failed. */
-  readonly error?: string
-  /** How many earlier rejections of this caller were left out. */
-  readonly unreported?: number
-}
+import type { AccessEvent, AuditTrail } from './audit.ts'
 
 export type OnAccess = (event: AccessEvent) => void
 

@@ -30,24 +30,11 @@ import type {
   WatchService,
 } from '../node/watch/ports.ts'
 import { flushPermitted, usedDatabasesOf } from './databases.ts'
+import type { Guard } from './guard.ts'
 import { guardedTracking } from './guarded-tracking.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
 import { type Action, keyObject, objectOf, type Rights } from './rules/rights.ts'
 import { scriptAccess } from './script-access.ts'
-
-export interface Guard {
-  /** The name used in error messages. */
-  readonly who: string
-  /** The current rights. Throws UNAUTHENTICATED if the caller is unknown or has been removed. */
-  rights(): Rights
-  /** Aborts at the next change of the rules. */
-  changed(): AbortSignal
-  /** The stream that only nodes may write to, if there is one. */
-  readonly auditStream: string | null
-  onDenied(error: RoundhouseError): void
-  /** Reports an administrative call, with its error if it failed. */
-  onAdministered(what: string, error: Error | null): void
-}
 
 export function guardedService(service: Service, guard: Guard): Service {
   const denial = (action: string, object: string): RoundhouseError => {

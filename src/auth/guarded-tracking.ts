@@ -2,7 +2,7 @@
 import { setMaxListeners } from 'node:events'
 import { hasCode } from '../errors.ts'
 import type { TrackingService } from '../node/tracking/ports.ts'
-import type { Guard } from './guarded-service.ts'
+import type { Guard } from './guard.ts'
 import { keyObject, noRights, type Rights } from './rules/rights.ts'
 
 /**

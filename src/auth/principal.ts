@@ -6,7 +6,8 @@ import { databaseCount } from '../api/databases.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { PeerService, Service } from '../node/ports.ts'
 import { type Caller, requireAdmin, requireNode } from './caller.ts'
-import { type Guard, guardedService, noPeerService } from './guarded-service.ts'
+import type { Guard } from './guard.ts'
+import { guardedService, noPeerService } from './guarded-service.ts'
 import { keyObject } from './rules/rights.ts'
 
 /**

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { tagOfSlot } from '../api/slot.ts'
 import { ProduceRequest, type Record } from '../gen/log/v1/log.ts'
 import type { Random } from '../lib/prng.ts'
-import type { BenchCluster } from './ports.ts'
+import type { BenchCluster } from './shared/ports.ts'
 import { ValueBlock } from './value-block.ts'
 
 export class BenchStream {

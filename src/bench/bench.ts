@@ -10,7 +10,6 @@ import { drive } from './drive.ts'
 import { KeyLoad, overKeys, workloadOf } from './key-load.ts'
 import type { Load } from './load.ts'
 import type {
-  BenchCluster,
   BenchPlan,
   BenchProgress,
   CaseResult,
@@ -19,6 +18,7 @@ import type {
   StreamWorkload,
   WorkloadName,
 } from './ports.ts'
+import type { BenchCluster } from './shared/ports.ts'
 import {
   ConsumeLoad,
   EndToEndLoad,

@@ -11,7 +11,7 @@
  * window.
  */
 import { Latencies } from './latencies.ts'
-import type { Failure, Latency } from './ports.ts'
+import type { Failure, Latency } from './shared/ports.ts'
 
 /** A slot pauses this long after a failure, to avoid flooding a cluster that is rejecting requests. */
 const restMs = 10

@@ -1,6 +1,6 @@
 /** Records any number of latencies in an HDR histogram, with three significant digits from 1 µs to two minutes. */
 import { build, type Histogram } from 'hdr-histogram-js'
-import type { Latency } from './ports.ts'
+import type { Latency } from './shared/ports.ts'
 
 const usMax = 120_000_000
 

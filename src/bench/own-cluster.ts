@@ -12,7 +12,7 @@ import type { Stub, UnaryMethod } from '../client/core/wire.ts'
 import { AdminClient, type StatusResponse } from '../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../gen/roundhouse/v1/streams.ts'
 import { OwnProcess, ownPort, removeDirectory, temporaryDirectory } from './own-process.ts'
-import type { BenchCluster } from './ports.ts'
+import type { BenchCluster } from './shared/ports.ts'
 
 const pollMs = 100
 const callMsMax = 3_000

@@ -1,8 +1,7 @@
-/** The benchmark's inputs, cluster ports and results. */
-import type { Security } from '../client/core/tls.ts'
 import type { CommandRequest, CommandResponse } from '../gen/clusterpb/cluster.ts'
-import type { MapResponse, StatsResponse } from '../gen/roundhouse/v1/admin.ts'
+import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'
 import type { RunAgainst } from './against/ports.ts'
+import type { BenchCluster, Failure, Latency } from './shared/ports.ts'
 import type { Kind, Outcome, Verdicts } from './verify/ledger.ts'
 
 /** Workloads of key commands. `mixed` has nine reads per write. */
@@ -61,16 +60,6 @@ export interface BenchPlan {
   readonly hasKeys?: boolean
 }
 
-export interface BenchCluster {
-  readonly security: Security
-  map(): Promise<MapResponse>
-  /** Returns the stats of the node at this address, or null if it does not respond. */
-  stats(address: string): Promise<StatsResponse | null>
-  /** Returns the slot of each partition. If the list is empty, the slots follow from the partitions' names. */
-  createStream(name: string, partitions: number): Promise<readonly number[]>
-  deleteStream(name: string): Promise<void>
-}
-
 export interface BenchProgress {
   readonly phase: 'fill' | 'warm-up' | 'measure' | 'load' | 'read again' | 'check' | 'clean-up'
   /** The current case, such as `set, unary, 64 in flight`. Empty outside of a case. */
@@ -117,20 +106,6 @@ export interface CaseResult {
   readonly nodes: readonly NodeCost[]
   /** The CPU cost of this process, which competes with any nodes on the same machine. */
   readonly clientCpuUsPerOperation: number
-}
-
-export interface Latency {
-  readonly mean: number
-  readonly p50: number
-  readonly p90: number
-  readonly p99: number
-  readonly p99_9: number
-  readonly max: number
-}
-
-export interface Failure {
-  readonly what: string
-  readonly count: number
 }
 
 export interface NodeCost {

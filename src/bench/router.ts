@@ -3,7 +3,8 @@
 import { shardOfSlot, slotOf } from '../api/slot.ts'
 import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'
 import type { Snapshot } from './cost.ts'
-import type { BenchCluster, BenchPlan } from './ports.ts'
+import type { BenchPlan } from './ports.ts'
+import type { BenchCluster } from './shared/ports.ts'
 
 /**
  * Leaders move. A client that used an old leader would measure forwarding, which runs a stream's commands one at a time

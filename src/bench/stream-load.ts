@@ -15,8 +15,9 @@ import type { Done } from './drive.ts'
 import { Reader, Tail } from './follower.ts'
 import { channelOptions, type Lane, openProduceLane } from './lane.ts'
 import { type Load, sendAll } from './load.ts'
-import type { BenchCluster, BenchPlan, BenchProgress, CallKind } from './ports.ts'
+import type { BenchPlan, BenchProgress, CallKind } from './ports.ts'
 import { Router } from './router.ts'
+import type { BenchCluster } from './shared/ports.ts'
 import { WriteSession } from './write-session.ts'
 
 /** Limits on the records and bytes per request while filling a stream. */

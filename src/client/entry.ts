@@ -41,18 +41,15 @@ export type { TlsOptions } from './core/tls.ts'
 export type { GeoFormat } from './geo/export.ts'
 export type {
   Geo,
-  GeoArea,
   GeoFence,
-  GeoFenceEvent,
   GeoFenceOptions,
   GeoImportOptions,
   GeoImportResult,
   GeoNearestOptions,
-  GeoPosition,
   GeoSaveOptions,
-  GeoThing,
   NearThing,
 } from './geo/geo.ts'
+export type { GeoArea, GeoFenceEvent, GeoPosition, GeoThing } from './geo/types.ts'
 export type { GeoEvent, GeoWatcher, GeoWatchOptions } from './geo/watch.ts'
 export type { Committable } from './groups/commit.ts'
 export type { LockOptions } from './locks/acquire.ts'

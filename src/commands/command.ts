@@ -1,12 +1,12 @@
 import type { KeyPositions, ResultKind } from '../api/command-facts.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import type { RowMeter } from '../keyspace/rows/overlay.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
-import type { InnerCalls } from './machine/inner-calls.ts'
 import type { EventRule } from './redis/events.ts'
-import type { RedisFacts } from './redis/facts.ts'
-import type { RedisValue } from './redis/reply.ts'
+import type { RedisValue, ReplyShape } from './redis/value.ts'
 import type { Rights } from './rights.ts'
+import type { Budget } from './scripts/engine.ts'
 
 /**
  * A command is metadata plus functions. The help, the CLI, the client and every protocol know a command only through
@@ -114,7 +114,7 @@ export interface Command {
    * every replica. A read changes nothing. If it throws RoundhouseError, nothing in the entry is applied, and the
    * error's facts are stored in the session. Changing those facts, even their wording, therefore needs a feature level.
    */
-  readonly run: (keyspace: Keyspace, args: readonly Bytes[], inner?: InnerCalls) => Reply
+  readonly run: (keyspace: Keyspace, args: readonly Bytes[], inner?: InnerRunner) => Reply
 }
 
 /** Whether the operation only removes rows. */
@@ -202,4 +202,50 @@ export type Reply =
 export interface ListItem {
   readonly key?: Bytes
   readonly value?: Bytes
+}
+
+export type RedisGroup =
+  | 'generic'
+  | 'string'
+  | 'hash'
+  | 'list'
+  | 'set'
+  | 'sorted-set'
+  | 'bitmap'
+  | 'hyperloglog'
+  | 'geo'
+  | 'stream'
+  | 'pubsub'
+  | 'transactions'
+  | 'connection'
+  | 'server'
+  | 'scripting'
+  | 'cluster'
+
+/**
+ * The Redis metadata of a command. Together with its definition, it yields COMMAND, COMMAND DOCS and the ACL
+ * categories.
+ */
+export interface RedisFacts {
+  /** The Redis version that introduced the command. */
+  readonly since: string
+  readonly group: RedisGroup
+  /** Separated by spaces. `write`, `readonly` and `movablekeys` are derived from `access` and `keys`. */
+  readonly flags?: string
+  /** The shape can depend on the arguments: LPOP returns an array if it has a count. */
+  readonly reply: ReplyShape | ((args: readonly Bytes[]) => ReplyShape)
+  /** Builds a reply that no shape describes. It returns null to use the shape. */
+  readonly value?: (reply: Reply, args: readonly Bytes[]) => RedisValue | null
+  /** Overrides `Command.arity` if the command has forms that Redis does not have. */
+  readonly arity?: Command['arity']
+  /** Rejects such forms if the number of arguments does not identify them. Throws RoundhouseError. */
+  readonly check?: (args: readonly Bytes[]) => void
+}
+
+export type CommandTable = ReadonlyMap<string, Command>
+
+/** Lets a script run commands as part of the current entry or read. machine/inner-calls.ts implements it. */
+export interface InnerRunner {
+  budget: Budget | null
+  run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter): Reply
 }

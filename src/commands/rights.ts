@@ -4,7 +4,6 @@
  */
 
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
-import type { Command } from './command.ts'
 
 type KeyAction = 'read' | 'write'
 
@@ -43,15 +42,6 @@ export const readOnly: KeyRights = { kind: 'keys', first: ['read'], others: ['re
 export const writeOnly: KeyRights = { kind: 'keys', first: ['write'], others: ['write'] }
 export const readWrite: KeyRights = { kind: 'keys', first: ['read', 'write'], others: ['read', 'write'] }
 export const readFirstWriteOthers: KeyRights = { kind: 'keys', first: ['read'], others: ['write'] }
-
-export function defaultKeyRights({ access, keys, across }: Command): KeyRights {
-  if (access === 'read') return readOnly
-  if (keys === 'stored') return readFirstWriteOthers
-  // The first key is the destination. Its old contents affect the result only if it is updated.
-  if (across === 'stored') return { kind: 'keys', first: ['write'], others: ['read'] }
-  if (across === 'updated') return { kind: 'keys', first: ['read', 'write'], others: ['read'] }
-  return keys === 'pair' ? { kind: 'keys', first: ['read', 'write'], others: ['write'] } : readWrite
-}
 
 export const produces: Rights = { kind: 'stream', action: 'produce', isAppend: true }
 export const consumes: Rights = { kind: 'stream', action: 'consume', isAppend: false }

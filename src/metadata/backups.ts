@@ -1,8 +1,8 @@
+/** Records the progress of a restore, and the backups that nodes make on a schedule. Both need feature level 3. */
 import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
-import type { BackupRecord } from '../node/ports.ts'
 import { loadFences } from './fences.ts'
-import type { ClusterMetadata } from './metadata.ts'
+import type { BackupRecord, ClusterMetadata } from './metadata.ts'
 import {
   type ClusterRow,
   define,
@@ -16,17 +16,6 @@ import {
   storeCluster,
   text,
 } from './rows.ts'
-
-/**
- * The progress of a restore, stored so that another machine can resume it. This file also records the backups that
- * nodes make on a schedule. Both need feature level 3.
- */
-export interface RestoreRecord {
-  /** The restoring client's own record of its progress. */
-  readonly note: string
-  /** Whether client requests are rejected until the restore ends, so that clients never see partial data. */
-  readonly holdsClients: boolean
-}
 
 const limits = {
   noteMax: 16 * 1024,

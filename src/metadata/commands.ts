@@ -1,12 +1,12 @@
-import type { Command } from '../commands/command.ts'
-import type { CommandTable } from '../commands/machine/machine.ts'
+import type { Command, CommandTable } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { Member } from '../shard/configuration.ts'
 import { backupCommands } from './backups.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
-import { type FenceCatalog, fenceCommands } from './fences.ts'
+import { fenceCommands } from './fences.ts'
+import type { FenceCatalog } from './metadata.ts'
 import {
   type ClusterMetadata,
   type ClusterSettings,

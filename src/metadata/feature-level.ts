@@ -1,5 +1,5 @@
 import { databasesLevel } from '../api/databases.ts'
-import type { CommandTable } from '../commands/machine/machine.ts'
+import type { CommandTable } from '../commands/command.ts'
 import { levelOf } from '../commands/machine/release.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'

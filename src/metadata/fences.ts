@@ -3,7 +3,7 @@ import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fenceEvents } from '../keyspace/geo/fences.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
-import type { StreamRecord } from './metadata.ts'
+import type { FenceCatalog, FenceRecord, StreamRecord } from './metadata.ts'
 import {
   define,
   fencesKey,
@@ -20,25 +20,6 @@ import {
   streamsKey,
   text,
 } from './rows.ts'
-
-/**
- * An entry in the fence catalog, which is one row of the meta shard. The catalog's version rises with every change. A
- * shard receives all fences of a version at once (keyspace/geo/fences.ts), either on request or when its leader notices
- * the change in the metadata.
- */
-export interface FenceRecord extends FenceRequest {
-  /** Never reused, even if the name is. */
-  readonly id: number
-  readonly streamId: number
-  /** In ms since 1970, by the log clock of the meta shard. */
-  readonly createdMs: number
-}
-
-export interface FenceCatalog {
-  readonly version: number
-  readonly nextFence: number
-  readonly fences: readonly FenceRecord[]
-}
 
 export const fenceCatalogLimits = {
   /** The limit per namespace. Every write to a geo object checks all fences of its namespace. */

@@ -1,7 +1,5 @@
-import type { BackupRecord } from '../node/ports.ts'
+import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import type { Member } from '../shard/configuration.ts'
-import type { RestoreRecord } from './backups.ts'
-import type { FenceCatalog } from './fences.ts'
 
 /**
  * The group ID of the meta shard, which holds the cluster metadata: the members, the cluster's settings, each shard's
@@ -162,4 +160,46 @@ export function groupNaming(metadata: ClusterMetadata, replica: number): number 
 
 export function membersOf(record: ShardRecord): readonly Member[] {
   return [...record.voters, ...record.learners]
+}
+
+/** A scheduled backup, taken by a node. */
+export interface BackupRecord {
+  /** The node that took it. The directory may exist only on that node. */
+  readonly nodeId: string
+  readonly directory: string
+  /** In ms since 1970. */
+  readonly startedMs: number
+  readonly finishedMs: number
+  readonly keys: number
+  readonly records: number
+  readonly bytes: number
+  /** Empty if the backup succeeded. */
+  readonly error: string
+}
+
+/** The progress of a restore, stored so that another machine can resume it. */
+export interface RestoreRecord {
+  /** The restoring client's own record of its progress. */
+  readonly note: string
+  /** Whether client requests are rejected until the restore ends, so that clients never see partial data. */
+  readonly holdsClients: boolean
+}
+
+/**
+ * An entry in the fence catalog, which is one row of the meta shard. The catalog's version rises with every change. A
+ * shard receives all fences of a version at once (keyspace/geo/fences.ts), either on request or when its leader notices
+ * the change in the metadata.
+ */
+export interface FenceRecord extends FenceRequest {
+  /** Never reused, even if the name is. */
+  readonly id: number
+  readonly streamId: number
+  /** In ms since 1970, by the log clock of the meta shard. */
+  readonly createdMs: number
+}
+
+export interface FenceCatalog {
+  readonly version: number
+  readonly nextFence: number
+  readonly fences: readonly FenceRecord[]
 }

@@ -1,7 +1,6 @@
 import { hashTag, shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../api/slot.ts'
 import { type Bytes, fromUtf8 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
-import type { PartitionLocation } from '../node/ports.ts'
 import type { StreamRecord } from './metadata.ts'
 
 /**
@@ -91,4 +90,18 @@ function isLess(one: readonly number[], other: readonly number[]): boolean {
 /** The leading arguments of every command on a partition. */
 export function argsOf({ key, id, partition }: PartitionLocation): Bytes[] {
   return [key, fromUtf8(String(id)), fromUtf8(String(partition))]
+}
+
+/**
+ * The location of a partition. It includes the stream's ID, because a recreated stream has new partitions under the
+ * same name.
+ */
+export interface PartitionLocation {
+  readonly stream: string
+  /** The stream's ID. */
+  readonly id: number
+  readonly partition: number
+  readonly shard: number
+  /** The routing key, which determines the partition's slot. */
+  readonly key: Bytes
 }

@@ -2,9 +2,7 @@ import type { Command, Reply } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
-import type { BackupRecord } from '../node/ports.ts'
-import type { RestoreRecord } from './backups.ts'
-import type { ClusterSettings, NodeRecord } from './metadata.ts'
+import type { BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from './metadata.ts'
 
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.

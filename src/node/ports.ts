@@ -4,7 +4,8 @@ import type { DiskState, MemberRecord } from '../gossip/member.ts'
 import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { RestoreRequest } from '../metadata/backups.ts'
-import type { StreamRecord } from '../metadata/metadata.ts'
+import type { BackupRecord, StreamRecord } from '../metadata/metadata.ts'
+import type { PartitionLocation } from '../metadata/partition-slots.ts'
 import type {
   Outbox,
   PeerMessage,
@@ -261,21 +262,6 @@ export interface ClusterStatus {
   readonly backups: readonly BackupRecord[]
 }
 
-/** A scheduled backup, taken by a node. */
-export interface BackupRecord {
-  /** The node that took it. The directory may exist only on that node. */
-  readonly nodeId: string
-  readonly directory: string
-  /** In ms since 1970. */
-  readonly startedMs: number
-  readonly finishedMs: number
-  readonly keys: number
-  readonly records: number
-  readonly bytes: number
-  /** Empty if the backup succeeded. */
-  readonly error: string
-}
-
 export interface NodeStatus {
   readonly nodeId: string
   readonly address: string
@@ -346,20 +332,6 @@ export interface RebalanceStatus {
 }
 
 // --- Streams --------------------------------------------------------------------------------------------------------
-
-/**
- * The location of a partition. It includes the stream's ID, because a recreated stream has new partitions under the
- * same name.
- */
-export interface PartitionLocation {
-  readonly stream: string
-  /** The stream's ID. */
-  readonly id: number
-  readonly partition: number
-  readonly shard: number
-  /** The routing key, which determines the partition's slot. */
-  readonly key: Bytes
-}
 
 export interface ProducedRecord extends RecordBody {
   /** The expected checksum of the record. Not checked if absent. */

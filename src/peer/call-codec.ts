@@ -8,7 +8,7 @@
 import { isUtf8 } from 'node:buffer'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { nestedDepthMax, nestedKinds } from '../commands/redis/nested.ts'
-import type { RedisValue } from '../commands/redis/reply.ts'
+import type { RedisValue } from '../commands/redis/value.ts'
 import { RoundhouseError } from '../errors.ts'
 import {
   CommandRequest,

@@ -1,6 +1,6 @@
+import type { CommandTable } from '../commands/command.ts'
 import { isFreeing } from '../commands/command.ts'
 import { decodeEntry } from '../commands/machine/envelope.ts'
-import type { CommandTable } from '../commands/machine/machine.ts'
 import type { Entry, Message } from '../raft/types.ts'
 
 /**

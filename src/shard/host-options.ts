@@ -1,4 +1,4 @@
-import type { CommandTable } from '../commands/machine/machine.ts'
+import type { CommandTable } from '../commands/command.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'

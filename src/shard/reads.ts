@@ -4,7 +4,7 @@ import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Read } from './proposal.ts'
-import type { Replica } from './replica.ts'
+import type { ReplicaView } from './replica-view.ts'
 
 /** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
 const leaderTicksMax = 2
@@ -38,7 +38,7 @@ interface Batch {
  * confirms it (read-rounds.ts). A follower returns only successful replies, and leaves all other cases to the leader.
  */
 export class Reads {
-  private readonly replica: Replica
+  private readonly replica: ReplicaView
   private readonly options: ReadsOptions
   private queued: Read[] = []
   private asked: Batch[] = []
@@ -54,7 +54,7 @@ export class Reads {
   private scriptStepsBefore = 0
   private pausedUntilMs: number | null = null
 
-  constructor(replica: Replica, options: ReadsOptions) {
+  constructor(replica: ReplicaView, options: ReadsOptions) {
     this.replica = replica
     this.options = options
   }

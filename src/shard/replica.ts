@@ -1,7 +1,6 @@
-import type { Command, Reply } from '../commands/command.ts'
+import type { Command, CommandTable, Reply } from '../commands/command.ts'
 import {
   type Applied,
-  type CommandTable,
   clockEnvelope,
   StateMachine,
   sweepEnvelope,

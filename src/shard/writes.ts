@@ -1,4 +1,4 @@
-import type { Command, PrepareContext } from '../commands/command.ts'
+import type { Command, CommandTable, PrepareContext } from '../commands/command.ts'
 import { isFreeing } from '../commands/command.ts'
 import {
   type Envelope,
@@ -7,7 +7,7 @@ import {
   type Operation,
   prepareOperation,
 } from '../commands/machine/envelope.ts'
-import type { Applied, CommandTable } from '../commands/machine/machine.ts'
+import type { Applied } from '../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { Arena } from '../lib/arena.ts'
 import { BrokenInvariant } from '../lib/assert.ts'
@@ -16,7 +16,7 @@ import type { Random } from '../lib/prng.ts'
 import type { Entry } from '../raft/types.ts'
 import { EntryWriter } from './entry-writer.ts'
 import { type Settled, type Write, withdraw } from './proposal.ts'
-import type { Replica } from './replica.ts'
+import type { ReplicaView } from './replica-view.ts'
 
 /** The limit on uncommitted proposal bytes across all groups of a node. */
 export const nodeUncommittedBytesMax = 256 * 1024 * 1024
@@ -47,14 +47,14 @@ interface Proposed {
  * arrival, and is settled exactly once. Writes that share an entry commit together but have their own results.
  */
 export class Writes {
-  private readonly replica: Replica
+  private readonly replica: ReplicaView
   private readonly options: WritesOptions
   /** An arena suits entries because they are released in log order. */
   private readonly arena = new Arena()
   private queued: Write[] = []
   private readonly proposed = new BusyMap<number, Proposed>()
 
-  constructor(replica: Replica, options: WritesOptions) {
+  constructor(replica: ReplicaView, options: WritesOptions) {
     this.replica = replica
     this.options = options
   }

@@ -1,14 +1,13 @@
-import type { Reply } from '../../src/commands/command.ts'
+import type { CommandTable, Reply } from '../../src/commands/command.ts'
 import { encodeEnvelope, type Operation, prepareOperation } from '../../src/commands/machine/envelope.ts'
 import type { Applied } from '../../src/commands/machine/machine.ts'
 import {
-  type CommandTable,
   clockEnvelope,
   type ReadResult,
   StateMachine,
   sweepEnvelope,
 } from '../../src/commands/machine/machine.ts'
-import type { RedisValue } from '../../src/commands/redis/reply.ts'
+import type { RedisValue } from '../../src/commands/redis/value.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'

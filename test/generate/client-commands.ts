@@ -4,7 +4,7 @@
  */
 import type { ResultKind } from '../../src/api/command-facts.ts'
 import type { Command } from '../../src/commands/command.ts'
-import type { ReplyShape } from '../../src/commands/redis/reply.ts'
+import type { ReplyShape } from '../../src/commands/redis/value.ts'
 import { commands } from '../../src/commands/table.ts'
 import { type Option, type Parameter, parseUsage } from './usage.ts'
 

@@ -1,4 +1,4 @@
-import type { CommandTable } from '../../src/commands/machine/machine.ts'
+import type { CommandTable } from '../../src/commands/command.ts'
 import { commands } from '../../src/commands/table.ts'
 import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
 import { silentLogger } from '../../src/lib/logger.ts'

@@ -5,7 +5,8 @@
  */
 
 import type { Command } from '../../commands/command.ts'
-import { allGroupStreams, defaultKeyRights, type GroupRights, type Rights } from '../../commands/rights.ts'
+import { defaultKeyRights } from '../../commands/default-rights.ts'
+import { allGroupStreams, type GroupRights, type Rights } from '../../commands/rights.ts'
 import { usesDatabase } from '../../commands/shared/databases.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'

@@ -1,5 +1,5 @@
 /** The inputs and results of a comparison with another store. */
-import type { BenchCluster, Failure, Latency } from '../ports.ts'
+import type { BenchCluster, Failure, Latency } from '../shared/ports.ts'
 
 export type SideName = 'roundhouse' | 'etcd'
 

@@ -2,7 +2,7 @@
 import { digestOf, largeBytes, noteFailure, outcomeOf, recordedRead, shortOf, textOf } from './answers.ts'
 import type { Caller, CallOutcome, Deadline } from './calls.ts'
 import type { Kind, Once, Series, SeriesKind } from './ledger.ts'
-import type { Workload } from './workload.ts'
+import type { WorkloadState } from './ports.ts'
 
 const weights: Readonly<Record<Kind, number>> = {
   ...{ get: 34, set: 12, cas: 8, del: 4, incr: 12, append: 9, put: 12, remove: 5, expire: 4 },
@@ -33,13 +33,13 @@ const expiryMarginMs = 2_000
  * frozen without noticing is thus queried for values that other clients have just changed.
  */
 export class Watcher {
-  private readonly workload: Workload
+  private readonly workload: WorkloadState
   private readonly name: string
   private readonly number: number
   private readonly caller: Caller
   private made = 0
 
-  constructor(workload: Workload, number: number) {
+  constructor(workload: WorkloadState, number: number) {
     this.workload = workload
     this.number = number
     this.name = `w${number}`
@@ -77,14 +77,14 @@ export class Watcher {
 
 /** A client that makes one call at a time. */
 export class WorkloadClient {
-  private readonly workload: Workload
+  private readonly workload: WorkloadState
   private readonly name: string
   private readonly caller: Caller
   private made = 0
   /** This client's write-once keys, which it later reads, deletes or finds expired. */
   private readonly own: Once[] = []
 
-  constructor(workload: Workload, number: number) {
+  constructor(workload: WorkloadState, number: number) {
     this.workload = workload
     this.name = `c${number}`
     this.caller = workload.caller()

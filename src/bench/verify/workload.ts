@@ -9,34 +9,11 @@
  */
 
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import type { Random } from '../../lib/prng.ts'
 import type { Value } from '../linearizability/operation.ts'
-import type { Recorder } from '../linearizability/recorder.ts'
 import { Caller, type CallOutcome, type Store } from './calls.ts'
 import { Watcher, WorkloadClient } from './clients.ts'
 import { Ledger, type Series, type SeriesKind } from './ledger.ts'
-
-export interface WorkloadOptions {
-  readonly store: Store
-  readonly recorder: Recorder
-  readonly random: Random
-  /** Monotonic time and wall-clock time, in ms. */
-  readonly now: () => number
-  readonly wall: () => number
-  readonly after: (ms: number) => Promise<void>
-  readonly shardCount: number
-  readonly clients: number
-  /** Number of registers, counters and lists in use at a time. It must be at least 4. */
-  readonly keys: number
-  /** Target operations per second across all clients, as long as responses keep up. Null runs a closed loop. */
-  readonly rate: number | null
-  /** The workload stops after this many calls. */
-  readonly callsMax: number
-  /** Time limit for retrying a call. */
-  readonly tryMsMax: number
-  /** The prefix of all keys. */
-  readonly prefix: string
-}
+import type { WorkloadOptions } from './ports.ts'
 
 /** The fraction of active keys of each kind. */
 const shares: Readonly<Record<SeriesKind, number>> = { register: 0.5, counter: 0.25, list: 0.25 }

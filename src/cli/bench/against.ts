@@ -9,7 +9,8 @@ import type {
   FailoverResult,
   Ratio,
 } from '../../bench/against/ports.ts'
-import type { BenchCluster, RunBench } from '../../bench/ports.ts'
+import type { RunBench } from '../../bench/ports.ts'
+import type { BenchCluster } from '../../bench/shared/ports.ts'
 import { parseSize } from '../../lib/units.ts'
 import { type Colors, colorsFor } from '../core/colors.ts'
 import { bytesText, printJson } from '../core/print.ts'

@@ -2,7 +2,8 @@
  * The `bench` subcommand: builds a plan from flags, shows progress, and prints the results as tables or JSON. The load
  * generator is in src/bench, and `main.ts` supplies it.
  */
-import type { BenchCluster, RunBench, RunVerify } from '../../bench/ports.ts'
+import type { RunBench, RunVerify } from '../../bench/ports.ts'
+import type { BenchCluster } from '../../bench/shared/ports.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { fetchStats } from '../core/calls.ts'

@@ -2,8 +2,7 @@
  * Builds the help pages from the descriptions of subcommands and commands, as plain text wrapped to the terminal width.
  * The help of yargs is not used, because it strips indentation.
  */
-import type { Command } from '../../commands/command.ts'
-import type { RedisGroup } from '../../commands/redis/facts.ts'
+import type { Command, RedisGroup } from '../../commands/command.ts'
 import { commands } from '../../commands/table.ts'
 import {
   exitCodesText,

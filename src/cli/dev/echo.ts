@@ -1,5 +1,5 @@
 import { type Colors, colorsFor } from '../core/colors.ts'
-import type { DevOptions } from './cluster.ts'
+import type { Output } from '../core/shell.ts'
 
 /** Maximum number of warnings per second that a node echoes to the terminal. The rest are only in its log. */
 const echoLinesMax = 5
@@ -8,7 +8,7 @@ const echoLinesMax = 5
 export function echoOf(
   id: string,
   log: string,
-  { output, env }: Pick<DevOptions, 'output' | 'env'>,
+  { output, env }: { readonly output: Output; readonly env: Readonly<Record<string, string | undefined>> },
   say: (text: string) => void,
 ): (line: string) => void {
   const colors = colorsFor(output, env)

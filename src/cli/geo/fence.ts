@@ -1,5 +1,6 @@
 /** `geo fence`: manages areas whose events are written to a stream. */
-import type { GeoArea, GeoFence, GeoFenceEvent } from '../../client/geo/geo.ts'
+import type { GeoFence } from '../../client/geo/geo.ts'
+import type { GeoArea, GeoFenceEvent } from '../../client/geo/types.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
 import { isJson, printJson, printResult } from '../core/print.ts'
 import { type Input, type Subcommand, UsageError } from '../core/shell.ts'

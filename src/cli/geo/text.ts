@@ -1,7 +1,7 @@
 /** Parses positions, distances and areas on the command line. */
 
 import { utf8Of } from '../../api/json/bytes.ts'
-import type { GeoArea, GeoPosition } from '../../client/geo/geo.ts'
+import type { GeoArea, GeoPosition } from '../../client/geo/types.ts'
 import { quoted } from '../core/print.ts'
 import { type OptionSpec, UsageError } from '../core/shell.ts'
 

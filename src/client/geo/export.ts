@@ -1,6 +1,6 @@
 /** Writes geo objects in the file formats that file.ts reads. */
 import { jsonOf } from '../../api/json/bytes.ts'
-import type { GeoThing } from './geo.ts'
+import type { GeoThing } from './types.ts'
 
 export const geoFormats = ['csv', 'geojson', 'jsonl'] as const
 export type GeoFormat = (typeof geoFormats)[number]

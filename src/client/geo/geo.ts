@@ -5,34 +5,12 @@ import type { Duration, Input } from '../commands/table.ts'
 import { amount, flag, integer, oneOf, optionsOf, text, wordsOf } from '../core/options.ts'
 import type { Watcher } from '../watch/watch.ts'
 import { exportObjects, type GeoFormat, geoFormats } from './export.ts'
+import type { GeoArea, GeoFenceEvent, GeoPosition, GeoThing } from './types.ts'
 import { GeoWatcher, type GeoWatchOptions } from './watch.ts'
-
-/** A position in degrees. */
-export interface GeoPosition {
-  readonly latitude: number
-  readonly longitude: number
-}
-
-export interface GeoThing<Data> extends GeoPosition {
-  readonly id: Data
-}
 
 export interface NearThing<Data> extends GeoThing<Data> {
   readonly meters: number
 }
-
-/** An area includes its boundary. A box extends eastward from `west` to `east`, so 170 to -170 is 20° wide. */
-export type GeoArea =
-  | {
-      readonly box: {
-        readonly south: number
-        readonly west: number
-        readonly north: number
-        readonly east: number
-      }
-    }
-  | { readonly circle: GeoPosition & { readonly meters: number } }
-  | { readonly polygon: readonly GeoPosition[] }
 
 export interface GeoSaveOptions {
   /** The time to live, in seconds or as a duration such as `5m`. Without it, the object no longer expires. */
@@ -67,8 +45,6 @@ export interface GeoImportResult {
   /** Assumptions that were needed to read the file. Absent if there are none. */
   readonly warnings?: readonly string[]
 }
-
-export type GeoFenceEvent = 'enter' | 'exit' | 'inside'
 
 export interface GeoFenceOptions {
   readonly area: GeoArea

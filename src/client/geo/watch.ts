@@ -1,7 +1,7 @@
 /** Watches the geo objects of a namespace as they move, relative to an area. */
 import type { WatchCursor } from '../../api/watch-cursor.ts'
 import type { WatchEvent, Watcher } from '../watch/watch.ts'
-import type { GeoArea, GeoFenceEvent, GeoThing } from './geo.ts'
+import type { GeoArea, GeoFenceEvent, GeoThing } from './types.ts'
 
 export interface GeoWatchOptions {
   /** Defaults to the whole earth. */

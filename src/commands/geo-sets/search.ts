@@ -10,7 +10,7 @@ import {
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { ListItem, Reply } from '../command.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
 import { fromDouble, longDoubleText } from '../shared/long-double.ts'

@@ -18,7 +18,7 @@ import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Command, Reply } from '../command.ts'
+import type { Command, CommandTable, Reply } from '../command.ts'
 import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { refusedReply } from '../server/exec.ts'
@@ -31,8 +31,6 @@ import { isContention } from '../transactions/piece.ts'
 import { decodeEntry, type Envelope, type Operation } from './envelope.ts'
 import { InnerCalls, Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
-
-export type CommandTable = ReadonlyMap<string, Command>
 
 /**
  * `isDuplicate` means that the session had already applied this sequence: nothing changed, and the result is the

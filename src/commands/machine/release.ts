@@ -1,8 +1,8 @@
 import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
 import { shortNameBytesMax } from '../../keyspace/rows/element-names.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { CommandTable } from '../command.ts'
 import { commands } from '../table.ts'
-import type { CommandTable } from './machine.ts'
 
 /**
  * Feature levels. Log entries are permanent, and a replica stops at an entry that it does not understand (machine.ts), so

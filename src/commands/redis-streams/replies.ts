@@ -6,7 +6,7 @@ import { type EntryId, idText } from '../../keyspace/redis-streams/ids.ts'
 import { entryBytes } from '../../keyspace/redis-streams/items.ts'
 import type { StreamEntry } from '../../keyspace/redis-streams/stream.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 
 export const nothing: RedisValue = { kind: 'null' }
 export const noArray: RedisValue = { kind: 'null-array' }

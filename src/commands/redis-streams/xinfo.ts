@@ -4,7 +4,7 @@ import { lagOf } from '../../keyspace/redis-streams/progress.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 import { rejectNoSuchKey } from '../shared/refusals.ts'
 import { nested } from '../shared/replies.ts'
 import {

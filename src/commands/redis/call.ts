@@ -1,7 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Command } from '../command.ts'
-import type { CommandTable } from '../machine/machine.ts'
+import type { Command, CommandTable } from '../command.ts'
 import { commands } from '../table.ts'
 
 /**

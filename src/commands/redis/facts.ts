@@ -1,44 +1,4 @@
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Command, Reply } from '../command.ts'
-import type { RedisValue, ReplyShape } from './reply.ts'
-
-/**
- * The Redis metadata of a command. Together with its definition, it yields COMMAND, COMMAND DOCS and the ACL
- * categories.
- */
-export interface RedisFacts {
-  /** The Redis version that introduced the command. */
-  readonly since: string
-  readonly group: RedisGroup
-  /** Separated by spaces. `write`, `readonly` and `movablekeys` are derived from `access` and `keys`. */
-  readonly flags?: string
-  /** The shape can depend on the arguments: LPOP returns an array if it has a count. */
-  readonly reply: ReplyShape | ((args: readonly Bytes[]) => ReplyShape)
-  /** Builds a reply that no shape describes. It returns null to use the shape. */
-  readonly value?: (reply: Reply, args: readonly Bytes[]) => RedisValue | null
-  /** Overrides `Command.arity` if the command has forms that Redis does not have. */
-  readonly arity?: Command['arity']
-  /** Rejects such forms if the number of arguments does not identify them. Throws RoundhouseError. */
-  readonly check?: (args: readonly Bytes[]) => void
-}
-
-export type RedisGroup =
-  | 'generic'
-  | 'string'
-  | 'hash'
-  | 'list'
-  | 'set'
-  | 'sorted-set'
-  | 'bitmap'
-  | 'hyperloglog'
-  | 'geo'
-  | 'stream'
-  | 'pubsub'
-  | 'transactions'
-  | 'connection'
-  | 'server'
-  | 'scripting'
-  | 'cluster'
+import type { Command, RedisGroup } from '../command.ts'
 
 /**
  * An entry of COMMAND and COMMAND DOCS. Connection commands, which no shard runs, are declared directly in this form.

@@ -2,7 +2,7 @@ import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { countOf } from '../shared/integer.ts'
-import type { RedisValue } from './reply.ts'
+import type { RedisValue } from './value.ts'
 
 /**
  * The encoding of nested replies, for a session's rows and for other nodes.

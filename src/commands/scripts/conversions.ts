@@ -6,7 +6,7 @@ import { luaTypes } from '../../lua/c-api.ts'
 import type { Lua } from '../../lua/lua.ts'
 import { toInt64 } from '../../lua/numbers.ts'
 import { nestedDepthMax } from '../redis/nested.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 import { countOf } from '../shared/integer.ts'
 import { parseScore, scoreBytes } from '../shared/score.ts'
 

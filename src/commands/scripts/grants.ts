@@ -5,7 +5,7 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { matcherOf } from '../../lib/wildcard.ts'
 import type { Command } from '../command.ts'
-import { defaultKeyRights } from '../rights.ts'
+import { defaultKeyRights } from '../default-rights.ts'
 import { keysOf } from '../shared/scatter.ts'
 
 /** The indexes are stored. */

@@ -2,7 +2,7 @@
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 import type { Message } from './calls.ts'
 import type { ScriptNeed } from './grants.ts'
 

@@ -5,7 +5,7 @@ import { sha1Hex } from '../../lib/digest.ts'
 import { costs, LimitExceeded } from '../../lua/budget.ts'
 import { luaTypes } from '../../lua/c-api.ts'
 import { type Library, type Lua, LuaError } from '../../lua/lua.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 import { argumentAt, pushReply, pushTagged, type ScriptProtocol } from './conversions.ts'
 
 export interface Meter {

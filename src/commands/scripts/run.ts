@@ -4,8 +4,8 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { assert } from '../../lib/assert.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import type { InnerRunner } from '../command.ts'
 import { type Command, type Reply, read, write } from '../command.ts'
-import type { InnerCalls } from '../machine/inner-calls.ts'
 import { count, done, valueOrNil } from '../shared/replies.ts'
 import { ScriptCalls } from './calls.ts'
 import { Budget, compile, forgetPrograms, runScript, scriptError } from './engine.ts'
@@ -70,7 +70,7 @@ function requestIn(args: readonly Bytes[]): ScriptRequest {
   }
 }
 
-function budgetOf(inner: InnerCalls | undefined): Budget {
+function budgetOf(inner: InnerRunner | undefined): Budget {
   assert(inner !== undefined, 'only a state machine runs scripts')
   inner.budget ??= new Budget()
   return inner.budget
@@ -79,7 +79,7 @@ function budgetOf(inner: InnerCalls | undefined): Budget {
 function evaluate(
   keyspace: Keyspace,
   request: ScriptRequest,
-  inner: InnerCalls | undefined,
+  inner: InnerRunner | undefined,
   commands: Commands,
   mayWrite: boolean,
 ): Reply {

@@ -4,9 +4,8 @@ import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Command, Plan, Reply } from '../command.ts'
-import { type InnerCalls, Withdrawal } from '../machine/inner-calls.ts'
-import type { CommandTable } from '../machine/machine.ts'
+import type { Command, CommandTable, InnerRunner, Plan, Reply } from '../command.ts'
+import { Withdrawal } from '../machine/inner-calls.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { isRejection } from '../transactions/piece.ts'
 import type { Backend } from './calls.ts'
@@ -33,7 +32,7 @@ export class ShardBackend implements Backend {
   readonly database: number
   readonly may: Backend['may']
   private readonly keyspace: Keyspace
-  private readonly inner: InnerCalls
+  private readonly inner: InnerRunner
   private readonly commands: Commands
   private readonly shardCount: number
   private readonly shard: number
@@ -41,7 +40,7 @@ export class ShardBackend implements Backend {
   /** True until the script sees something that could differ in another attempt. */
   private isPure = true
 
-  constructor(keyspace: Keyspace, inner: InnerCalls, commands: Commands, request: ScriptRequest) {
+  constructor(keyspace: Keyspace, inner: InnerRunner, commands: Commands, request: ScriptRequest) {
     this.keyspace = keyspace
     this.inner = inner
     this.commands = commands

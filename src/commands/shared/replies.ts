@@ -3,7 +3,7 @@ import { limits } from '../../keyspace/limits.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import type { ListItem, Reply } from '../command.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 import { scoreBytes } from './score.ts'
 
 export const nil: Reply = { kind: 'nil' }

@@ -1,7 +1,7 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, type Reply, read } from '../command.ts'
-import type { RedisValue } from '../redis/reply.ts'
+import type { RedisValue } from '../redis/value.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
 import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'

@@ -1,6 +1,5 @@
 /** One HTTP/2 stream: its flow control, and the output that is waiting for a send window. */
 import { Fifo } from '../../lib/fifo.ts'
-import type { Connection } from './connection.ts'
 import { errorCodes, framePayloadMax, windowBytesMax } from './frame.ts'
 import type { HeaderList } from './hpack.ts'
 
@@ -27,9 +26,26 @@ interface Unsent {
   readonly onTaken: (() => void) | undefined
 }
 
+/** What a stream needs from its connection. connection.ts implements and documents it. */
+export interface StreamConnection {
+  readonly isServer: boolean
+  readonly sendWindow: number
+  readonly creditBytesMin: number
+  headers(stream: number, block: Uint8Array, isLast: boolean): void
+  data(stream: number, bytes: Uint8Array, isLast: boolean): void
+  windowUpdate(stream: number, bytes: number): void
+  resetStream(stream: number, code: number): void
+  whenTaken(stream: Stream, run: () => void): void
+  whenWritten(run: () => void): void
+  failStream(stream: Stream, code: number): void
+  block(stream: Stream): void
+  forget(stream: Stream): void
+  endIfDrained(): void
+}
+
 export class Stream {
   readonly id: number
-  private readonly connection: Connection
+  private readonly connection: StreamConnection
   private receiver: StreamReceiver = noReceiver
   private sendWindow: number
   private receiveWindow: number
@@ -54,7 +70,7 @@ export class Stream {
 
   /** `isRemoteOver` is true if the peer's headers ended the stream. */
   constructor(
-    connection: Connection,
+    connection: StreamConnection,
     id: number,
     sendWindow: number,
     receiveWindow: number,

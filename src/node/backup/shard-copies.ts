@@ -3,7 +3,8 @@ import { RoundhouseError } from '../../errors.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
-import type { RestoreRecord, RestoreRequest } from '../../metadata/backups.ts'
+import type { RestoreRequest } from '../../metadata/backups.ts'
+import type { BackupRecord, RestoreRecord } from '../../metadata/metadata.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Settled } from '../../shard/proposal.ts'
@@ -16,7 +17,7 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../peer-methods.ts'
-import type { BackupRecord, ClusterCut, CopyService, ShardCopy, ShardCut, Transfer } from '../ports.ts'
+import type { ClusterCut, CopyService, ShardCopy, ShardCut, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Admission } from '../transactions/admission.ts'

@@ -7,7 +7,7 @@
 
 import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
-import type { CommandTable } from '../../commands/machine/machine.ts'
+import type { CommandTable } from '../../commands/command.ts'
 import { databaseSizes, sizesIn } from '../../commands/server/databases.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
 import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'

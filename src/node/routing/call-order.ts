@@ -1,6 +1,5 @@
 import { BusyMap } from '../../lib/busy-map.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
-import type { LocatedCall } from './located-call.ts'
 
 /**
  * Keeps the calls of one client stream in order on each shard. Calls on different shards run concurrently.
@@ -68,8 +67,8 @@ export class Turn {
   /** The promise to await before starting, or null if the call may start now. */
   readonly previous: Promise<void> | null
   next: Turn | null = null
-  /** The call while it waits for `previous`. An earlier write may include it in its batch (write-batch.ts). */
-  waiting: LocatedCall | null = null
+  /** The LocatedCall while it waits for `previous`. An earlier write may add it to its batch (write-batch.ts). */
+  waiting: object | null = null
   private readonly line: Line
   /** Null once all predecessors have settled. */
   private before: Turn | null

@@ -55,7 +55,7 @@ export function batchOf(
     next !== null && batch.length < batchLimits.writesMax;
     next = next.next
   ) {
-    const write = next.waiting
+    const write = next.waiting as LocatedCall | null
     if (write === null || write.outcome !== null || !mayBeBatched(write) || isOver(write)) break
     if (
       write.call.forward !== first.call.forward ||

@@ -1,7 +1,6 @@
 /** A client's call that contains scripts: EVAL or EVALSHA alone, or any number of them among the commands of a transaction. */
-import type { Command, Reply } from '../../commands/command.ts'
+import type { Command, CommandTable, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
-import type { CommandTable } from '../../commands/machine/machine.ts'
 import { detourIn } from '../../commands/scripts/outcome.ts'
 import { type Evaluation, evaluationOf, isEvaluation } from '../../commands/scripts/scripts.ts'
 import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'

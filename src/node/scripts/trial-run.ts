@@ -4,8 +4,7 @@
  * Lua cannot wait. When a reply has to come from another node, the run is abandoned, and once the reply has arrived the
  * script starts again and receives the recorded replies. Given the same replies, time and seed, it repeats the same calls.
  */
-import type { Command, Reply } from '../../commands/command.ts'
-import type { CommandTable } from '../../commands/machine/machine.ts'
+import type { Command, CommandTable, Reply } from '../../commands/command.ts'
 import { type Backend, ScriptCalls } from '../../commands/scripts/calls.ts'
 import { computationOf, rowMeterOf } from '../../commands/scripts/computation.ts'
 import { type Budget, type Program, runScript } from '../../commands/scripts/engine.ts'

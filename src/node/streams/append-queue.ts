@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Packed } from '../../lib/packed.ts'
-import type { PartitionLocation } from '../ports.ts'
+import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 
 /**
  * Group commit for appends. While a partition has an append in flight, new appends wait and then share the next entry, with

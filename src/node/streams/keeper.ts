@@ -1,7 +1,8 @@
 import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { ClusterMetadata, StreamRecord } from '../../metadata/metadata.ts'
+import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import { partitionKey } from '../../metadata/partition-slots.ts'
-import { type Call, type CallResult, type PartitionLocation, plainCall } from '../ports.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 /**

@@ -7,6 +7,7 @@ import { sleep } from '../../lib/clock.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
 import { rejectWhileRestoring } from '../../metadata/backups.ts'
 import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../metadata/metadata.ts'
+import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import {
   argsOf,
   chooseSlots,
@@ -35,7 +36,6 @@ import {
   type CallResult,
   type CopiedRecord,
   type LogServer,
-  type PartitionLocation,
   type PartitionStatus,
   type Produced,
   type ProducedRecord,

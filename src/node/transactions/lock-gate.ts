@@ -1,5 +1,4 @@
-import type { Command } from '../../commands/command.ts'
-import type { CommandTable } from '../../commands/machine/machine.ts'
+import type { Command, CommandTable } from '../../commands/command.ts'
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { commit, finish, prepare, readPiece, stepsByName } from '../../commands/transactions/commands.ts'
 import {

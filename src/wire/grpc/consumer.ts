@@ -1,7 +1,8 @@
 /** One ConsumeStream call: follows a partition as fast as the client reads. */
 import type { Bytes } from '../../lib/bytes.ts'
+import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
-import type { PartitionLocation, StreamService } from '../../node/ports.ts'
+import type { StreamService } from '../../node/ports.ts'
 import { follow, type Position, startOf } from '../shared/follow.ts'
 import type { Call } from './call.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'

@@ -13,17 +13,11 @@ import {
   LogService,
 } from '../../gen/log/v1/log.ts'
 import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import { defaultStream } from '../../metadata/streams.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import { type GrpcStatus, isExpected, statusOf } from '../../net/grpc/status.ts'
-import {
-  type Batch,
-  offsetAt,
-  type PartitionLocation,
-  plainCall,
-  type Service,
-  type Session,
-} from '../../node/ports.ts'
+import { type Batch, offsetAt, plainCall, type Service, type Session } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import { callLimits } from '../../peer/call-codec.ts'
 import { advertisedAddress } from '../shared/advertised.ts'

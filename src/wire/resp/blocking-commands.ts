@@ -1,6 +1,6 @@
 /** The blocking pops for Redis clients: command metadata, reply shapes and blocking of the connection. */
 import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { checkMove, firstReady, splitPop } from '../../node/pubsub/commands.ts'

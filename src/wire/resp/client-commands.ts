@@ -1,5 +1,5 @@
 /** Connection commands, including the HELLO and AUTH handshake. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'

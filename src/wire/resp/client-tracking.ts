@@ -6,7 +6,7 @@
  * reply therefore cannot overtake the invalidation that concerns it. An unneeded invalidation is always safe.
  */
 import { slotOf } from '../../api/slot.ts'
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { exec } from '../../commands/server/exec.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
@@ -17,20 +17,10 @@ import type { Change } from '../../keyspace/watch/changes.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Tracker, TrackingListener } from '../../node/tracking/ports.ts'
 import type { CallMemory } from '../shared/connections.ts'
-import type { Conversation, RedisRequest } from './conversation.ts'
+import type { Conversation } from './conversation.ts'
+import type { RedisRequest, TrackingSettings } from './ports.ts'
 import { array, bulk, integer, text } from './values.ts'
 import { RespWriter } from './writer.ts'
-
-export type TrackingMode = 'default' | 'bcast' | 'optin' | 'optout'
-
-export interface TrackingSettings {
-  readonly mode: TrackingMode
-  /** Empty unless the mode is `bcast`. */
-  readonly prefixes: readonly string[]
-  /** The connection that receives the invalidations, or null for this one. */
-  readonly redirect: Conversation | null
-  readonly isNoLoop: boolean
-}
 
 /** The keys of a command or of a transaction, as latin1 strings. */
 interface Touched {
@@ -55,7 +45,7 @@ const heldChangeBytes = 128
 const invalidationChannel = text('__redis__:invalidate')
 
 export class ClientTracking implements TrackingListener {
-  settings: TrackingSettings
+  settings: TrackingSettings<Conversation>
   /** CLIENT CACHING has made the next command or transaction an exception to the mode. */
   isException = false
   isRedirectBroken = false
@@ -74,7 +64,7 @@ export class ClientTracking implements TrackingListener {
   private isClosed = false
 
   /** Call `configure` next. */
-  constructor(conversation: Conversation, settings: TrackingSettings) {
+  constructor(conversation: Conversation, settings: TrackingSettings<Conversation>) {
     this.conversation = conversation
     this.settings = settings
     this.tracker = conversation.principal.service.tracking.open(this)
@@ -82,7 +72,7 @@ export class ClientTracking implements TrackingListener {
   }
 
   /** Resolves when the reads that follow are covered. */
-  configure(settings: TrackingSettings): Promise<void> {
+  configure(settings: TrackingSettings<Conversation>): Promise<void> {
     this.settings.redirect?.signal.removeEventListener('abort', this.redirectBroken)
     this.settings = settings
     this.isRedirectBroken = false

@@ -1,7 +1,7 @@
 /** CLUSTER, which Redis Cluster clients use to find the node for a key. */
 
 import { slotCount, slotOf } from '../../api/slot.ts'
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { splitAddress } from '../../net/address.ts'
 import type { ClusterStatus } from '../../node/ports.ts'

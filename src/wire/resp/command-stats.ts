@@ -1,5 +1,5 @@
 /** Counts and times the commands that this node receives from Redis clients, for INFO and LATENCY HISTOGRAM. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { hasCode } from '../../errors.ts'
 import { RespError } from './values.ts'
 

@@ -3,12 +3,11 @@
  * it accepts current or irrelevant values.
  */
 import { databaseCount } from '../../api/databases.ts'
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
-import type { Dispatcher } from './dispatcher.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'
 import { slowLogLimits } from './slow-log.ts'
 import { ok, RespError, text } from './values.ts'
@@ -42,7 +41,7 @@ const fixedSettings: Readonly<Record<string, string>> = {
   'notify-keyspace-events': 'AKE',
 }
 
-function settingsOf({ connections, slowLog }: Dispatcher): Readonly<Record<string, string>> {
+function settingsOf({ connections, slowLog }: Conversation['dispatcher']): Readonly<Record<string, string>> {
   return {
     ...fixedSettings,
     maxclients: String(connections.limits.connectionsMax),

@@ -1,7 +1,7 @@
 /** The state of one Redis connection. The pipeline and lanes.ts keep its commands in order. */
 import { setMaxListeners } from 'node:events'
 import type { Principal } from '../../auth/principal.ts'
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { toName } from '../../lib/bytes.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
@@ -12,29 +12,21 @@ import {
   type PipelineProtocol,
   pipelineLimits,
 } from '../shared/pipeline.ts'
-import type { ClientTracking } from './client-tracking.ts'
 import { isRejection } from './command-stats.ts'
-import type { Dispatcher } from './dispatcher.ts'
 import { KeyCall } from './key-call.ts'
 import { laneOf } from './lanes.ts'
-import type { RespReply } from './own-command.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
+import type {
+  DispatcherPort,
+  RedisMode,
+  RedisRequest,
+  RespReply,
+  TrackingPort,
+  TransactionPort,
+} from './ports.ts'
 import { Subscriptions } from './subscriptions.ts'
-import type { Transaction } from './transaction.ts'
 import { RespError } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
-
-/** How the node appears to a client: as one server that has all keys, or as a member of a Redis Cluster. */
-export type RedisMode = 'standalone' | 'cluster'
-
-export interface RedisRequest {
-  readonly kind: 'command'
-  /** The command's name as the client wrote it, and in upper case. */
-  readonly written: string
-  readonly name: string
-  readonly args: readonly Buffer[]
-  readonly bytes: number
-}
 
 type Request =
   | RedisRequest
@@ -52,7 +44,7 @@ export class Conversation implements PipelineProtocol<Request> {
   readonly signal: AbortSignal
   readonly library = { name: '', version: '' }
   readonly mode: RedisMode
-  readonly dispatcher: Dispatcher
+  readonly dispatcher: DispatcherPort<Conversation>
   readonly sinceMs: number
   readonly subscriptions: Subscriptions
   principal: Principal
@@ -63,11 +55,11 @@ export class Conversation implements PipelineProtocol<Request> {
   /** CLIENT REPLY. `skip`: the next command gets no reply. `skipped`: the current one gets none. */
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'
   /** Null unless CLIENT TRACKING is on. */
-  tracking: ClientTracking | null = null
+  tracking: TrackingPort<Conversation> | null = null
   /** The latest known command in upper case, and when the latest command started. */
   lastCommand = 'NULL'
   lastCommandMs: number
-  transaction: Transaction | null = null
+  transaction: TransactionPort<Conversation> | null = null
   watched: ReadonlyMap<string, number> = new Map()
   /** Whether the latest blocking command had a timeout. */
   hasTimeout = false
@@ -81,7 +73,7 @@ export class Conversation implements PipelineProtocol<Request> {
   private blocks = 0
   private isMalformed = false
 
-  constructor(connection: Connection, dispatcher: Dispatcher, mode: RedisMode) {
+  constructor(connection: Connection, dispatcher: DispatcherPort<Conversation>, mode: RedisMode) {
     this.connection = connection
     this.dispatcher = dispatcher
     this.mode = mode

@@ -2,7 +2,7 @@
  * Scans on the Redis ports. Positions are translated to numeric cursors (node/routing/scan-cursors.ts), and on the
  * cluster port a scan covers only this node's shards.
  */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../../commands/shared/cursor.ts'
 import { type Bytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Scan } from '../../node/ports.ts'

@@ -1,6 +1,7 @@
 import type { SequenceNumber } from '../../api/sessions.ts'
 import type { Command } from '../../commands/command.ts'
-import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
+import { redisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallReceiver, CallResult, Service } from '../../node/ports.ts'
 

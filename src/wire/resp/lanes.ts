@@ -10,7 +10,6 @@ import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { exclusiveLane, type Lane, localLane } from '../shared/pipeline.ts'
-import type { Transaction } from './transaction.ts'
 
 const readLane: Lane = { group: 'keys', returnsData: true }
 const writeLane: Lane = { group: 'keys', returnsData: false }
@@ -41,7 +40,7 @@ export function laneOf(
   name: string,
   args: readonly Bytes[],
   isOwn: boolean,
-  transaction: Transaction | null,
+  transaction: { readonly isOneEntry: boolean } | null,
 ): Lane {
   if (transaction !== null) {
     if (!neverQueued.has(name)) return localLane

@@ -1,5 +1,5 @@
 /** SLOWLOG and LATENCY. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'

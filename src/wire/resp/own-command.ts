@@ -1,27 +1,17 @@
 /** Commands that the protocol layer implements itself instead of sending them to a shard. */
-import type { RedisCommandInfo, RedisGroup } from '../../commands/redis/facts.ts'
-import type { RedisValue } from '../../commands/redis/reply.ts'
+
+import type { RedisGroup } from '../../commands/command.ts'
+import type { RedisCommandInfo } from '../../commands/redis/facts.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
+import type { Handler, LocalCommand, RespReply } from './ports.ts'
 import { RespError } from './values.ts'
 
-/** `pushes` is a reply of several messages. SUBSCRIBE, for example, sends one per channel. */
-export type RespReply =
-  | RedisValue
-  | { readonly kind: 'pushes'; readonly items: readonly (readonly RedisValue[])[] }
+export type Run<Result = RespReply> = Handler<Conversation, Result>
 
-export type Run<Result = RespReply> = (
-  conversation: Conversation,
-  args: readonly Buffer[],
-) => Result | Promise<Result>
-
-export interface OwnCommand {
-  readonly info: RedisCommandInfo
-  readonly run: Run
-  /** Runs the command as part of EXEC. If absent, the command cannot be queued. */
-  readonly runQueued?: Run<RedisValue>
-}
+export type OwnCommand = LocalCommand<Conversation>
 
 /**
  * `line` lists the fields of COMMAND INFO: name, arity, first key, last key, key step and flags. For example: `blpop -3

@@ -1,16 +1,10 @@
 /** SUBSCRIBE, PUBLISH, PUBSUB and their variants for Redis clients. Delivery is in node/pubsub/channels.ts. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
-import {
-  describe,
-  type OwnCommand,
-  plain,
-  type RespReply,
-  type Run,
-  unknownSubcommand,
-} from './own-command.ts'
+import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
+import type { RespReply } from './ports.ts'
 import { array, bulk, integer, RespError, text } from './values.ts'
 
 /** The name of each kind in the confirmation of a subscription. */

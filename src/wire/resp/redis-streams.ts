@@ -1,6 +1,7 @@
 /** The forms of the stream commands that no shard runs: blocking reads, and HELP. */
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
-import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
+import { redisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { type Subcommands, wordOf } from '../../commands/redis-streams/arguments.ts'
 import { xgroupSubcommands } from '../../commands/redis-streams/xgroup.ts'
 import { xinfoSubcommands } from '../../commands/redis-streams/xinfo.ts'

@@ -1,6 +1,6 @@
 /** Server introspection commands for clients and tools. */
 import { categoriesOf, type RedisCommandInfo, redisInfo } from '../../commands/redis/facts.ts'
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'

@@ -1,21 +1,32 @@
 /** The channels and patterns that one connection subscribes to. */
 
 import { slotOf } from '../../api/slot.ts'
+import type { Principal } from '../../auth/principal.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { notifiedKey } from '../../node/pubsub/key-notifications.ts'
 import type { ChannelKind, ChannelService, Subscriber } from '../../node/pubsub/ports.ts'
-import type { Conversation } from './conversation.ts'
+import type { ClusterMap } from './cluster-map.ts'
+import type { RedisMode } from './ports.ts'
 import { bulk, text } from './values.ts'
 
+/** What the subscriptions need from their connection. */
+interface SubscribedClient {
+  readonly principal: Principal
+  readonly mode: RedisMode
+  readonly dispatcher: { readonly map: ClusterMap }
+  push(items: readonly RedisValue[]): void
+}
+
 export class Subscriptions {
-  private readonly conversation: Conversation
+  private readonly conversation: SubscribedClient
   private readonly own: Readonly<Record<ChannelKind, Set<string>>> = {
     channel: new Set(),
     pattern: new Set(),
     sharded: new Set(),
   }
 
-  constructor(conversation: Conversation) {
+  constructor(conversation: SubscribedClient) {
     this.conversation = conversation
   }
 

@@ -1,11 +1,12 @@
 /** CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. The logic is in client-tracking.ts. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { ClientTracking, type TrackingMode, type TrackingSettings } from './client-tracking.ts'
+import { ClientTracking } from './client-tracking.ts'
 import type { Conversation } from './conversation.ts'
 import type { Run } from './own-command.ts'
+import type { TrackingMode, TrackingSettings } from './ports.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
 
 /** Per connection. */
@@ -35,7 +36,7 @@ const tracking: Run<RedisValue> = (conversation, [state, ...args]) => {
   return conversation.tracking.configure(merged).then(() => ok)
 }
 
-function parseSettings(conversation: Conversation, args: readonly Buffer[]): TrackingSettings {
+function parseSettings(conversation: Conversation, args: readonly Buffer[]): TrackingSettings<Conversation> {
   const flags = new Set<string>()
   const prefixes: string[] = []
   let redirect: Conversation | null = null
@@ -109,7 +110,7 @@ export function redirectId({ tracking }: Conversation): number {
   return tracking === null ? -1 : (tracking.settings.redirect?.id ?? 0)
 }
 
-function flagsOf(tracking: ClientTracking | null): string[] {
+function flagsOf(tracking: Conversation['tracking']): string[] {
   if (tracking === null) return ['off']
   const { mode, isNoLoop } = tracking.settings
   return [

@@ -5,7 +5,8 @@
  */
 
 import type { Command } from '../../commands/command.ts'
-import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
+import { redisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../commands/server/exec.ts'
 import { guard, revision, watch } from '../../commands/server/guard.ts'

@@ -1,5 +1,5 @@
 /** Helpers for Redis replies and errors. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
 
 /** An error whose message is sent to the client verbatim. */

@@ -1,5 +1,5 @@
 /** WAIT and WAITAOF. A follower acknowledges an entry only after syncing it, so both count the same replicas. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseInt64 } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'

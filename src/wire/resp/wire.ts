@@ -3,8 +3,9 @@ import { redisError } from '../../commands/redis/error.ts'
 import type { RoundhouseError } from '../../errors.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { Session, Wire } from '../shared/listener.ts'
-import { Conversation, type RedisMode } from './conversation.ts'
+import { Conversation } from './conversation.ts'
 import type { Dispatcher } from './dispatcher.ts'
+import type { RedisMode } from './ports.ts'
 import { RespWriter } from './writer.ts'
 
 export class RespWire implements Wire {

@@ -1,5 +1,5 @@
 /** Encodes replies as RESP2 or RESP3. In RESP2, maps, sets and pairs become arrays, and doubles become strings. */
-import type { RedisValue } from '../../commands/redis/reply.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
 import { type Bytes, toLatin1, writeLatin1 } from '../../lib/bytes.ts'
 
 export type RespVersion = 2 | 3

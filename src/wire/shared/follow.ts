@@ -1,6 +1,7 @@
 /** Reading a partition from a position and waiting at its end, for every protocol that streams records. */
 import { isError, isTransient } from '../../errors.ts'
-import { offsetAt, type PartitionLocation, type ReadRecords, type StreamService } from '../../node/ports.ts'
+import type { PartitionLocation } from '../../metadata/partition-slots.ts'
+import { offsetAt, type ReadRecords, type StreamService } from '../../node/ports.ts'
 
 export type Position =
   | { readonly kind: 'offset'; readonly offset: number }

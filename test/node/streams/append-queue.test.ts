@@ -4,7 +4,7 @@ import { isError, RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { Clock } from '../../../src/lib/clock.ts'
 import { pack, unpack } from '../../../src/lib/packed.ts'
-import type { PartitionLocation } from '../../../src/node/ports.ts'
+import type { PartitionLocation } from '../../../src/metadata/partition-slots.ts'
 import { AppendQueue, appendLimits } from '../../../src/node/streams/append-queue.ts'
 
 const placeOf = (partition: number): PartitionLocation => ({

@@ -4,11 +4,11 @@ import { RoundhouseError } from '../../../src/errors.ts'
 import { keepRecord, recordStamp, timestampOf } from '../../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { StreamRecord } from '../../../src/metadata/metadata.ts'
+import type { PartitionLocation } from '../../../src/metadata/partition-slots.ts'
 import type {
   Batch,
   CopiedRecord,
   LogServer,
-  PartitionLocation,
   Produced,
   ProducedRecord,
   ReadOptions,

@@ -1,0 +1,16 @@
+import type { RoundhouseError } from '../errors.ts'
+import type { Rights } from './rules/rights.ts'
+
+export interface Guard {
+  /** The name used in error messages. */
+  readonly who: string
+  /** The current rights. Throws UNAUTHENTICATED if the caller is unknown or has been removed. */
+  rights(): Rights
+  /** Aborts at the next change of the rules. */
+  changed(): AbortSignal
+  /** The stream that only nodes may write to, if there is one. */
+  readonly auditStream: string | null
+  onDenied(error: RoundhouseError): void
+  /** Reports an administrative call, with its error if it failed. */
+  onAdministered(what: string, error: Error | null): void
+}

@@ -1,0 +1,106 @@
+/**
+ * What a connection needs from its dispatcher, its transaction and its tracking. They need the connection in turn, so
+ * it is the type parameter `Client` here. The classes that implement these ports document their members.
+ */
+import type { Command, Reply } from '../../commands/command.ts'
+import type { redisCommand } from '../../commands/redis/call.ts'
+import type { RedisCommandInfo } from '../../commands/redis/facts.ts'
+import type { RedisValue } from '../../commands/redis/value.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Connections } from '../shared/connections.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { ClusterMap } from './cluster-map.ts'
+import type { CommandStats } from './command-stats.ts'
+import type { KeyCall } from './key-call.ts'
+import type { SlowLog } from './slow-log.ts'
+import type { Traffic } from './traffic.ts'
+
+/** How the node appears to a client: as one server that has all keys, or as a member of a Redis Cluster. */
+export type RedisMode = 'standalone' | 'cluster'
+
+export interface RedisRequest {
+  readonly kind: 'command'
+  /** The command's name as the client wrote it, and in upper case. */
+  readonly written: string
+  readonly name: string
+  readonly args: readonly Buffer[]
+  readonly bytes: number
+}
+
+/** `pushes` is a reply of several messages. SUBSCRIBE, for example, sends one per channel. */
+export type RespReply =
+  | RedisValue
+  | { readonly kind: 'pushes'; readonly items: readonly (readonly RedisValue[])[] }
+
+export type TrackingMode = 'default' | 'bcast' | 'optin' | 'optout'
+
+export interface TrackingSettings<Client> {
+  readonly mode: TrackingMode
+  /** Empty unless the mode is `bcast`. */
+  readonly prefixes: readonly string[]
+  /** The connection that receives the invalidations, or null for this one. */
+  readonly redirect: Client | null
+  readonly isNoLoop: boolean
+}
+
+export type Handler<Client, Result> = (client: Client, args: readonly Buffer[]) => Result | Promise<Result>
+
+/** A command that the protocol layer implements itself. */
+export interface LocalCommand<Client> {
+  readonly info: RedisCommandInfo
+  readonly run: Handler<Client, RespReply>
+  /** Runs the command as part of EXEC. If absent, the command cannot be queued. */
+  readonly runQueued?: Handler<Client, RedisValue>
+}
+
+/** Implemented by dispatcher.ts. */
+export interface DispatcherPort<Client> {
+  readonly options: ProtocolOptions
+  readonly map: ClusterMap
+  readonly conversations: Map<number, Client>
+  readonly connections: Connections
+  readonly own: ReadonlyMap<string, LocalCommand<Client>>
+  readonly commandCount: number
+  readonly stats: CommandStats
+  readonly traffic: Traffic
+  readonly slowLog: SlowLog
+  readonly startupBytes: number
+  readonly runId: string
+  nextId(): number
+  isKnown(name: string): boolean
+  resetStats(expiredKeys: number): void
+  run(client: Client, request: RedisRequest): RespReply | Promise<RespReply> | KeyCall
+  execute(client: Client, name: string, args: readonly Bytes[]): Promise<RedisValue>
+  call(
+    client: Client,
+    command: Pick<Command, 'name' | 'access'>,
+    args: readonly Bytes[],
+    shards?: ReadonlySet<number>,
+  ): Promise<Reply>
+  checkPlace(client: Client, keys: readonly Bytes[]): void
+  find(name: string, args: readonly Bytes[]): ReturnType<typeof redisCommand>
+  errorText(error: Error): string
+}
+
+/** Implemented by transaction.ts. */
+export interface TransactionPort<Client> {
+  readonly isOneEntry: boolean
+  queue(name: string, args: readonly Buffer[], own: LocalCommand<Client> | undefined): RedisValue
+  abort(): void
+  checked(check: () => void): void
+  exec(watched: ReadonlyMap<string, number>): Promise<RedisValue>
+}
+
+/** Implemented by client-tracking.ts. */
+export interface TrackingPort<Client> {
+  readonly settings: TrackingSettings<Client>
+  readonly isRedirectBroken: boolean
+  isException: boolean
+  configure(settings: TrackingSettings<Client>): Promise<void>
+  changeUser(): void
+  starting(request: RedisRequest): void
+  started(): void
+  calling(command: string): ((revision: number) => void) | undefined
+  unblocked(): void
+  close(): void
+}
