@@ -88,7 +88,7 @@ export const cjson: Library = {
   encode(lua) {
     checkOneArgument(lua)
     const encoder = new JsonEncoder(lua, settingsOf(lua))
-    encoder.value(0)
+    encoder.encode()
     return encoder.output.finish()
   },
   decode(lua) {

@@ -87,6 +87,13 @@ function packTable(lua: Lua, output: Output, depth: number): void {
 
 const float = new DataView(new ArrayBuffer(8))
 
+/** A table that is partly read. A map's keys count as items. */
+interface OpenTable {
+  readonly isMap: boolean
+  readonly items: number
+  stored: number
+}
+
 /** Reads values from the string in argument 1 and pushes them. */
 class Unpacker {
   private readonly lua: Lua
@@ -100,7 +107,18 @@ class Unpacker {
     this.length = this.data().length
   }
 
-  value(depth: number): void {
+  /** Pushes the next value. It does not recurse, to spare the host's stack (vm.ts). */
+  value(): void {
+    const open: OpenTable[] = []
+    do {
+      const table = this.startValue(open.length)
+      if (table !== null && table.items > 0) open.push(table)
+      else while (open.length > 0 && !this.finishItem(open.at(-1)!)) open.pop()
+    } while (open.length > 0)
+  }
+
+  /** Pushes a scalar and returns null, or pushes a table whose items are still to be read. */
+  private startValue(depth: number): OpenTable | null {
     const { lua } = this
     lua.spend(costs.value)
     const tag = this.unsigned(1)
@@ -108,17 +126,16 @@ class Unpacker {
       throw new LuaError(
         'stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)',
       )
+    if (tag >= 0x80 && tag < 0xa0) return this.startTable(tag < 0x90, tag & 0x0f)
+    if (tag >= 0xdc && tag <= 0xdf) return this.startTable(tag >= 0xde, this.unsigned(2 << (tag & 1)))
     if (tag < 0x80 || tag >= 0xe0) lua.pushNumber((tag << 24) >> 24)
-    else if (tag < 0x90) this.map(tag & 0x0f, depth)
-    else if (tag < 0xa0) this.array(tag & 0x0f, depth)
     else if (tag < 0xc0) this.string(tag & 0x1f)
     else if (tag === 0xc0) lua.pushNil()
     else if (tag === 0xc2 || tag === 0xc3) lua.pushBoolean(tag === 0xc3)
     else if (tag >= 0xca && tag <= 0xd3) lua.pushNumber(this.number(tag))
     else if (tag >= 0xd9 && tag <= 0xdb) this.string(this.unsigned(1 << (tag - 0xd9)))
-    else if (tag === 0xdc || tag === 0xdd) this.array(this.unsigned(2 << (tag - 0xdc)), depth)
-    else if (tag === 0xde || tag === 0xdf) this.map(this.unsigned(2 << (tag - 0xde)), depth)
     else throw new LuaError('Bad data format in input.')
+    return null
   }
 
   /** Advances by `size` bytes and returns the previous position. */
@@ -152,21 +169,17 @@ class Unpacker {
     this.lua.pushPart(this.data(), this.take(length), length)
   }
 
-  private array(count: number, depth: number): void {
+  private startTable(isMap: boolean, count: number): OpenTable {
     this.lua.pushTable()
-    for (let position = 1; position <= count; position++) {
-      this.value(depth + 1)
-      this.lua.setItem(position)
-    }
+    return { isMap, items: isMap ? 2 * count : count, stored: 0 }
   }
 
-  private map(count: number, depth: number): void {
-    this.lua.pushTable()
-    for (let left = count; left > 0; left--) {
-      this.value(depth + 1)
-      this.value(depth + 1)
-      this.lua.setPair()
-    }
+  /** Pops an item into its table, unless it is a key, and returns whether another follows. */
+  private finishItem(table: OpenTable): boolean {
+    table.stored++
+    if (!table.isMap) this.lua.setItem(table.stored)
+    else if (table.stored % 2 === 0) this.lua.setPair()
+    return table.stored < table.items
   }
 }
 
@@ -180,7 +193,7 @@ function unpack(lua: Lua, limit: number, offset: number): number {
   const isAll = limit === 0 && offset === 0
   lua.top = 1
   input.at = offset
-  for (let count = 0; input.at < length && (isAll || count < limit); count++) input.value(0)
+  for (let count = 0; input.at < length && (isAll || count < limit); count++) input.value()
   if (!isAll) {
     lua.pushNumber(input.at === length ? -1 : input.at)
     lua.c.lua_insert(lua.state, 2)

@@ -59,7 +59,7 @@ export class JsonDecoder {
       throw new LuaError('JSON parser does not support UTF-16 or UTF-32')
     this.lua.spend(this.text.length)
     this.advance()
-    this.value(0)
+    this.value()
     if (this.advance() !== 'T_END') this.reject('the end')
   }
 
@@ -67,33 +67,51 @@ export class JsonDecoder {
     throw new LuaError(`Expected ${expected} but found ${this.token} at character ${this.tokenAt + 1}`)
   }
 
-  private value(depth: number): void {
+  /** Pushes the value that starts at the current token. It does not recurse, to spare the host's stack (vm.ts). */
+  private value(): void {
+    // For each unfinished table: the position of the current item in an array, or 0 in an object.
+    const open: number[] = []
+    for (;;) {
+      if (open.at(-1) === 0) this.key()
+      const isArray = this.token === 'T_ARR_BEGIN'
+      if (!isArray && this.token !== 'T_OBJ_BEGIN') this.pushScalar()
+      else if (this.startTable(isArray, open.length + 1)) {
+        open.push(isArray ? 1 : 0)
+        continue
+      }
+      while (open.length > 0 && !this.finishItem(open.at(-1)!)) open.pop()
+      if (open.length === 0) return
+      if (open.at(-1) !== 0) open.push(open.pop()! + 1)
+    }
+  }
+
+  private pushScalar(): void {
     const { lua, token, scalar } = this
     if (token === 'T_STRING') lua.pushText(scalar as string)
     else if (token === 'T_NUMBER') lua.pushNumber(scalar as number)
     else if (token === 'T_BOOLEAN') lua.pushBoolean(scalar as boolean)
     else if (token === 'T_NULL') lua.c.lua_pushlightuserdata(lua.state, 0)
-    else if (token === 'T_OBJ_BEGIN' || token === 'T_ARR_BEGIN')
-      this.table(token === 'T_ARR_BEGIN', depth + 1)
     else this.reject('value')
   }
 
-  private table(isArray: boolean, depth: number): void {
+  /** Pushes an empty table, and returns whether an item follows. */
+  private startTable(isArray: boolean, depth: number): boolean {
     const { lua } = this
     if (depth > Math.min(this.settings.decodeDepthMax, luaLimits.nestingMax) || !lua.reserve(3))
       throw new LuaError(`Found too many nested data structures (${depth}) at character ${this.at}`)
-    const end = isArray ? 'T_ARR_END' : 'T_OBJ_END'
     lua.pushTable()
-    if (this.advance() === end) return
-    for (let position = 1; ; position++) {
-      if (!isArray) this.key()
-      this.value(depth)
-      if (isArray) lua.setItem(position)
-      else lua.setPair()
-      if (this.advance() === end) return
-      if (this.token !== 'T_COMMA') this.reject(`comma or ${isArray ? 'array' : 'object'} end`)
-      this.advance()
-    }
+    return this.advance() !== (isArray ? 'T_ARR_END' : 'T_OBJ_END')
+  }
+
+  /** Pops an item into its table, and returns whether another follows. */
+  private finishItem(position: number): boolean {
+    const isArray = position > 0
+    if (isArray) this.lua.setItem(position)
+    else this.lua.setPair()
+    if (this.advance() === (isArray ? 'T_ARR_END' : 'T_OBJ_END')) return false
+    if (this.token !== 'T_COMMA') this.reject(`comma or ${isArray ? 'array' : 'object'} end`)
+    this.advance()
+    return true
   }
 
   private key(): void {

@@ -33,6 +33,13 @@ const escapes = Array.from({ length: 256 }, (_, byte) => {
   return byte < 0x20 || byte === 0x7f ? `\\u${byte.toString(16).padStart(4, '0')}` : null
 })
 
+/** A table that is partly written. */
+interface OpenTable {
+  /** The number of items in an array, or 0 for an object. */
+  readonly length: number
+  written: number
+}
+
 export class JsonEncoder {
   private readonly lua: Lua
   private readonly settings: EncodeSettings
@@ -44,16 +51,33 @@ export class JsonEncoder {
     this.output = new Output(lua)
   }
 
-  /** Writes the value on top of the stack. */
-  value(depth: number): void {
+  /** Writes the value on top of the stack. It does not recurse, to spare the host's stack (vm.ts). */
+  encode(): void {
+    const { lua } = this
+    const open: OpenTable[] = []
+    for (;;) {
+      lua.spend(costs.value)
+      const type = lua.type(-1)
+      if (type === luaTypes.table) open.push(this.startTable(open.length + 1))
+      else {
+        this.scalar(type)
+        if (open.length === 0) return
+        lua.pop()
+      }
+      while (!this.startItem(open.at(-1)!)) {
+        open.pop()
+        if (open.length === 0) return
+        lua.pop()
+      }
+    }
+  }
+
+  private scalar(type: number): void {
     const { lua, output } = this
-    lua.spend(costs.value)
-    const type = lua.type(-1)
     if (type === luaTypes.string) this.string(-1)
     else if (type === luaTypes.number) this.number(-1)
     else if (type === luaTypes.boolean) output.text(String(lua.boolean(-1)))
     else if (type === luaTypes.nil || type === luaTypes.lightUserdata) output.text('null')
-    else if (type === luaTypes.table) this.table(depth + 1)
     else this.reject(-1, 'type not supported')
   }
 
@@ -83,27 +107,28 @@ export class JsonEncoder {
     else this.reject(index, 'must not be NaN or Inf')
   }
 
-  private table(depth: number): void {
+  private startTable(depth: number): OpenTable {
     const { lua, output } = this
     if (depth > Math.min(this.settings.encodeDepthMax, luaLimits.nestingMax) || !lua.reserve(3))
       throw new LuaError(`Cannot serialise, excessive nesting (${depth})`)
     const length = this.arrayLength()
     output.text(length > 0 ? '[' : '{')
-    for (let position = 1; position <= length; position++) {
-      if (position > 1) output.text(',')
-      lua.getItem(-1, position)
-      this.value(depth)
-      lua.pop()
+    if (length === 0) lua.pushNil()
+    return { length, written: 0 }
+  }
+
+  /** Pushes the table's next value and writes what precedes it. At the end, closes the table and returns false. */
+  private startItem(table: OpenTable): boolean {
+    const { lua, output } = this
+    const isArray = table.length > 0
+    if (isArray ? table.written === table.length : !lua.next()) {
+      output.text(isArray ? ']' : '}')
+      return false
     }
-    if (length === 0) {
-      const start = output.length
-      for (lua.pushNil(); lua.next(); lua.pop()) {
-        if (output.length > start) output.text(',')
-        this.key()
-        this.value(depth)
-      }
-    }
-    output.text(length > 0 ? ']' : '}')
+    if (table.written++ > 0) output.text(',')
+    if (isArray) lua.getItem(-1, table.written)
+    else this.key()
+    return true
   }
 
   private key(): void {

@@ -5,6 +5,10 @@
  * and its inputs, including addresses, table order and garbage collection, and even if it exploits a bug in the
  * interpreter. It leaves nothing behind for the next run, so it can be abandoned at any point by throwing through it.
  *
+ * Invariant: no run needs more than 700 KiB of the host's stack, of which V8 provides 864 KiB on arm64 and 984 on x64. How
+ * much a frame takes differs between machines, so an overflow cannot be a script's result. Lua nests at most 225 protected
+ * calls, `depthMax` bounds the other C functions, and the host's libraries do not recurse on their input.
+ *
  * ```
  *  0 static data | 32 KiB scratch space for the host | 40 KiB C stack | 128 KiB heap, up to the program break | zeros
  * ```
@@ -12,6 +16,7 @@
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
+import { setFlagsFromString } from 'node:v8'
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { costs, LimitExceeded, luaLimits } from './budget.ts'
@@ -68,6 +73,8 @@ export class Vm {
   private discardedBytes = 0
 
   constructor(hostFunctions: readonly WasmFunction[]) {
+    // V8's generic wrapper for calls into WebAssembly makes each nested `pcall` take up to 70% more stack.
+    setFlagsFromString('--no-wasm-generic-wrapper')
     const bounds = { initialPages, depthMax: luaLimits.depthMax, stackEnd }
     this.module = new wasm.Module(instrument(readInterpreter(), bounds))
     this.hostFunctions = tableFunctions(hostFunctions)
@@ -185,6 +192,8 @@ export class Vm {
       this.settle()
       return result
     } catch (error) {
+      // Other replicas may have finished this run, so this one must stop instead of reporting a limit.
+      if (error instanceof RangeError) throw new Error(hostExhausted(error), { cause: error })
       if (!(error instanceof wasm.RuntimeError)) throw error
       // Any other trap is an overflow of a stack, or an access outside the memory by a corrupted interpreter.
       throw new LimitExceeded(c.steps.value < 0 ? 'steps' : 'stack')
@@ -215,6 +224,10 @@ export class Vm {
     const { bytes, words } = this
     return { data: bytes.slice(0, scratch.start), heap: bytes.slice(heapStart, words[this.breakIndex]) }
   }
+}
+
+function hostExhausted({ message }: RangeError): string {
+  return `Node.js could not run a Lua script: ${message}. If its stack is too small, start it with --stack-size=2000.`
 }
 
 /** Ends a run in which the interpreter did something that only corrupted memory explains. */

@@ -35,9 +35,10 @@ export const fastFlags = ['--heartbeat-interval', '200ms', '--raft-tick', '25ms'
  * The young generation has the size that the program's shebang line sets. The optimizing compilers start later than
  * usual: in the few seconds that a node runs here, they cost a sixth of all CPU time and gain little.
  */
-const shortLife = isFull
-  ? []
-  : ['--max-semi-space-size=64', '--min-semi-space-size=16', '--interrupt-budget=400000']
+const compileLater = process.version.startsWith('v20.')
+  ? '--interrupt-budget=400000'
+  : '--invocation-count-for-turbofan=9000'
+const shortLife = isFull ? [] : ['--max-semi-space-size=64', '--min-semi-space-size=16', compileLater]
 
 /** The number of lines of each node's log in a failure report. */
 const reportLines = 25

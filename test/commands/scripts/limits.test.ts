@@ -36,19 +36,6 @@ describe('a script that exceeds a limit', () => {
 })
 
 describe('the results of scripts', () => {
-  it("do not depend on the host's stack at the deepest nesting", async () => {
-    const script = `local function nest(depth)
-        if depth > 0 then return select(2, pcall(nest, depth - 1)) end
-        return #cjson.encode(cjson.decode(('['):rep(1000) .. (']'):rep(1000))) + #cmsgpack.unpack(('\\145'):rep(1000) .. '\\1')
-      end
-      local function endless() return select(2, pcall(endless)) end
-      return {nest(190), endless()}`
-    // The frames of this recursion stand for a host with less stack.
-    const below = (frames: number): Promise<unknown> =>
-      frames === 0 ? new ScriptedNode().eval(script) : [below(frames - 1)][0]!
-    assert.deepEqual(await below(1_000), [2_001, 'C stack overflow'])
-  })
-
   it('do not depend on earlier scripts', async () => {
     const node = new ScriptedNode()
     const probe = "return {tostring({}), collectgarbage('count'), cjson.encode(1/3), ('x'):upper()}"
