@@ -168,6 +168,11 @@ export class Attempt {
   private async recover(error: Error, note: Bytes, session: Session | null): Promise<CallResult | null> {
     const { progress } = this
     const isConflict = hasCode(error, 'CONFLICT')
+    // No copy of COMMIT can take effect, so the pieces are dropped without a record at home, which may be unavailable.
+    if (isRejectedEarly(error) && !isConflict) {
+      this.finish(new Map())
+      throw error
+    }
     const hasTime = this.steps.options.clock.now() + retryMsMin < progress.deadline
     // Unless a session has stored the rejection of the home piece, a delayed copy of COMMIT could still succeed.
     const isUnstored = session === null && !isUnknown(error) && !isRejectedEarly(error)

@@ -35,6 +35,8 @@ class TwoShards {
   replica: Replica | null = null
   /** The replica is dropped at the next PREPARE, so that a retry reads at the leader. */
   isCatchingUp = false
+  /** The shard that has no leader. */
+  unavailable: number | null = null
   onRead = () => {}
   /** Called with the entry of a rejected step. */
   onRejected = (_entry: Bytes) => {}
@@ -89,6 +91,7 @@ class TwoShards {
   }
 
   private step({ shard, command, args }: Part, { session }: Call): CallResult {
+    if (shard === this.unavailable) throw new RoundhouseError('NO_LEADER', { shard })
     const { machine, nowMs } = this.shards[shard]!
     if (command.access === 'read') {
       const result = machine.read(command, args, { wallNowMs: nowMs })
@@ -127,6 +130,19 @@ describe('a transaction whose response to COMMIT is lost', () => {
   it('reports an unknown outcome if they cannot be fetched', async () => {
     await assert.rejects(incrementBoth(2).replies, { code: 'OUTCOME_UNKNOWN' })
   })
+})
+
+describe('a transaction with an unavailable shard', () => {
+  for (const unavailable of [0, 1])
+    it(`fails and leaves no lock if that is shard ${unavailable}`, async () => {
+      const cluster = new TwoShards()
+      cluster.unavailable = unavailable
+      await assert.rejects(cluster.exec(['SET', a, 'new'], ['SET', b, 'new']), { code: 'NO_LEADER' })
+      for (const [i, shard] of cluster.shards.entries()) {
+        assert.equal(shard.machine.locks.size, 0)
+        assert.equal(shard.call('GET', keys[i]!), null)
+      }
+    })
 })
 
 describe('a transaction without a session whose COMMIT is rejected', () => {

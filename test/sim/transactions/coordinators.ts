@@ -1,6 +1,8 @@
 /** Faults that strike a coordinator between two steps of a transaction, where a random crash would rarely fall. */
+import { RoundhouseError } from '../../../src/errors.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
+import { isRejectedEarly } from '../../../src/node/routing/failed-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import type { Sometimes } from '../sometimes.ts'
 import type { Trouble } from '../trouble.ts'
@@ -41,14 +43,18 @@ export class CoordinatorFaults {
     if (node === null) return
     const { coordinator, steps } = node.router.transactions
     coordinator.onStage = step => this.strike(machine, step)
-    // The network duplicates messages only briefly. These copies also arrive after their transaction has ended.
+    // A step that is sent again leaves a copy in the network, which may arrive after its transaction has ended.
     const send = steps.send.bind(steps)
     steps.send = (shard, command, args, deadline, session) => {
-      if (command.access === 'write' && this.random.next() < this.duplicationRate) {
-        const delayMs = this.random.next() ** 4 * duplicateMsMax
-        clock.soon(delayMs, () => void send(shard, command, args, undefined, session).catch(() => undefined))
-      }
-      return send(shard, command, args, deadline, session)
+      if (command.access !== 'write' || this.random.next() >= this.duplicationRate)
+        return send(shard, command, args, deadline, session)
+      const delayMs = this.random.next() ** 4 * duplicateMsMax
+      clock.soon(delayMs, () => void send(shard, command, args, undefined, session).catch(() => undefined))
+      return send(shard, command, args, deadline, session).catch((error: Error) => {
+        throw isRejectedEarly(error)
+          ? new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a copy is in flight' })
+          : error
+      })
     }
   }
 
