@@ -1,4 +1,5 @@
 /** Reads everything that a cluster holds through the client API, which is the same in every release. */
+import { Redis } from 'ioredis'
 import type { Client } from '../../src/client/entry.ts'
 
 const readers: Readonly<Record<string, (client: Client, key: string) => Promise<unknown>>> = {
@@ -7,6 +8,10 @@ const readers: Readonly<Record<string, (client: Client, key: string) => Promise<
   list: (client, key) => client.run('LRANGE', key, '0', '-1'),
   set: async (client, key) => ((await client.run('SMEMBERS', key)) as string[]).sort(),
   zset: (client, key) => client.run('ZRANGE', key, '0', '-1', 'WITHSCORES'),
+  stream: async (client, key) => ({
+    entries: await client.run('XRANGE', key, '-', '+'),
+    pending: await client.run('XPENDING', key, 'workers'),
+  }),
 }
 
 async function keysOf(client: Client) {
@@ -63,3 +68,25 @@ export async function contentsOf(client: Client): Promise<unknown> {
   }
   return JSON.parse(JSON.stringify(contents))
 }
+
+/** Runs `use` on a Redis connection to database 1, which exists from feature level 4. */
+export async function inDatabaseOne<Result>(
+  port: number,
+  use: (redis: Redis) => Promise<Result>,
+): Promise<Result> {
+  const redis = new Redis({ host: '127.0.0.1', port, db: 1 })
+  try {
+    return await use(redis)
+  } finally {
+    redis.disconnect()
+  }
+}
+
+/** Adds a job to database 1. Its values depend on how the interpreter and its libraries behave. */
+export const addJobScript = `local id = redis.call('INCR', 'ids')
+  local job = cmsgpack.unpack(cmsgpack.pack(cjson.decode(ARGV[1])))
+  redis.call('RPUSH', KEYS[1], cjson.encode({id, job, math.random(1e6), tostring({})}))
+  return id`
+
+export const jobsOf = (port: number): Promise<string[]> =>
+  inDatabaseOne(port, redis => redis.lrange('jobs', 0, -1))

@@ -1,16 +1,18 @@
 /** Data and backups that a release wrote must open completely in every later one. write-sample.ts creates the samples. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { type Client, connect } from '../../src/client/entry.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { sha1Hex } from '../../src/lib/digest.ts'
 import { extractArchive } from '../lib/archive.ts'
 import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
-import { contentsOf } from './contents.ts'
+import { addJobScript, contentsOf, inDatabaseOne, jobsOf } from './contents.ts'
 
 const samples = join(import.meta.dirname, 'samples')
 
@@ -39,10 +41,14 @@ for (const file of readdirSync(samples))
   describe(`the sample of release ${basename(file, '.tgz')}`, () => {
     let home: string
     let expected: unknown
+    /** Empty for a release without databases. */
+    let jobs: string[] = []
     before(async () => {
       home = temporaryDirectory()
       await extractArchive(join(samples, file), home)
       expected = JSON.parse(readFileSync(join(home, 'contents.json'), 'utf8'))
+      if (existsSync(join(home, 'jobs.json')))
+        jobs = JSON.parse(readFileSync(join(home, 'jobs.json'), 'utf8'))
     })
     after(() => removeDirectory(home))
 
@@ -55,6 +61,10 @@ for (const file of readdirSync(samples))
         await withClient(node.start(), async client => {
           assert.deepEqual(await contentsOf(client), expected)
           await assertWritable(client)
+          if (jobs.length === 0) return
+          assert.deepEqual(await jobsOf(node.port), jobs)
+          const sha = sha1Hex(fromUtf8(addJobScript))
+          assert.equal(await inDatabaseOne(node.port, redis => redis.evalsha(sha, 1, 'jobs', '1')), 5)
         })
       } catch (error) {
         throw new Error(`the output of the node:\n${node.output}`, { cause: error })
@@ -75,6 +85,7 @@ for (const file of readdirSync(samples))
         await withClient(node, async client => {
           assert.deepEqual(await contentsOf(client), expected)
           await assertWritable(client)
+          assert.deepEqual(await jobsOf(node.port), jobs)
         })
       }))
   })

@@ -3,18 +3,21 @@
  * checkout of that release. Only the release's own server, client and CLI touch the data. samples/NAME.tgz contains:
  *
  *   data/           a node's directory after a clean stop, more writes and kill -9, so that both state and journal matter
- *   backup/         a backup taken just before the kill
+ *   backup/         a backup of that data
  *   contents.json   what the release itself returned for that data (contents.ts)
+ *   jobs.json       the same for database 1, which scripts have written
+ *
+ * The journal ends with two prepared transactions, of which only the first has committed.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { cpSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type * as Entry from '../../src/client/entry.ts'
 import { eventually } from '../lib/cluster-harness.ts'
 import { freePort, temporaryDirectory } from '../lib/cluster-node.ts'
-import { contentsOf } from './contents.ts'
+import { addJobScript, contentsOf, inDatabaseOne, jobsOf } from './contents.ts'
 
 const [checkout, name] = process.argv.slice(2)
 if (checkout === undefined || name === undefined) throw new Error('usage: write-sample.ts CHECKOUT NAME')
@@ -29,19 +32,42 @@ const address = `127.0.0.1:${port}`
 const expiresAtMs = String(Date.UTC(2200, 0))
 const centuryMs = 100 * 365 * 86_400_000
 
-async function withNode(signal: NodeJS.Signals, use: (client: Entry.Client) => Promise<void>): Promise<void> {
-  const flags = `--node-id node1 --host 127.0.0.1 --port ${port} --bootstrap --shard-count 4 --data-dir data`
+/** Makes a node withhold every FINISH, and every COMMIT but the first. It prints a line when it withholds a COMMIT. */
+const stallTransactions = `
+  import { Steps } from '${pathToFileURL(resolve(checkout, 'dist/node/transactions/steps.js'))}'
+  const { send } = Steps.prototype
+  let commits = 0
+  Steps.prototype.send = function (...args) {
+    const { name } = args[1]
+    const isLateCommit = name === 'TXN.COMMIT' && commits++ > 0
+    if (isLateCommit) console.log('withheld a COMMIT')
+    return isLateCommit || name === 'TXN.FINISH' ? new Promise(() => {}) : send.apply(this, args)
+  }`
+
+let output = ''
+
+async function withNode(
+  { directory, isKilled }: { readonly directory: string; readonly isKilled: boolean },
+  use: (client: Entry.Client) => Promise<void>,
+): Promise<void> {
+  const flags = `--node-id node1 --host 127.0.0.1 --port ${port} --bootstrap --shard-count 4 --data-dir ${directory}`
   const env = { JOURNAL_BUDGET: '64MiB', DISK_RESERVE: '0' }
-  const node = spawn(process.execPath, [main, 'serve', ...flags.split(' ')], {
+  const preload = isKilled
+    ? ['--import', `data:text/javascript,${encodeURIComponent(stallTransactions)}`]
+    : []
+  const node = spawn(process.execPath, [...preload, main, 'serve', ...flags.split(' ')], {
     cwd: home,
     env,
-    stdio: 'ignore',
+    stdio: ['ignore', 'pipe', 'ignore'],
+  })
+  node.stdout.on('data', chunk => {
+    output += chunk
   })
   try {
     const client = await eventually('the node serves', 60_000, () => connect(address))
-    await use(client).finally(() => client.close())
+    await use(client).finally(() => client.destroy())
   } finally {
-    node.kill(signal)
+    node.kill(isKilled ? 'SIGKILL' : 'SIGTERM')
     await once(node, 'exit')
   }
 }
@@ -63,27 +89,53 @@ async function writeEveryType(client: Entry.Client, round: number): Promise<void
     await client.produce('orders', records, { partition })
   }
   await client.produce('prices', String(round), { key: `item${round}` })
+  await client.run('HPEXPIREAT', `hash:${round}`, expiresAtMs, 'FIELDS', '1', 'born')
+  await client.run('XGROUP', 'CREATE', `events:${round}`, 'workers', '$', 'MKSTREAM')
+  for (const id of ['1-1', '2-1']) await client.run('XADD', `events:${round}`, id, 'round', String(round))
+  await client.run('XREADGROUP', 'GROUP', 'workers', 'ada', 'COUNT', '1', 'STREAMS', `events:${round}`, '>')
+  await client.run('EVAL', "return redis.call('SET', KEYS[1], math.random())", '1', `scripted:${round}`)
+  await inDatabaseOne(port, async redis => {
+    const sha = (await redis.script('LOAD', addJobScript)) as string
+    await redis.evalsha(sha, 1, 'jobs', '{"to":["ada",{"cc":[]}]}')
+    await redis.multi().eval(addJobScript, 1, 'jobs', '[1,[2]]').lpop('jobs').exec()
+  })
 }
 
-await withNode('SIGTERM', async client => {
+/** Eight keys, which are enough to span shards. */
+const pairs = (prefix: string) => Array.from({ length: 8 }, (_, i) => [`${prefix}:${i}`, String(i)]).flat()
+
+await withNode({ directory: 'data', isKilled: false }, async client => {
   await client.streams.create('orders', { partitions: 2, retentionMs: centuryMs })
   await client.streams.create('prices', { compactAfterMs: 60_000 })
   const area = { circle: { latitude: 33.46, longitude: -112.26, meters: 6_000 } }
   await client.geo.createFence('fleet', 'depot', { area, stream: 'depot-events' })
   await writeEveryType(client, 1)
   await client.set('deleted', 'soon')
+  await client.run('MSET', ...pairs('finished'))
   for await (const _ of client.consume('orders', { group: 'billing' }));
 })
-await withNode('SIGKILL', async client => {
+await withNode({ directory: 'data', isKilled: true }, async client => {
   await writeEveryType(client, 2)
   await client.run('DEL', 'deleted')
   await client.run('LPOP', 'list:1')
   await client.streams.truncate('orders', { partition: 0, before: 2 })
   await client.geo.save('fleet', 'truck1', { latitude: 34, longitude: -112 })
-  execFileSync(process.execPath, [main, 'backup', 'backup', '--node', address], { cwd: home })
+  await client.run('MSET', ...pairs('committed'))
+  client.run('MSET', ...pairs('aborted')).catch(() => {})
+  await eventually('the last transaction is prepared', 10_000, () => output.includes('withheld a COMMIT'))
+})
+// Reading would finish the transactions, so the release reads a copy.
+cpSync(join(home, 'data'), join(home, 'copy'), { recursive: true, filter: path => !path.endsWith('LOCK') })
+await withNode({ directory: 'copy', isKilled: false }, async client => {
   writeFileSync(join(home, 'contents.json'), JSON.stringify(await contentsOf(client), null, 2))
+  writeFileSync(join(home, 'jobs.json'), JSON.stringify(await jobsOf(port)))
+  execFileSync(process.execPath, [main, 'backup', 'backup', '--node', address], { cwd: home })
 })
 const archive = join(import.meta.dirname, 'samples', `${name}.tgz`)
-execFileSync('tar', ['-czf', archive, '--owner=0', '--group=0', 'data', 'backup', 'contents.json'], {
-  cwd: home,
-})
+execFileSync(
+  'tar',
+  ['-czf', archive, '--owner=0', '--group=0', 'data', 'backup', 'contents.json', 'jobs.json'],
+  {
+    cwd: home,
+  },
+)
