@@ -12,6 +12,7 @@
  */
 import { fstatSync } from 'node:fs'
 import * as module from 'node:module'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isatty } from 'node:tty'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runCli } from './cli/core/cli.ts'
@@ -41,13 +42,16 @@ const parts: Parts = {
 }
 
 function outputOf(stream: NodeJS.WriteStream & { readonly fd: number }): Output {
+  const closed = new AbortController()
+  stream.on('error', error => closed.abort(error))
   return {
     isTerminal: stream.isTTY === true,
     columns: stream.columns ?? 100,
     stream: stream.isTTY === true ? stream : null,
     descriptor: stream.fd,
+    closed: closed.signal,
     write: data => {
-      stream.write(data)
+      if (!closed.signal.aborted) stream.write(data)
     },
     drained: () =>
       new Promise(resolve => {
@@ -56,9 +60,11 @@ function outputOf(stream: NodeJS.WriteStream & { readonly fd: number }): Output 
           stream.off('drain', done).off('close', done)
           resolve()
         }
-        if (stream.writableNeedDrain) stream.on('drain', done).on('close', done)
+        if (stream.writableNeedDrain && !closed.signal.aborted) stream.on('drain', done).on('close', done)
         else resolve()
       }),
+    // A stream reports a failed write in a later tick.
+    flushed: () => drained(stream).then(() => nextTurn()),
   }
 }
 
@@ -124,11 +130,6 @@ process.on('uncaughtException', error => {
     process.exit(1)
   }
 })
-// A closed stdout is not a failure, as in `roundhouse status | head -1`.
-let onReaderGone = (): void => process.exit(0)
-process.stdout.on('error', (error: NodeJS.ErrnoException) =>
-  error.code === 'EPIPE' ? onReaderGone() : process.exit(1),
-)
 
 const shell: Shell = {
   stdin: {
@@ -139,12 +140,7 @@ const shell: Shell = {
       return process.stdin
     },
   },
-  stdout: {
-    ...outputOf(process.stdout),
-    onClosed: listener => {
-      onReaderGone = listener
-    },
-  },
+  stdout: outputOf(process.stdout),
   stderr: outputOf(process.stderr),
   env: process.env,
   signal: endingSignal(),

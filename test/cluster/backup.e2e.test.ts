@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { after, before, describe, it, type TestContext } from 'node:test'
@@ -183,6 +183,20 @@ async function roundhouse(t: TestContext, ...args: string[]): Promise<void> {
   t.diagnostic(`${((performance.now() - beganMs) / 1_000).toFixed(1)} s: ${out.split('\n')[0]}`)
 }
 
+/** The reader exits at once. The subcommand must fail and remove its temporary files. */
+async function failsIntoClosedPipe(...args: string[]): Promise<void> {
+  const temporary = temporaryDirectory()
+  const child = spawn(process.execPath, [programPath(), ...args], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+    env: { TMPDIR: temporary },
+  })
+  child.stdout.destroy()
+  const [[code], err] = await Promise.all([once(child, 'exit'), text(child.stderr)])
+  const left = readdirSync(temporary).filter(name => name.startsWith('roundhouse-'))
+  removeDirectory(temporary)
+  assert.deepEqual([code, err, left], [1, 'error: standard output is incomplete: its reader closed it\n', []])
+}
+
 describe('a cluster that was destroyed', () => {
   const kept = process.env.BACKUP_HOME
   let home: string
@@ -225,6 +239,7 @@ describe('a cluster that was destroyed', () => {
         writeFileSync(bounds, JSON.stringify({ earliest, latest: writing.acknowledged }))
         const times = writing.times.sort((one, other) => one - other)
         t.diagnostic(`${times.length} writes meanwhile, the slowest took ${Math.round(times.at(-1)!)} ms`)
+        await failsIntoClosedPipe('backup', '-', '--node', cluster.node(1).address)
       }),
     )
   })

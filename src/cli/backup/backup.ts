@@ -35,6 +35,7 @@ const retryMs = 200
 
 export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['backup'],
+  whenOutputCloses: ({ positionals }) => (positionals[0] === '-' ? 'fail' : 'continue'),
   summary: 'Back up the keys, streams and consumer groups of a running cluster',
   positionals: [
     {

@@ -15,6 +15,7 @@ const blockChars = 256 * 1024
 
 export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['export'],
+  whenOutputCloses: () => 'fail',
   summary: 'Print all or selected keys and records as JSON lines',
   group: 'data',
   options: {

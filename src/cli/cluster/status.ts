@@ -12,6 +12,7 @@ const clearScreen = '\x1b[H\x1b[2J'
 
 export const statusSubcommand: Subcommand = {
   path: ['status'],
+  whenOutputCloses: () => 'stop',
   summary: 'Show the health of the cluster, its nodes, shards and rebalancing',
   options: {
     shards: { kind: 'boolean', describe: 'List every shard' },

@@ -2,6 +2,7 @@
  * Turns a command line into an exit status: parses it, validates it against the subcommand's description, and runs the
  * subcommand. Arguments and values stay strings, so `set 007 1e3` stores `1e3` under `007`.
  */
+import { runWatchingOutput } from './closed-output.ts'
 import { type Colors, colorsFor } from './colors.ts'
 import { type ParsedLine, plainLine } from './plain-line.ts'
 import {
@@ -35,9 +36,10 @@ export async function runCli(
     }
     subcommand = found.subcommand
     json = found.parsed.output === 'json'
-    return await subcommand.run(inputOf(subcommand, found.parsed), shell)
+    return await runWatchingOutput(subcommand, inputOf(subcommand, found.parsed), shell)
   } catch (error) {
-    if (json) shell.stdout.write(`${JSON.stringify(reportOf(error, subcommand?.isWrite === true))}\n`)
+    if (json && shell.stdout.closed?.aborted !== true)
+      shell.stdout.write(`${JSON.stringify(reportOf(error, subcommand?.isWrite === true))}\n`)
     else shell.stderr.write(describeError(colorsFor(shell.stderr, shell.env), error, subcommand))
     return exitCodeOf(error)
   }

@@ -36,6 +36,7 @@ const lineBytesMax = 16 * 2 ** 20
 export function promptSubcommand(subcommands: () => readonly Subcommand[]): Subcommand {
   return {
     path: ['prompt'],
+    whenOutputCloses: () => 'fail',
     group: 'tools',
     summary: 'Run commands interactively or from a pipe (the default without a subcommand)',
     options: { ...databaseOption, ...connectionOptions },

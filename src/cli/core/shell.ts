@@ -40,10 +40,10 @@ export interface Output {
   write(data: string | Uint8Array): void
   /** Resolves when more can be written. Absent if the output has no backpressure. */
   drained?(): Promise<void>
-  /**
-   * Registers a listener that ends the subcommand when the reader exits. Without one, the process exits immediately.
-   */
-  onClosed?(listener: () => void): void
+  /** Resolves when every earlier write has been passed to the operating system or has failed. */
+  flushed?(): Promise<void>
+  /** Aborts with the error of the first failed write, as when the reader has exited. Later writes are discarded. */
+  readonly closed?: AbortSignal
 }
 
 export interface Subcommand {
@@ -62,6 +62,11 @@ export interface Subcommand {
   readonly collectsErrors?: boolean
   /** If true, its errors state whether the write may have been applied. */
   readonly isWrite?: boolean
+  /**
+   * Both `stop` and `fail` abort the subcommand's signal. `stop` is for endless output, of which a reader takes what it
+   * wants. `fail` is for output that must be complete, and exits with status 1. See closed-output.ts.
+   */
+  whenOutputCloses?(input: Input): 'continue' | 'stop' | 'fail'
   /** Returns the exit status. */
   run(input: Input, shell: Shell): Promise<number>
 }

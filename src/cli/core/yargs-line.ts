@@ -4,6 +4,7 @@
  */
 import yargs, { type Argv, type Options } from 'yargs'
 import { commands } from '../../commands/table.ts'
+import { boolean } from '../../config/forms.ts'
 import { groupHelp, overview, subcommandHelp, topicHelp } from './help.ts'
 import { isNumberList, type ParsedLine } from './plain-line.ts'
 import { type OptionSpec, type Subcommand, UsageError } from './shell.ts'
@@ -26,15 +27,9 @@ function withNumberLists(args: readonly string[]): string[] {
   return joined
 }
 
-/** Throws UsageError. */
-export function yargsLine(
-  args: readonly string[],
-  subcommands: readonly Subcommand[],
-  columns: number,
-): FoundLine {
-  let chosen: { subcommand: Subcommand; parsed: ParsedLine } | undefined
-  // Results come from the callback below, so yargs must not print or exit.
-  const parser = yargs()
+/** Results come from callbacks, so yargs must not print or exit. */
+function newParser(): Argv {
+  return yargs()
     .scriptName(programName)
     .parserConfiguration({
       'camel-case-expansion': false,
@@ -46,7 +41,38 @@ export function yargsLine(
     .exitProcess(false)
     .version(false)
     .help(false)
-    .option('help', { alias: 'h', type: 'boolean' })
+}
+
+/**
+ * yargs reads every value of a flag except `true` as false, even `--nx=1`. This reads such values again as text, and
+ * accepts what a boolean setting accepts. Throws UsageError.
+ */
+function withFlagValues(parsed: ParsedLine, args: readonly string[], { options }: Subcommand): ParsedLine {
+  const specs: Record<string, Pick<OptionSpec, 'alias'>> = { ...options, help: { alias: 'h' } }
+  const flags = Object.keys(specs).filter(name => parsed[name] === false)
+  if (flags.length === 0) return parsed
+  const texts = newParser().parseSync(withNumberLists(args))
+  const values = flags.map(name => {
+    const { alias = name } = specs[name]!
+    const [text, ...others] = [...new Set([name, alias])].flatMap(each => texts[each] ?? [])
+    if (others.length > 0)
+      throw new UsageError([`--${name} is given ${others.length + 1} times: use it only once`])
+    const value = boolean.parse(String(text))
+    if (value === undefined)
+      throw new UsageError([`--${name}: ${JSON.stringify(text)} is not ${boolean.accepted}`])
+    return [name, value]
+  })
+  return { ...parsed, ...Object.fromEntries(values) }
+}
+
+/** Throws UsageError. */
+export function yargsLine(
+  args: readonly string[],
+  subcommands: readonly Subcommand[],
+  columns: number,
+): FoundLine {
+  let chosen: { subcommand: Subcommand; parsed: ParsedLine } | undefined
+  const parser = newParser().option('help', { alias: 'h', type: 'boolean' })
   const add = (to: Argv, subcommand: Subcommand) =>
     to.command(
       subcommand.path.at(-1)!,
@@ -80,7 +106,8 @@ export function yargsLine(
     ])
   }
   if (chosen === undefined) return { help: helpOf(args, subcommands, columns) }
-  const { subcommand, parsed } = chosen
+  const { subcommand } = chosen
+  const parsed = withFlagValues(chosen.parsed, args, subcommand)
   if (parsed.help !== true) return { subcommand, parsed }
   const topic = parsed._.slice(subcommand.path.length).map(String)
   const offers = subcommand.positionals?.[0]?.offers

@@ -111,6 +111,7 @@ const nearest: Subcommand = {
 
 const exportAll: Subcommand = {
   path: ['geo', 'export'],
+  whenOutputCloses: () => 'fail',
   summary: 'Write all objects of a namespace to standard output',
   group,
   positionals: [namespace],

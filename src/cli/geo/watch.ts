@@ -10,6 +10,7 @@ import { areaOf, areaOptions, idText } from './text.ts'
 
 export const watch: Subcommand = {
   path: ['geo', 'watch'],
+  whenOutputCloses: () => 'stop',
   summary: 'Print objects as they enter, leave or move within an area',
   group: 'data',
   positionals: [{ name: 'namespace', kind: 'required', describe: 'Namespace of the objects' }],

@@ -27,6 +27,7 @@ export const publishSubcommand: Subcommand = {
 
 export const subscribeSubcommand: Subcommand = {
   path: ['subscribe'],
+  whenOutputCloses: () => 'stop',
   summary: 'Print the messages that are published to channels',
   group: 'data',
   positionals: [{ name: 'channels', kind: 'many', describe: 'One or more channels' }],

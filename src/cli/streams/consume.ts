@@ -72,10 +72,11 @@ export const consumeSubcommand: Subcommand = {
         throw new UsageError(['--partition cannot be combined with --group, which assigns the partitions'])
       const isTail = follow === true && group === undefined
       const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
-      const gone = new AbortController()
+      // It is unknown how much a closed pipe received, so this ends the consumer without a commit.
+      const { closed } = stdout
       const options = {
         from: startOf(String(from ?? (isTail ? 'latest' : 'earliest')), Date.now()),
-        ...{ follow, assign, group, signal: gone.signal },
+        ...{ follow, assign, group, signal: closed },
         partition: partition === undefined ? undefined : integerOf(partition, '--partition', 0, 1023),
         onSkip: (text: string) => stderr.write(`${text}\n`),
       } as ConsumeOptions
@@ -85,8 +86,6 @@ export const consumeSubcommand: Subcommand = {
       const close = () => void consumer.close()
       signal.addEventListener('abort', close, { once: true })
       if (signal.aborted) close()
-      // It is unknown how much a closed pipe received, so uncommitted records are left to be delivered again.
-      if (group !== undefined) stdout.onClosed?.(() => gone.abort())
       let printed = 0
       let unseenBytes = 0
       try {
@@ -100,7 +99,7 @@ export const consumeSubcommand: Subcommand = {
           await stdout.drained?.()
         }
       } catch (error) {
-        if (!gone.signal.aborted) throw error
+        if (closed?.aborted !== true) throw error
       } finally {
         signal.removeEventListener('abort', close)
       }

@@ -2,7 +2,7 @@
 
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
-import { isError, RemoteError } from '../../errors.ts'
+import { isError, RemoteError, RoundhouseError } from '../../errors.ts'
 import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../../node/ports.ts'
@@ -177,10 +177,12 @@ async function runIf(run: Run, request: HttpRequest, write: ConditionalWrite): P
   return { ...result, reply: repliesOf(result.reply)[1]! }
 }
 
-/** `?nx`, `?nx=1`, `?nx=true`. */
+/** `?nx`, `?nx=1`, `?nx=true`. Throws INVALID_ARGUMENT. */
 function isOn(query: URLSearchParams, name: string): boolean {
   const value = query.get(name)
-  return value !== null && !/^(0|false|no)$/i.test(value)
+  if (value === null || /^(0|false|no|off)$/i.test(value)) return false
+  if (/^(|1|true|yes|on)$/i.test(value)) return true
+  throw new RoundhouseError('INVALID_ARGUMENT', { what: name, accepted: 'true, false or no value' })
 }
 
 const noSuchKey = (): HttpResponse => errorResponse(404, 'NO_SUCH_KEY', 'there is no such key')

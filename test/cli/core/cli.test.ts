@@ -66,6 +66,25 @@ describe('a command line', () => {
     )
   })
 
+  it('understands the value of a flag, or rejects it', async () => {
+    const options = { fast: { kind: 'boolean', alias: 'f', describe: 'quickly' } } as const
+    const run = (...flags: string[]) => parse(['put', 'k', ...flags, 'v'], { options })
+    for (const flag of ['--fast=1', '--fast=yes', '--fast=True', '--fast=true', '-f=on', '-f1'])
+      assert.deepEqual(
+        (await run(flag)).input,
+        { positionals: ['k', 'v'], options: { fast: true }, problems: [] },
+        flag,
+      )
+    for (const flag of ['--fast=0', '--fast=No', '--fast=false', '--fast false', '-f=off'])
+      assert.deepEqual((await run(...flag.split(' '))).input?.options, { fast: false }, flag)
+    for (const flag of ['--fast=maybe', '--fast=', '--fast=2', '-f=y', '-f2', '--fast -f=0', '--help=me']) {
+      const { code, input } = await run(...flag.split(' '))
+      assert.deepEqual([code, input], [2, undefined], flag)
+    }
+    assert.match((await run('--fast=maybe')).err, /--fast: "maybe" is not true or false/)
+    assert.match((await run('--help=1')).out, /^Usage: /m)
+  })
+
   it('exits with 2 and lists all usage errors', async () => {
     const { code, err, input } = await parse([
       'put',
@@ -158,5 +177,45 @@ describe('a command line', () => {
     })
     assert.equal(code, 1)
     assert.match(err, /TypeError: a bug[\s\S]*cli\.test\.ts/)
+  })
+})
+
+describe('a subcommand whose output closes', () => {
+  /** The subcommand throws if it is aborted, and otherwise exits with status 75. */
+  async function run(behavior: 'continue' | 'stop' | 'fail', code: string, when: 'early' | 'last') {
+    const shell = fakeShell()
+    const closed = new AbortController()
+    const close = async () => closed.abort(Object.assign(new Error(code), { code }))
+    const subcommand: Subcommand = {
+      path: ['dump'],
+      summary: 'Dump',
+      whenOutputCloses: () => behavior,
+      run: async (_, { signal }) => {
+        if (when === 'early') await close()
+        signal.throwIfAborted()
+        return 75
+      },
+    }
+    const stdout = { ...shell.stdout, closed: closed.signal, flushed: close }
+    return [await runCli(['dump'], { ...shell, stdout }, [subcommand]), shell.stderr.text()]
+  }
+
+  it('keeps its own exit status, unless its output is endless', async () => {
+    assert.deepEqual(await run('continue', 'EPIPE', 'early'), [75, ''])
+    assert.deepEqual(await run('stop', 'EPIPE', 'early'), [0, ''])
+  })
+
+  it('fails if its output must be complete, even at the last write', async () => {
+    const failure = [1, 'error: standard output is incomplete: its reader closed it\n']
+    assert.deepEqual(await run('fail', 'EPIPE', 'early'), failure)
+    assert.deepEqual(await run('fail', 'EPIPE', 'last'), failure)
+  })
+
+  it('fails on any other write error', async () => {
+    for (const behavior of ['continue', 'stop'] as const)
+      assert.deepEqual(await run(behavior, 'ENOSPC', 'last'), [
+        1,
+        'error: standard output is incomplete: ENOSPC\n',
+      ])
   })
 })

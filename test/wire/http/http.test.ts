@@ -62,6 +62,8 @@ describe('HTTP on the node’s port', () => {
     it('supports ?nx and ?ex', async () => {
       assert.equal((await h.call('PUT', '/kv/lock?nx&ex=60', {}, 'me')).status, 204)
       assert.equal((await h.call('PUT', '/kv/lock?nx&ex=60', {}, 'you')).status, 412)
+      assert.equal((await h.call('PUT', '/kv/lock?nx=Yes', {}, 'you')).status, 412)
+      assert.equal((await h.call('PUT', '/kv/lock?xx=maybe', {}, 'you')).status, 400)
       assert.equal((await h.call('PUT', '/kv/lock', { 'if-none-match': '*' }, 'you')).status, 412)
       assert.equal((await h.call('PUT', '/kv/lock?ex=soon', {}, 'you')).status, 400)
       h.shard.nowMs += 61_000
