@@ -7,11 +7,15 @@ import { loadRules } from '../../../src/auth/casbin.ts'
 import { peerHeader, proofOf } from '../../../src/auth/peer-proof.ts'
 import { readUsers } from '../../../src/auth/rules/users.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
+import { atomicReply, operationsOf } from '../../../src/commands/server/atomic.ts'
+import { nil } from '../../../src/commands/shared/replies.ts'
 import {
   AtomicRequest,
+  type AtomicResponse,
   ClusterNodeClient,
   CommandRequest,
   HeartbeatRequest,
+  Operation,
 } from '../../../src/gen/clusterpb/cluster.ts'
 import { ConsumeRequest, LogClient, ProduceRequest } from '../../../src/gen/log/v1/log.ts'
 import { AdminClient } from '../../../src/gen/roundhouse/v1/admin.ts'
@@ -178,6 +182,60 @@ describe('access rules', () => {
           `${user}: ${name}`,
         )
     })
+
+  /** Sends the transactions on one StreamAtomic call, and returns the error code of each, or `ok`. */
+  async function streamAtomic(user: string | null, ...transactions: Operation[][]): Promise<string[]> {
+    const stream = clients.node.streamAtomic(metadataOf(user))
+    for (const operations of transactions) stream.write(AtomicRequest.create({ operations }))
+    stream.end()
+    const codes: string[] = []
+    for await (const { responses } of stream as AsyncIterable<AtomicResponse>) {
+      codes.push(responses[0]!.code || 'ok')
+    }
+    return codes
+  }
+
+  it('apply to each operation of each transaction on StreamAtomic', async () => {
+    const { service } = harness
+    const set = (key: string) =>
+      Operation.create({
+        operation: { $case: 'command', value: { command: 'SET', key, args: [Buffer.from('v')] } },
+      })
+    const get = Operation.create({ operation: { $case: 'command', value: { command: 'GET', key: 'a1' } } })
+    const records = [{ key: Buffer.from('k'), value: Buffer.from('v') }]
+    const append = (byKey: boolean) =>
+      Operation.create({ operation: { $case: 'append', value: { stream: 'orders', records, byKey } } })
+    const transactions = [
+      [set('a1'), set('b1')],
+      [set('a1')],
+      [set('a1'), get],
+      [set('a1'), append(false)],
+      [get],
+      [append(false)],
+      [append(true)],
+    ]
+    const permitted = { will: [1], rita: [4], bob: [5, 6], alice: [], idle: [] } as Record<string, number[]>
+    const { onExecute } = service
+    service.onExecute = async ({ args }) => ({
+      reply: atomicReply(operationsOf(args).map(() => nil)),
+      revision: 1,
+      lagMs: 0,
+    })
+    try {
+      for (const [user, indexes] of Object.entries(permitted)) {
+        service.calls.length = 0
+        const expected = transactions.map((_, i) => (indexes.includes(i) ? 'ok' : 'DENIED'))
+        assert.deepEqual(await streamAtomic(user, ...transactions), expected, user)
+        assert.equal(service.calls.length, indexes.length, user)
+      }
+      service.calls.length = 0
+      await assert.rejects(streamAtomic('wrong', [get]), { code: status.UNAUTHENTICATED })
+      assert.deepEqual(await streamAtomic(null, [set('a1')]), ['UNAUTHENTICATED'])
+      assert.deepEqual(service.calls, [])
+    } finally {
+      service.onExecute = onExecute
+    }
+  })
 
   it('reject a wrong password for every request', async () => {
     for (const name of Object.keys(calls))
