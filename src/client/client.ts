@@ -407,7 +407,7 @@ class Base<Data> extends PubSubMethods<Data> {
    */
   atomic(operations: readonly (AtomicCommand | AtomicAppend)[]): Promise<AtomicResult<Data>> {
     const { timeoutMs, signal, decode } = this.settings
-    return atomic(this.engine, operations, decode, { timeoutMs, signal })
+    return atomic(this.engine, this.log.partitions, operations, decode, { timeoutMs, signal })
   }
 
   /**

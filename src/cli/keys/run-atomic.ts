@@ -84,7 +84,7 @@ function lineOf([command = '', ...args]: readonly string[], where: string): Line
 export async function runAtomic(nodes: Nodes, lines: readonly Line[]): Promise<AtomicResponse> {
   const { engine, timeoutMs, signal } = nodes
   const partitions = new Partitions(engine)
-  const operations: (AtomicCommand | AtomicAppend)[] = []
+  const operations: (AtomicCommand | Required<AtomicAppend>)[] = []
   for (const line of lines) {
     if (line.kind === 'command') {
       operations.push(line.command)
@@ -93,12 +93,13 @@ export async function runAtomic(nodes: Nodes, lines: readonly Line[]): Promise<A
     const { where, stream, value, key } = line
     let { partition } = line
     if (partition === null) {
-      const count = partitions.countOf(stream) ?? (await partitions.ask(stream, { timeoutMs, signal }))
+      const partitioning = partitions.cached(stream) ?? (await partitions.ask(stream, { timeoutMs, signal }))
+      const count = partitioning.partitions
       if (count > 1 && key === undefined)
         throw new UsageError([
           `${where}: ${stream} has ${count} partitions: name one (${stream}/0) or give a key`,
         ])
-      partition = key === undefined ? 0 : partitions.ofKey(key, count)
+      partition = key === undefined ? 0 : partitions.ofKey(key, partitioning)
     }
     operations.push({ stream, partition, records: [{ value, key }] })
   }

@@ -119,10 +119,13 @@ class Producing {
     const late = delayedSignal(signal, limits.endingMs)
     const client = (await this.nodes.connected()).with({ signal: late })
     const partitions = new Partitions(this.nodes.engine)
-    const count =
-      only === null ? await partitions.ask(this.stream, { timeoutMs: this.nodes.timeoutMs, signal }) : 1
+    const partitioning =
+      only === null
+        ? await partitions.ask(this.stream, { timeoutMs: this.nodes.timeoutMs, signal })
+        : { partitions: 1 }
+    const count = partitioning.partitions
     const placeOf = ({ key }: GivenRecord) =>
-      only ?? (count === 1 ? 0 : key === undefined ? -1 : partitions.ofKey(key, count))
+      only ?? (count === 1 ? 0 : key === undefined ? -1 : partitions.ofKey(key, partitioning))
     // Ctrl-C ends the input. Complete lines that were already read are still sent.
     const stop = () => (source as { destroy?: () => void }).destroy?.()
     signal.addEventListener('abort', stop, { once: true })

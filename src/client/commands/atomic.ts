@@ -1,10 +1,16 @@
 /** `client.atomic`: applies commands and appends on any keys and streams, all or none. */
-import { type AtomicResponse, Read, type Operation as WireOperation } from '../../gen/clusterpb/cluster.ts'
+import { groupByPartition } from '../../api/streams/partitioner.ts'
+import {
+  type Append,
+  type AtomicResponse,
+  Read,
+  type Operation as WireOperation,
+} from '../../gen/clusterpb/cluster.ts'
 import { carriedBy } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Input, toBytes } from '../core/input.ts'
 import { askOnce, type Deadline } from '../core/pending-call.ts'
-import { partitionKey } from '../streams/partitions.ts'
+import { type Partitions, partitionKey } from '../streams/partitions.ts'
 import { bytesOf, type NewRecord, wireRecord } from '../streams/record.ts'
 import { type Decode, readValue, type Value } from './reply.ts'
 
@@ -13,7 +19,7 @@ export type AtomicCommand = readonly [command: string, key: Input, ...args: read
 
 export interface AtomicAppend {
   readonly stream: string
-  /** The default is 0. */
+  /** By default, a record goes to the partition of its key, and one without a key to partition 0. */
   readonly partition?: number
   readonly records: readonly (Input | NewRecord)[]
 }
@@ -31,21 +37,55 @@ const noBytes = Buffer.alloc(0)
 /** Rejects with CallError CONDITION_NOT_MET if a condition, such as NX of SET, is not met. */
 export async function atomic<Data>(
   engine: Engine,
+  partitions: Partitions,
   operations: readonly (AtomicCommand | AtomicAppend)[],
   decode: Decode<Data>,
   deadline: Deadline,
 ): Promise<AtomicResult<Data>> {
-  const { responses, revision } = await sendAtomic(engine, operations, deadline)
-  return { replies: responses.map(each => readValue(each, decode)), revision: Number(revision) }
+  const wire: Placed[] = []
+  const positions: number[] = []
+  for (const [i, given] of operations.entries()) {
+    positions.push(wire.length)
+    const placed = wireOperation(given, i)
+    const { operation } = placed.operation
+    const isByKey =
+      operation?.$case === 'append' &&
+      (given as AtomicAppend).partition === undefined &&
+      operation.value.records.some(({ key }) => key !== undefined)
+    if (isByKey) wire.push(...(await byKey(operation.value, partitions, deadline)))
+    else wire.push(placed)
+  }
+  const { responses, revision } = await send(engine, wire, deadline)
+  return { replies: positions.map(at => readValue(responses[at]!, decode)), revision: Number(revision) }
 }
 
-/** Like `atomic`, but returns the responses undecoded. */
+/** Returns one append per partition, starting with that of the first record. Nodes of earlier releases ignore `by_key`. */
+async function byKey(
+  { stream, records }: Append,
+  partitions: Partitions,
+  deadline: Deadline,
+): Promise<Placed[]> {
+  const partitioning = partitions.cached(stream) ?? (await partitions.ask(stream, deadline))
+  const groups = groupByPartition(records, ({ key }) =>
+    key === undefined ? 0 : partitions.ofKey(key, partitioning),
+  )
+  return [...groups].map(([partition, records]) => wireAppend({ stream, partition, records }))
+}
+
+/** Like `atomic`, but returns the responses undecoded, and each append must name its partition. */
 export function sendAtomic(
   engine: Engine,
-  operations: readonly (AtomicCommand | AtomicAppend)[],
+  operations: readonly (AtomicCommand | Required<AtomicAppend>)[],
+  deadline: Deadline,
+): Promise<AtomicResponse> {
+  return send(engine, operations.map(wireOperation), deadline)
+}
+
+function send(
+  engine: Engine,
+  wire: readonly Placed[],
   { timeoutMs, signal }: Deadline,
 ): Promise<AtomicResponse> {
-  const wire = operations.map(wireOperation)
   if (wire.length === 0) throw new TypeError(`${name}: at least one operation is required`)
   const bytes = wire.reduce((sum, each) => sum + each.bytes, 0)
   // The leader of the lowest shard has the fewest steps to forward.
@@ -72,6 +112,14 @@ interface Placed {
   readonly operation: WireOperation
 }
 
+function wireAppend(append: Append): Placed {
+  return {
+    key: partitionKey(append.stream, append.partition),
+    bytes: append.records.reduce((sum, record) => sum + bytesOf(record), 0),
+    operation: { operation: { $case: 'append', value: append } },
+  }
+}
+
 /** Throws TypeError. */
 function wireOperation(given: AtomicCommand | AtomicAppend, place: number): Placed {
   const where = `${name}: operation ${place + 1}`
@@ -80,11 +128,7 @@ function wireOperation(given: AtomicCommand | AtomicAppend, place: number): Plac
     if (!Number.isSafeInteger(partition) || partition < 0)
       throw new TypeError(`${where}: partition: expected an integer of at least 0, got ${String(partition)}`)
     const records = given.records.map((record, i) => wireRecord(record, {}, `${where}, record ${i + 1}`))
-    return {
-      key: partitionKey(stream, partition),
-      bytes: records.reduce((sum, record) => sum + bytesOf(record), 0),
-      operation: { operation: { $case: 'append', value: { stream, partition, records } } },
-    }
+    return wireAppend({ stream, partition, records })
   }
   const [command, ...rest] = given
   if (typeof command !== 'string') throw new TypeError(`${where} must start with a command name`)

@@ -8,6 +8,7 @@
  * valid at the moment before the first check, and the function saw the state of that moment.
  */
 import { keysAmong, type ResultKind } from '../../api/command-facts.ts'
+import { groupByPartition } from '../../api/streams/partitioner.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { pause } from '../../lib/clock.ts'
 import { aborted, refused } from '../core/call.ts'
@@ -215,17 +216,19 @@ class Attempt<Data> {
   }
 
   /** Chooses partitions as `client.produce` does: by the record's key, and one for all records without a key. */
-  private async partitioned({ stream, partition, records }: BufferedAppend): Promise<AtomicAppend[]> {
+  private async partitioned({
+    stream,
+    partition,
+    records,
+  }: BufferedAppend): Promise<Required<AtomicAppend>[]> {
     if (partition !== undefined) return [{ stream, partition, records }]
     const { partitions, timeoutMs, signal } = this.context
-    const count = partitions.countOf(stream) ?? (await partitions.ask(stream, { timeoutMs, signal }))
-    const withoutKey = Math.floor(Math.random() * count)
-    const chosen = records.map(({ key }) => (key === undefined ? withoutKey : partitions.ofKey(key, count)))
-    return [...new Set(chosen)].map(partition => ({
-      stream,
-      partition,
-      records: records.filter((_, i) => chosen[i] === partition),
-    }))
+    const partitioning = partitions.cached(stream) ?? (await partitions.ask(stream, { timeoutMs, signal }))
+    const withoutKey = Math.floor(Math.random() * partitioning.partitions)
+    const groups = groupByPartition(records, ({ key }) =>
+      key === undefined ? withoutKey : partitions.ofKey(key, partitioning),
+    )
+    return [...groups].map(([partition, records]) => ({ stream, partition, records }))
   }
 
   private async integer(command: string, key: Buffer): Promise<number> {

@@ -204,7 +204,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     if (this.closed !== null || !engine.watching(this)) throw refused(name, 'CLOSED', 'the client is closed')
     signal?.addEventListener('abort', this.onAbort)
     if (group === undefined) {
-      const count = partition === undefined ? await partitions.ask(stream, { timeoutMs, signal }) : null
+      const count =
+        partition === undefined ? (await partitions.ask(stream, { timeoutMs, signal })).partitions : null
       await this.read(count === null ? [partition!] : Array.from({ length: count }, (_, i) => i))
       return
     }

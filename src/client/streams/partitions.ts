@@ -4,6 +4,7 @@
  */
 import xxhash from 'xxhash-wasm'
 import { tagOfSlot } from '../../api/slot.ts'
+import { type Partitioning, partitionOfKey } from '../../api/streams/partitioner.ts'
 import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
@@ -24,8 +25,7 @@ export function nameOf(stream: string): string {
   return stream === '' ? defaultStream : stream
 }
 
-interface Known {
-  readonly count: number
+interface Known extends Partitioning {
   /** The slot of each partition. If the list is empty, the slots follow from the partitions' names. */
   readonly slots: readonly number[]
   readonly atMs: number
@@ -41,17 +41,15 @@ export class Partitions {
     this.engine = engine
   }
 
-  /** Returns null if the count has to be looked up. */
-  countOf(stream: string): number | null {
+  /** Returns null if the stream has to be looked up. */
+  cached(stream: string): Partitioning | null {
     const found = this.known.get(stream)
-    return found !== undefined && performance.now() - found.atMs < ageMsMax ? found.count : null
+    return found !== undefined && performance.now() - found.atMs < ageMsMax ? found : null
   }
 
-  /**
-   * The hash that docs/guides/streams.md specifies, so that all producers agree. It requires an earlier call to `ask`.
-   */
-  ofKey(key: Buffer, count: number): number {
-    return Number(this.hash64!(key.toString('utf8')) % BigInt(count))
+  /** `partitioning` must be a result of `cached` or `ask`, which loads the hash. */
+  ofKey(key: Buffer, partitioning: Partitioning): number {
+    return partitionOfKey(this.hash64!, key, partitioning)
   }
 
   /** Returns a key that is in the same shard as the partition. */
@@ -65,13 +63,14 @@ export class Partitions {
   }
 
   /** Looks up a stream. Rejects with CallError, for example NO_SUCH_STREAM. */
-  async ask(stream: string, deadline: Deadline): Promise<number> {
+  async ask(stream: string, deadline: Deadline): Promise<Partitioning> {
     const found = (await this.listed(stream, deadline)) ?? (await this.described(stream, deadline))
-    const { partitions: count, slots } = found ?? { partitions: 1, slots: [] }
+    const { partitions, slots } = found ?? { partitions: 1, slots: [] }
     this.hash64 ??= (await xxhash()).h64
     if (this.known.size >= knownMax) this.known.delete(this.known.keys().next().value!)
-    this.known.set(stream, { count, slots, atMs: performance.now() })
-    return count
+    const known = { partitions, slots, atMs: performance.now() }
+    this.known.set(stream, known)
+    return known
   }
 
   /** Queries any node's copy of the catalog. Returns null if that node does not know the stream yet. */

@@ -7,6 +7,7 @@
  * A unit is the records of one call for one partition, and is appended atomically. A rejected batch is sent again unit
  * by unit, so that the invalid records of one call do not fail another call.
  */
+import { groupByPartition, type Partitioning } from '../../api/streams/partitioner.ts'
 import {
   LogClient,
   type ProduceRequest,
@@ -109,9 +110,9 @@ class StreamProducer {
 
   add(call: ProduceCall): void {
     const { partition } = call.options
-    const count = partition === null ? this.partitions.countOf(this.name) : 0
-    if (this.waiting.length === 0 && count !== null) {
-      this.place(call, count)
+    const partitioning = partition === null ? this.partitions.cached(this.name) : null
+    if (this.waiting.length === 0 && (partition !== null || partitioning !== null)) {
+      this.place(call, partitioning)
       return
     }
     this.waiting.push(call)
@@ -122,39 +123,36 @@ class StreamProducer {
     // The lookup uses the first call's timeout. Calls that arrive during it cause another lookup.
     const [{ options }] = this.waiting as [ProduceCall]
     const asked = this.waiting.length
-    let count: number | null = null
+    let partitioning: Partitioning | null = null
     let failure: unknown = null
     try {
-      count = await this.partitions.ask(this.name, options)
+      partitioning = await this.partitions.ask(this.name, options)
     } catch (error) {
       failure = error
     }
     const calls = this.waiting
     this.waiting = []
     for (const [i, call] of calls.entries()) {
-      if (count !== null || call.options.partition !== null) this.place(call, count ?? 0)
+      if (partitioning !== null || call.options.partition !== null) this.place(call, partitioning)
       else if (i < asked || (failure as CallError).code === 'NO_SUCH_STREAM') call.fail(failure as CallError)
       else this.add(call)
     }
     this.forgetIdle()
   }
 
-  private place(call: ProduceCall, count: number): void {
+  /** `partitioning` may be null if the call names its partition. */
+  private place(call: ProduceCall, partitioning: Partitioning | null): void {
     if (call.isSettled) return
     const { records, partition } = call.options
-    if (partition !== null || count === 1) {
+    if (partition !== null || partitioning === null || partitioning.partitions === 1) {
       this.line(partition ?? 0).add(call.unit(records.map((_, i) => i)))
       return
     }
-    const byPartition = new Map<number, number[]>()
-    let keyless: number | null = null
-    for (const [i, { key }] of records.entries()) {
-      if (key === undefined) keyless ??= this.nextTurn(count)
-      const place = key === undefined ? keyless! : this.partitions.ofKey(key, count)
-      const indexes = byPartition.get(place)
-      if (indexes === undefined) byPartition.set(place, [i])
-      else indexes.push(i)
-    }
+    const keyless = records.some(({ key }) => key === undefined) ? this.nextTurn(partitioning.partitions) : 0
+    const byPartition = groupByPartition(records.keys(), i => {
+      const { key } = records[i]!
+      return key === undefined ? keyless : this.partitions.ofKey(key, partitioning)
+    })
     const units = [...byPartition].map(([place, indexes]) => [place, call.unit(indexes)] as const)
     for (const [place, unit] of units) this.line(place).add(unit)
   }

@@ -102,8 +102,14 @@ export interface Operation {
 
 export interface Append {
   stream: string;
+  /** The partition of all records or, with `by_key`, of those without a key. */
   partition: number;
   records: Record[];
+  /**
+   * Sends each record that has a key to the partition of that key, as Produce does. The response is the offset of the
+   * first record. Without this flag, an unset `partition` cannot be told from partition 0.
+   */
+  byKey?: boolean | undefined;
 }
 
 export interface AtomicResponse {
@@ -811,7 +817,7 @@ export const Operation: MessageFns<Operation> = {
 };
 
 function createBaseAppend(): Append {
-  return { stream: "", partition: 0, records: [] };
+  return { stream: "", partition: 0, records: [], byKey: undefined };
 }
 
 export const Append: MessageFns<Append> = {
@@ -824,6 +830,9 @@ export const Append: MessageFns<Append> = {
     }
     for (const v of message.records) {
       Record.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message.byKey !== undefined) {
+      writer.uint32(32).bool(message.byKey);
     }
     return writer;
   },
@@ -865,6 +874,14 @@ export const Append: MessageFns<Append> = {
             message.records.push(Record.decode(reader, reader.uint32()));
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.byKey = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -885,6 +902,7 @@ export const Append: MessageFns<Append> = {
     message.stream = object.stream ?? "";
     message.partition = object.partition ?? 0;
     message.records = object.records?.map((e) => Record.fromPartial(e)) || [];
+    message.byKey = object.byKey ?? undefined;
     return message;
   },
 };

@@ -1,7 +1,8 @@
+import { partitionOfKey } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { encodeRecords, sumAt } from '../../keyspace/streams/record.ts'
-import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
 import { type Packed, PackedWalk, unpack } from '../../lib/packed.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import type { Hash64 } from '../../ring/ring.ts'
@@ -82,11 +83,6 @@ function tooLarge(what: string, bytes: number, max: number): never {
   throw new RoundhouseError('TOO_LARGE', { what, bytes, max })
 }
 
-/** xxHash64 of the key's text, seed 0, modulo the number of partitions. */
-export function partitionOfKey(hash64: Hash64, key: Bytes, partitions: number): number {
-  return Number(hash64(toUtf8(key)) % BigInt(partitions))
-}
-
 /**
  * Returns null if no record has a key. Throws INVALID_ARGUMENT if the keys belong to several partitions, because a batch is
  * one entry.
@@ -94,16 +90,15 @@ export function partitionOfKey(hash64: Hash64, key: Bytes, partitions: number): 
 export function partitionOfKeys(
   hash64: Hash64,
   records: readonly ProducedRecord[],
-  partitions: number,
-  stream: string,
+  stream: StreamRecord,
 ): number | null {
   let found: number | null = null
   for (const { key } of records) {
     if (key === null) continue
-    const partition = partitionOfKey(hash64, key, partitions)
+    const partition = partitionOfKey(hash64, key, stream)
     if (found !== null && found !== partition)
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `batch with keys in partitions ${found} and ${partition} of ${stream}`,
+        what: `batch with keys in partitions ${found} and ${partition} of ${stream.name}`,
         accepted: 'records of one partition, or an explicit partition number',
       })
     found = partition

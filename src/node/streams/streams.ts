@@ -323,7 +323,7 @@ export class Streams implements StreamService {
     const found = this.names.find(batch.stream)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, batch.records)
-    const place = this.placeOf(stream, batch.partition ?? this.partitionOf(batch, stream.partitions))
+    const place = this.placeOf(stream, batch.partition ?? this.partitionOf(batch, stream))
     let offset: number
     try {
       if (session === null) {
@@ -389,9 +389,10 @@ export class Streams implements StreamService {
     return { command: 'STREAM.APPEND', args: [...argsOf(await this.find(name, partition)), ...encoded] }
   }
 
-  private partitionOf({ stream, records, session }: Batch, partitions: number): number {
+  private partitionOf({ records, session }: Batch, stream: StreamRecord): number {
+    const { partitions } = stream
     if (partitions === 1) return 0
-    const found = partitionOfKeys(this.options.hash64, records, partitions, named(stream))
+    const found = partitionOfKeys(this.options.hash64, records, stream)
     if (found !== null) return found
     if (session === null) return this.turn++ % partitions
     const id = Buffer.from(session.id.buffer, session.id.byteOffset, session.id.length).toString('hex')

@@ -1,3 +1,4 @@
+import { groupByPartition } from '../../api/streams/partitioner.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
@@ -9,6 +10,7 @@ import { limits } from '../../keyspace/limits.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import type { CallResult, Service, Session } from '../../node/ports.ts'
 import { readRequest, readSession, writeResponse } from '../../peer/call-codec.ts'
+import { partitionerOf } from '../shared/partitioner.ts'
 
 /**
  * A clusterpb.ClusterNode/Atomic request, with its commands and appends converted to the arguments of one ATOMIC call.
@@ -18,6 +20,8 @@ export interface RequestedAtomic {
   readonly args: readonly Uint8Array[]
   readonly database: number
   readonly session: Session | null
+  /** For each requested operation, the index of its reply. An append to several partitions has several. */
+  readonly positions: readonly number[]
 }
 
 /** Throws INVALID_ARGUMENT, NO_SUCH_STREAM, NO_SUCH_PARTITION, or the error of a command's own check. */
@@ -34,7 +38,9 @@ export async function readAtomic(
     })
   const { database = 0 } = request
   const operations: Operation[] = []
+  const positions: number[] = []
   for (const { operation } of request.operations) {
+    positions.push(operations.length)
     if (operation?.$case === 'command') {
       const {
         command,
@@ -57,7 +63,7 @@ export async function readAtomic(
           accepted: 'no options on an operation; set the session and the database on the atomic request',
         })
       operations.push({ command, args })
-    } else if (operation?.$case === 'append') operations.push(await appendOf(operation.value, service))
+    } else if (operation?.$case === 'append') operations.push(...(await appendOf(operation.value, service)))
     else
       throw new RoundhouseError('INVALID_ARGUMENT', { what: 'operation', accepted: 'a command or an append' })
   }
@@ -68,19 +74,34 @@ export async function readAtomic(
       what: `${command} in an atomic entry`,
       accepted: 'commands on keys',
     })
-  return { command: 'ATOMIC', args: atomicArgs(key, operations), database, session: readSession(request) }
+  return {
+    command: 'ATOMIC',
+    args: atomicArgs(key, operations),
+    database,
+    session: readSession(request),
+    positions,
+  }
 }
 
-function appendOf({ stream, partition, records }: WireAppend, service: Service): Promise<Operation> {
-  const produced = records.map(({ value, key, headers, type, crc }) => ({
+/** Returns one operation per partition, starting with that of the first record. */
+async function appendOf(append: WireAppend, { streams }: Service): Promise<Operation[]> {
+  const { partition, byKey } = append
+  const stream = append.stream === '' ? 'default' : append.stream
+  const records = append.records.map(({ value, key, headers, type, crc }) => ({
     ...{ value, key: key ?? null, headers, type },
     ...(crc === undefined ? {} : { crc }),
   }))
-  return service.streams.operationOf(stream === '' ? 'default' : stream, partition, produced)
+  if (byKey !== true || records.length === 0) return [await streams.operationOf(stream, partition, records)]
+  const { ofKey } = await partitionerOf(streams, stream)
+  const groups = groupByPartition(records, ({ key }) => (key === null ? partition : ofKey(key)))
+  return Promise.all([...groups].map(([each, group]) => streams.operationOf(stream, each, group)))
 }
 
-export function writeAtomic(result: CallResult): Buffer {
+export function writeAtomic(result: CallResult, { positions }: RequestedAtomic): Buffer {
   const { reply, revision, lagMs } = result
-  const responses = repliesOf(reply).map(each => writeResponse({ reply: each, revision, lagMs }, 0n))
+  const replies = repliesOf(reply)
+  const responses = positions
+    .flatMap(at => replies[at] ?? [])
+    .map(each => writeResponse({ reply: each, revision, lagMs }, 0n))
   return encodeMessage(AtomicResponse, { responses, revision: BigInt(revision) })
 }

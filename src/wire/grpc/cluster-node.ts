@@ -174,7 +174,8 @@ export class ClusterNodeHandlers {
   ): Promise<Buffer> {
     const { service } = principal
     const timeoutMs = Math.min(this.timeoutMs(deadlineMs), message.timeoutMs || Number.POSITIVE_INFINITY)
-    const { command, args, database, session } = await readAtomic(message, service, this.options.isKeyed)
+    const requested = await readAtomic(message, service, this.options.isKeyed)
+    const { command, args, database, session } = requested
     const call: Call = {
       command,
       args,
@@ -186,7 +187,7 @@ export class ClusterNodeHandlers {
       shard: null,
       timeoutMs,
     }
-    return writeAtomic(await service.execute(call))
+    return writeAtomic(await service.execute(call), requested)
   }
 
   private streamCommand(stream: CommandStream): void {

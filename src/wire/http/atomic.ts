@@ -1,6 +1,5 @@
 /** `POST /atomic` applies commands and stream appends together or not at all. The response matches `run --atomic -o json`. */
 
-import xxhash from 'xxhash-wasm'
 import { NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
 import { replyJson } from '../../api/json/reply.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
@@ -12,8 +11,8 @@ import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { toUtf8 } from '../../lib/bytes.ts'
 import type { StreamService } from '../../node/ports.ts'
-import { partitionOfKey } from '../../node/streams/batch.ts'
 import { encodeResponse } from '../../peer/call-codec.ts'
+import { partitionerOf } from '../shared/partitioner.ts'
 import { commandBodyBytesMax, wordsOf } from './command.ts'
 import { json } from './exchange.ts'
 import { databaseOf, databaseQuery } from './query.ts'
@@ -94,13 +93,11 @@ async function partitionOf(
   key: Uint8Array | null,
   where: string,
 ): Promise<number> {
-  // If this node does not know the stream yet, `find` queries the meta shard.
-  await streams.find(stream, 0)
-  const count = streams.list().find(({ name }) => name === stream)?.partitions ?? 1
+  const { partitions: count, ofKey } = await partitionerOf(streams, stream)
   if (count === 1) return 0
   if (key === null)
     throw invalid(where, `a "key" or a "partition", because the stream has ${count} partitions`)
-  return partitionOfKey((await xxhash()).h64, key, count)
+  return ofKey(key)
 }
 
 function invalid(what: string, accepted: string): RoundhouseError {

@@ -3,13 +3,14 @@
  * sent once all records are durable. Each partition gets its own entry; if one fails, the response lists those that
  * succeeded.
  */
-import xxhash from 'xxhash-wasm'
 import { type GivenRecord, NoRecord, recordForm, recordOfJson } from '../../api/json/record.ts'
+import { groupByPartition } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { isBlank } from '../../lib/saved-text.ts'
 import type { Produced, StreamService } from '../../node/ports.ts'
-import { packBatch, partitionOfKey, produceLimits } from '../../node/streams/batch.ts'
+import { packBatch, produceLimits } from '../../node/streams/batch.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
+import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
 import { failure } from './failure.ts'
 import { integerOf } from './query.ts'
@@ -135,17 +136,7 @@ async function grouped(
   records: readonly GivenRecord[],
 ): Promise<Groups> {
   if (records.every(({ key }) => key === undefined)) return new Map([[null, records]])
-  // If this node does not know the stream yet, `find` queries the meta shard.
-  await streams.find(stream, 0)
-  const count = streams.list().find(({ name }) => name === stream)?.partitions ?? 1
-  if (count === 1) return new Map([[0, records]])
-  const { h64 } = await xxhash()
-  const groups = new Map<number | null, GivenRecord[]>()
-  for (const record of records) {
-    const to = record.key === undefined ? null : partitionOfKey(h64, record.key, count)
-    const group = groups.get(to)
-    if (group === undefined) groups.set(to, [record])
-    else group.push(record)
-  }
-  return groups
+  const { partitions, ofKey } = await partitionerOf(streams, stream)
+  if (partitions === 1) return new Map([[0, records]])
+  return groupByPartition(records, ({ key }) => (key === undefined ? null : ofKey(key)))
 }

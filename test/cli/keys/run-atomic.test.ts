@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import xxhash from 'xxhash-wasm'
+import { partitionOfKey } from '../../../src/api/streams/partitioner.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { UsageError } from '../../../src/cli/core/shell.ts'
 import { runSubcommand } from '../../../src/cli/keys/run.ts'
@@ -12,7 +13,6 @@ import { atomicReply, operationsOf } from '../../../src/commands/server/atomic.t
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { Call } from '../../../src/node/ports.ts'
-import { partitionOfKey } from '../../../src/node/streams/batch.ts'
 import { type Harness, startServer } from '../../wire/grpc/harness.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
@@ -62,7 +62,7 @@ describe('run --atomic', () => {
       ...lines,
     )
     assert.equal(code, 0)
-    const expected = keys.map(key => partitionOfKey(text => h64(text), fromUtf8(key), 8))
+    const expected = keys.map(key => partitionOfKey(text => h64(text), fromUtf8(key), { partitions: 8 }))
     assert.ok(new Set(expected).size > 2)
     assert.deepEqual(places(h.service.calls[0]!), [
       ['many{u}/5', '2', '5'],

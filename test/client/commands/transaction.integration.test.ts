@@ -197,3 +197,31 @@ describe('client.transaction', () => {
     assert.equal(runs, 1)
   })
 })
+
+describe('client.atomic', () => {
+  it('sends a record to the partition of its key, unless the append names one', async () => {
+    const stream = 'keyed'
+    await client.streams.create(stream, { partitions: 8 })
+    const keys = ['k1', 'k2', 'k3', 'k4', 'k5']
+    const records = (value: string) => keys.map(key => ({ key, value }))
+    const produced = await client.produce(stream, records('produced'))
+    const partitions = produced.map(({ partition }) => partition)
+    assert.ok(new Set(partitions).size > 1)
+    const { replies } = await client.atomic([
+      { stream, records: [...records('by key'), 'no key'] },
+      ['INCRBY', 'keyed', 42],
+      { stream, partition: 0, records: records('named') },
+    ])
+    assert.deepEqual(replies.slice(0, 2), [partitions.filter(each => each === partitions[0]).length, 42])
+    assert.equal(replies.length, 3)
+    const found: Record<string, number[]> = { produced: [], 'by key': [], 'no key': [], named: [] }
+    for await (const { key, value, partition } of client.consume(stream))
+      found[value]![Math.max(0, keys.indexOf(String(key)))] = partition
+    assert.deepEqual(found, {
+      produced: partitions,
+      'by key': partitions,
+      'no key': [0],
+      named: [0, 0, 0, 0, 0],
+    })
+  })
+})

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { credentials, type ServiceError, status } from '@grpc/grpc-js'
+import { connect } from '../../../src/client/entry.ts'
 import {
+  Append,
   AtomicRequest,
   type AtomicResponse,
   ClusterNodeClient,
@@ -102,6 +104,37 @@ describe('Atomic on a node', () => {
     assert.deepEqual(again.responses, first.responses)
     assert.equal((await consume('', 2n)).record?.value.toString(), 'b')
     await assert.rejects(consume('', 3n), { code: status.OUT_OF_RANGE })
+  })
+
+  it('sends records to the partitions of their keys with by_key, and responds once per append', async () => {
+    const client = await connect(cluster.addresses)
+    try {
+      await client.streams.create('keyed', { partitions: 8 })
+      const keys = ['k1', 'k2', 'k3', 'k4', 'k5']
+      const produced = await client.produce(
+        'keyed',
+        keys.map(key => ({ key, value: 'produced' })),
+      )
+      const records = keys.map(key => ({ key: bytes(key), value: bytes('atomic') }))
+      const value = Append.fromPartial({ stream: 'keyed', byKey: true, records })
+      const { responses } = await run([
+        { operation: { $case: 'append', value } },
+        command('INCRBY', 'keyed', '42'),
+      ])
+      assert.deepEqual(
+        responses.slice(1).map(({ response }) => response),
+        [{ $case: 'count', value: 42n }],
+      )
+      const found = []
+      for await (const { key, value, partition } of client.consume('keyed'))
+        if (value === 'atomic') found.push([key, partition])
+      assert.deepEqual(
+        found.sort(),
+        keys.map((key, i) => [key, produced[i]!.partition]),
+      )
+    } finally {
+      await client.close()
+    }
   })
 
   it('applies nothing when a guard is not met', async () => {

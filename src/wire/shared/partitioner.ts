@@ -1,0 +1,21 @@
+import xxhash from 'xxhash-wasm'
+import { partitionOfKey } from '../../api/streams/partitioner.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { StreamService } from '../../node/ports.ts'
+
+export interface Partitioner {
+  readonly partitions: number
+  readonly ofKey: (key: Bytes) => number
+}
+
+let hasher: ReturnType<typeof xxhash> | null = null
+
+/** Throws NO_SUCH_STREAM. */
+export async function partitionerOf(streams: StreamService, name: string): Promise<Partitioner> {
+  // If this node does not know the stream yet, `find` queries the meta shard.
+  await streams.find(name, 0)
+  const stream = streams.list().find(each => each.name === name) ?? { partitions: 1 }
+  hasher ??= xxhash()
+  const { h64 } = await hasher
+  return { partitions: stream.partitions, ofKey: key => partitionOfKey(h64, key, stream) }
+}
