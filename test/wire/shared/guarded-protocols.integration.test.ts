@@ -230,7 +230,7 @@ describe('access rules', () => {
       }
       service.calls.length = 0
       await assert.rejects(streamAtomic('wrong', [get]), { code: status.UNAUTHENTICATED })
-      assert.deepEqual(await streamAtomic(null, [set('a1')]), ['UNAUTHENTICATED'])
+      assert.deepEqual(await streamAtomic(null, [set('a1')]), ['DENIED'])
       assert.deepEqual(service.calls, [])
     } finally {
       service.onExecute = onExecute
