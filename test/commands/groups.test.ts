@@ -274,6 +274,31 @@ describe('a commit', () => {
   })
 })
 
+describe('a start', () => {
+  const start = (shard: Fixture, ...args: number[]) =>
+    shard.call('GROUP.START', 'billing', ...args.map(String))
+
+  it('creates the group, and changes neither an earlier start nor a commit', () => {
+    const shard = new Fixture()
+    start(shard, orders, 0, 5)
+    shard.commit('a', shard.join('a').generation, 1, 3)
+    start(shard, orders, 0, 9, orders, 1, 9, orders, 2, 9)
+    assert.deepEqual(shard.offsets, [
+      ['7 0', '5'],
+      ['7 1', '3'],
+      ['7 2', '9'],
+    ])
+  })
+
+  it('gives way to the first commit of an owner that began earlier', () => {
+    const shard = new Fixture()
+    shard.join('a')
+    start(shard, orders, 0, 9)
+    for (const offset of [4, 2]) shard.commit('a', 1, 0, offset)
+    assert.deepEqual(shard.offsets, [['7 0', '4']])
+  })
+})
+
 describe('a reset', () => {
   it('sets offsets to any value, or clears them', () => {
     const shard = new Fixture()

@@ -1065,7 +1065,7 @@ export const mutations: readonly Mutation[] = [
     name: 'offset-goes-back',
     why: 'A late commit replaces a later one: records are consumed again.',
     file: 'src/keyspace/groups/groups.ts',
-    find: 'if (committed === undefined || committed.offset < offset)',
+    find: 'if (committed === undefined || committed.offset < offset || isStart(committed))',
     replace: 'if (committed === undefined || committed.offset !== offset)',
   },
   {

@@ -28,11 +28,17 @@ interface Held {
   readonly partitions: readonly number[]
 }
 
-/** The fields of a GROUP.DESCRIBE member that the client uses. */
+/** The fields of GROUP.DESCRIBE that the client uses. */
+interface DescribedGroup {
+  readonly members: readonly DescribedMember[]
+  readonly offsets: readonly { readonly stream: number; readonly committedMs: number }[]
+}
+
 interface DescribedMember {
   readonly member: string
   readonly joinedMs: number
   readonly lastHeartbeatMs: number
+  readonly reads: readonly { readonly stream: number }[]
   readonly assigned: readonly Held[]
   readonly revoked: readonly Held[]
   readonly awaited: readonly Held[]
@@ -69,8 +75,32 @@ export class GroupMember {
 
   async commit(offsets: Offsets): Promise<void> {
     if (offsets.size === 0 || this.generation === 0) return
-    const all = [...offsets].flatMap(([partition, next]) => [this.options.streamId, partition, next])
-    await this.send('COMMIT', this.id, this.generation, ...all)
+    await this.send('COMMIT', this.id, this.generation, ...this.triples(offsets))
+  }
+
+  /** Records a start for the partitions that have no offset. Returns false if the cluster is below feature level 5. */
+  async start(offsets: Offsets): Promise<boolean> {
+    try {
+      await this.send('START', ...this.triples(offsets))
+      return true
+    } catch (error) {
+      if (hasCode(error, 'LEVEL_TOO_LOW', 'UNKNOWN_COMMAND')) return false
+      throw error
+    }
+  }
+
+  /** Returns the time of the group's oldest membership or offset in the stream, or null if it is unknown. */
+  async activeSinceMs(): Promise<number | null> {
+    const { streamId } = this.options
+    const group = await this.describe().catch(error => {
+      if (hasCode(error, 'NO_SUCH_GROUP', 'DENIED')) return null
+      throw error
+    })
+    if (group === null) return null
+    const members = group.members.filter(({ reads }) => reads.some(({ stream }) => stream === streamId))
+    const offsets = group.offsets.filter(({ stream }) => stream === streamId)
+    const times = [...members.map(each => each.joinedMs), ...offsets.map(each => each.committedMs)]
+    return times.length === 0 ? null : Math.min(...times)
   }
 
   async committed(): Promise<Offsets> {
@@ -88,15 +118,22 @@ export class GroupMember {
    * partitions until it is removed, so each other owner must have sent a heartbeat since this member joined.
    */
   async isRestRead(isRead: (partition: number) => boolean): Promise<boolean> {
-    const { response } = await this.send('DESCRIBE')
-    if (response?.$case !== 'value') return false
-    const { members } = JSON.parse(response.value.toString()) as { members: readonly DescribedMember[] }
+    const members = (await this.describe())?.members ?? []
     const self = members.find(({ member }) => member === this.id)
     const isComing = self?.assigned.some(({ partitions }) => !partitions.every(isRead))
     if (self === undefined || self.awaited.length > 0 || isComing) return false
     const holds = ({ assigned, revoked }: DescribedMember) =>
       [...assigned, ...revoked].some(({ stream }) => stream === this.options.streamId)
     return members.every(each => each === self || !holds(each) || each.lastHeartbeatMs > self.joinedMs)
+  }
+
+  private async describe(): Promise<DescribedGroup | null> {
+    const { response } = await this.send('DESCRIBE')
+    return response?.$case === 'value' ? JSON.parse(response.value.toString()) : null
+  }
+
+  private triples(offsets: Offsets): number[] {
+    return [...offsets].flatMap(([partition, next]) => [this.options.streamId, partition, next])
   }
 
   /** Every group command is safe to retry. Rejects with CallError. */
@@ -116,7 +153,10 @@ export class GroupMember {
 
 /** Whether the error means that the group has removed this member. */
 export function isOut(error: unknown): boolean {
-  const codes = ['NO_SUCH_MEMBER', 'NO_SUCH_GROUP', 'STALE_GENERATION']
+  return hasCode(error, 'NO_SUCH_MEMBER', 'NO_SUCH_GROUP', 'STALE_GENERATION')
+}
+
+function hasCode(error: unknown, ...codes: readonly string[]): boolean {
   return error instanceof CallError && codes.includes(error.code)
 }
 

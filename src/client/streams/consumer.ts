@@ -16,6 +16,7 @@ import { any, flag, integer, oneOf, optionsOf, text } from '../core/options.ts'
 import type { Deadline } from '../core/pending-call.ts'
 import { type Committable, offsetsToCommit } from '../groups/commit.ts'
 import { GroupMember, isOut, type Membership, type Offsets } from '../groups/member.ts'
+import { GroupStart } from '../groups/start.ts'
 import { PartitionReader, type Start } from './partition-reader.ts'
 import type { Partitions } from './partitions.ts'
 import { readRecord, type StreamRecord } from './record.ts'
@@ -27,7 +28,8 @@ export type Positions = Readonly<Record<number, number>>
 export interface ConsumeOptions {
   /**
    * Where to start: the first retained record (the default), after the last record, an offset, a time, or the positions of an
-   * earlier consumer (other partitions start at their first record). In a group it applies to partitions without a commit.
+   * earlier consumer (other partitions start at their first record). In a group it applies to partitions without an offset,
+   * and the first member decides for all.
    */
   readonly from?: 'earliest' | 'latest' | number | Date | Positions | undefined
   /** Keep waiting for new records. By default the consumer stops at the end of each partition. */
@@ -85,6 +87,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   // --- Group state ---
   private member: GroupMember | null = null
+  private groupStart: GroupStart | null = null
   /** The latest assignment, to be applied between two records. `out`: the group has removed this member. */
   private pending: Membership | 'out' | null = null
   private last: Promise<unknown> = Promise.resolve()
@@ -101,8 +104,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * Resolves when the start positions are known. With `from: 'latest'`, every record acknowledged after that is delivered.
-   * Iterating waits for this too.
+   * Resolves when the start positions are known. With `from: 'latest'`, every record acknowledged after that is delivered,
+   * in a group to one of its members. Iterating waits for this too.
    */
   ready(): Promise<void> {
     this.began ??= this.begin()
@@ -214,6 +217,19 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     const member = new GroupMember(engine, {
       ...{ group, assign, streamId: id, partitions: parts.length, timeoutMs, signal },
     })
+    const { from } = this.asked
+    this.groupStart = new GroupStart({
+      engine,
+      member,
+      stream,
+      streamId: id,
+      partitionCount: parts.length,
+      timeoutMs,
+      signal,
+      startOf: each => (from === 'latest' ? { kind: 'latest' } : startOf(from, each)),
+      describe: required => this.rangesOf(required),
+    })
+    await this.groupStart.record()
     const { assigned } = await member.join()
     if (this.closed !== null) {
       await member.leave()
@@ -227,7 +243,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   // --- Partitions -----------------------------------------------------------------------------------------------------
 
   private async read(partitions: readonly number[]): Promise<void> {
-    const committed: Offsets = (await this.member?.committed()) ?? new Map()
+    const committed: Offsets = (await this.groupStart?.offsets(partitions)) ?? new Map()
     const fresh = partitions.filter(partition => !committed.has(partition))
     const starts = fresh.length > 0 ? await this.startsOf(fresh) : new Map<number, Start>()
     for (const partition of partitions) {
@@ -299,18 +315,25 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   /** Fixes the current ends, so that a call that is interrupted before its first record does not resume at a later end. */
   private async endsOf(all: readonly number[]): Promise<Map<number, Start>> {
+    const parts = await this.rangesOf(all)
+    return new Map(all.map(each => [each, { kind: 'offset', offset: parts[each]!.end! }]))
+  }
+
+  /** Describes the partitions, and waits until the range of each required one is known. */
+  private async rangesOf(required: readonly number[]): Promise<readonly PartitionInfo[]> {
     const { stream, streams, timeoutMs } = this.options
     const deadlineMs = performance.now() + timeoutMs
-    const starts = new Map<number, Start>()
+    let known: readonly PartitionInfo[] = []
     for (;;) {
       const { id, parts } = await streams.describe(stream)
       // Offsets of a deleted stream mean nothing in the stream that replaced it.
-      if (id !== this.streamId) starts.clear()
+      if (id !== this.streamId) known = []
+      if (id !== this.streamId && this.groupStart !== null)
+        throw refused(name, 'STREAM_REMADE', `${stream} was deleted and created again; create a new consumer`)
       this.streamId = id
-      for (const { partition, end } of parts)
-        if (end !== null && !starts.has(partition)) starts.set(partition, { kind: 'offset', offset: end })
-      const missing = all.find(each => !starts.has(each))
-      if (missing === undefined) return starts
+      known = parts.map((part, i) => (known[i]?.error === null ? known[i] : part))
+      const missing = required.find(each => known[each]?.error !== null)
+      if (missing === undefined) return known
       const found = parts.find(({ partition }) => partition === missing)
       const count = `${stream} has ${parts.length} partitions, there is no ${missing}`
       if (found === undefined) throw refused(name, 'NO_SUCH_PARTITION', count)

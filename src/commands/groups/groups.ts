@@ -79,6 +79,22 @@ const groupCommit = write({
   },
 })
 
+const groupStart = write({
+  name: 'GROUP.START',
+  summary: 'Records where a consumer group starts in partitions that have no offset yet',
+  usage: 'group stream partition offset [stream partition offset …]',
+  since: 5,
+  rights: args => groupStreams(args, 1, 3),
+  check([group, ...offsets]) {
+    checkGroup(groupStart, group!)
+    parseOffsets(groupStart, offsets, parseOffset)
+  },
+  run(keyspace, [group, ...offsets]) {
+    keyspace.groups.start(group!, parseOffsets(groupStart, offsets, parseOffset))
+    return done
+  },
+})
+
 const groupOffsets = read({
   name: 'GROUP.OFFSETS',
   summary: 'Returns the committed offsets of a consumer group by stream and partition',
@@ -176,6 +192,7 @@ export const groupCommands = [
   groupJoin,
   groupHeartbeat,
   groupLeave,
+  groupStart,
   groupCommit,
   groupOffsets,
   groupDescribe,

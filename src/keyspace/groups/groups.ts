@@ -10,12 +10,14 @@ import {
   type GroupRow,
   type Holding,
   inOrder,
+  isStart,
   type MemberRow,
   type Members,
   type OffsetRow,
   type Partition,
   partitionKey,
   type Subscription,
+  startGeneration,
   throwFull,
 } from './rows.ts'
 import { GroupStore } from './store.ts'
@@ -43,7 +45,7 @@ import { GroupStore } from './store.ts'
  * Invariants:
  * - A partition has at most one owner per generation (the ranges above do not overlap), and a commit is accepted only
  *   with a generation in the owner's range.
- * - A committed offset decreases only through RESET.
+ * - A committed offset decreases only through RESET. A start (`start`) is not a commit: the first commit replaces it.
  * - A group name never reuses a generation, even after deletion, because the shard remembers the highest one.
  */
 export interface Joining {
@@ -194,10 +196,23 @@ export class Groups {
     const before = row.offsets
     for (const { stream, partition, offset } of offsets) {
       const committed = this.store.offsetOf(row, { stream, partition })
-      if (committed === undefined || committed.offset < offset)
+      // The owner may have begun before another member recorded a later start.
+      if (committed === undefined || committed.offset < offset || isStart(committed))
         this.store.putOffset(row, { stream, partition, offset })
     }
     if (row.offsets !== before) this.store.save(toLatin1(group), row)
+  }
+
+  /**
+   * Records where the group starts in the partitions that have no offset, creating the group if necessary. It needs no
+   * membership, because it never changes an offset that a member may have read. Throws GROUP_FULL.
+   */
+  start(group: Bytes, offsets: readonly (Partition & { readonly offset: number })[]): void {
+    const name = toLatin1(group)
+    const row = this.store.load(name) ?? this.store.create(name, 'sticky')
+    for (const each of offsets)
+      if (this.store.offsetOf(row, each) === undefined) this.store.putOffset(row, each, startGeneration)
+    this.store.save(name, row)
   }
 
   /**

@@ -91,9 +91,16 @@ export interface Beat {
 
 export interface OffsetRow {
   readonly offset: number
-  /** The group's generation at the time of the commit. */
+  /** The group's generation at the time of the commit, or `startGeneration`. */
   readonly generation: number
   readonly committedMs: number
+}
+
+/** Marks an offset that GROUP.START has recorded. Commits have a generation of at least 1. */
+export const startGeneration = 0
+
+export function isStart({ generation }: OffsetRow): boolean {
+  return generation === startGeneration
 }
 
 export function partitionKey({ stream, partition }: Partition): string {

@@ -156,12 +156,16 @@ export class GroupStore {
     return bytes && decodeOffset(bytes)
   }
 
-  putOffset(row: GroupRow, { offset, ...partition }: Partition & { readonly offset: number }): void {
+  putOffset(
+    row: GroupRow,
+    { offset, ...partition }: Partition & { readonly offset: number },
+    generation = row.generation,
+  ): void {
     if (this.offsetOf(row, partition) === undefined && ++row.offsets > limits.groupOffsetsMax)
       throwFull('offsets of this group', limits.groupOffsetsMax)
     this.keys.rows.put(
       groupKeys.offsets(row.life) + partitionKey(partition),
-      encodeOffset({ offset, generation: row.generation, committedMs: this.nowMs }),
+      encodeOffset({ offset, generation, committedMs: this.nowMs }),
     )
   }
 
