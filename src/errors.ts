@@ -407,6 +407,9 @@ export class RoundhouseError<Code extends ErrorCode = ErrorCode> extends Error {
   }
 }
 
+/** The error of a limit whose code does not identify it as one. */
+export class LimitError<Code extends ErrorCode> extends RoundhouseError<Code> {}
+
 /** Narrows `error` to a RoundhouseError, optionally with a specific code. */
 export function isError<Code extends ErrorCode>(error: unknown, code?: Code): error is RoundhouseError<Code> {
   return error instanceof RoundhouseError && (code === undefined || error.code === code)

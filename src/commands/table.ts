@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../errors.ts'
+import { LimitError, RoundhouseError } from '../errors.ts'
 import { largeLimits, limits } from '../keyspace/limits.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { nearest } from '../lib/nearest.ts'
@@ -87,7 +87,7 @@ export function parseSpanningCall(
       usage: `${command.name} ${usage}`.trim(),
     })
   if (args.length > limits.argumentsMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
+    throw new LimitError('INVALID_ARGUMENT', {
       what: `number of arguments ${args.length}`,
       accepted: `at most ${limits.argumentsMax}`,
     })

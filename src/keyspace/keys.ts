@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../errors.ts'
+import { LimitError, RoundhouseError } from '../errors.ts'
 import { Arena } from '../lib/arena.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
@@ -321,7 +321,7 @@ export class Keys {
   /** Throws INVALID_ARGUMENT if this is more than one command may move. */
   checkCopySize(elements: number, bytes: number): void {
     if (elements > this.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
+      throw new LimitError('INVALID_ARGUMENT', {
         what: 'copy of a large key',
         accepted: `at most ${this.limits.rowsVisitedMax} elements and ${limits.movedBytesMax} bytes`,
       })

@@ -22,6 +22,7 @@ import type { Command, CommandTable, Reply } from '../command.ts'
 import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { refusedReply } from '../server/exec.ts'
+import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../shared/answer.ts'
@@ -311,7 +312,7 @@ export class StateMachine {
 
   /**
    * Runs an independent operation. If it is rejected, only its own writes are rolled back and the error becomes its
-   * reply. The rejection of a guard is rethrown.
+   * reply. The rejection of a guard or by a limit is rethrown.
    */
   private runAlone(keyspace: Keyspace, command: Command, args: readonly Bytes[]): Reply {
     const savepoint = this.rows.savepoint()
@@ -320,6 +321,7 @@ export class StateMachine {
       return command.run(keyspace, args, this.inner)
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true) throw error
+      if (keyspace.level >= limitsRejectAllLevel && isLimitError(error)) throw error
       this.rows.rollBack(savepoint)
       this.events.refused(position)
       return refusedReply(error)

@@ -1,5 +1,5 @@
 /** The commands that acknowledge and list a group's pending entries. */
-import { RoundhouseError } from '../../errors.ts'
+import { LimitError } from '../../errors.ts'
 import type { Keys } from '../../keyspace/keys.ts'
 import { StreamGroup } from '../../keyspace/redis-streams/group.ts'
 import type { EntryId } from '../../keyspace/redis-streams/ids.ts'
@@ -97,7 +97,7 @@ function rangeOf(keys: Keys, group: StreamGroup, query: PendingQuery): RedisValu
   )) {
     if (found.length >= query.count) break
     if (++visited > keys.limits.rowsVisitedMax)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
+      throw new LimitError('INVALID_ARGUMENT', {
         what: `search in ${group.pendingCount} pending entries`,
         accepted: `a range of at most ${keys.limits.rowsVisitedMax}`,
       })

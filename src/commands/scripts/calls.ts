@@ -12,6 +12,7 @@ import type { Command, CommandTable, Reply } from '../command.ts'
 import { redisError } from '../redis/error.ts'
 import { redisValue } from '../redis/reply.ts'
 import type { RedisValue } from '../redis/value.ts'
+import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { cursorIndexes, positionOf, withDecimalCursor } from './cursors.ts'
 import { type ScriptNeed, scriptNeedsOf } from './grants.ts'
@@ -63,6 +64,8 @@ export class ScriptCalls implements ScriptHost {
   private messageBytes = 0
   /** The first need that the access rules denied, for the audit log. */
   denied: ScriptNeed | null = null
+  /** The last command that exceeded a limit, and the error value that the script received for it. */
+  private overLimit: { readonly error: RoundhouseError; readonly text: string } | null = null
 
   constructor(backend: Backend, isReadOnly: boolean) {
     this.backend = backend
@@ -101,7 +104,17 @@ export class ScriptCalls implements ScriptHost {
     if (!(reply instanceof Error))
       return redisValue(command, args, cursorAt === undefined ? reply : withDecimalCursor(reply))
     meter.spend(callCosts.error)
-    return { kind: 'error', text: redisError(reply) }
+    const text = redisError(reply)
+    if (this.backend.level >= limitsRejectAllLevel && isLimitError(reply))
+      this.overLimit = { error: reply, text }
+    return { kind: 'error', text }
+  }
+
+  /** Throws the error of a command that exceeded a limit, if the script ended with it. Its writes must then be undone. */
+  checkResult(value: RedisValue): void {
+    const { overLimit } = this
+    if (overLimit !== null && value.kind === 'error' && value.text.startsWith(overLimit.text))
+      throw overLimit.error
   }
 
   isAllowed(words: readonly Bytes[]): boolean | null {

@@ -95,6 +95,7 @@ function evaluate(
   const backend = new ShardBackend(keyspace, inner!, commands, request)
   const calls = new ScriptCalls(backend, !mayWrite || request.isReadOnly || program.isReadOnly)
   const value = runScript(program, request, calls, budget)
+  calls.checkResult(value)
   if (value.kind === 'error' && request.isAllOrNothing) throw scriptError(value.text)
   return finishedReply({ value, isNew, caller, messages: calls.messages, denied: calls.denied })
 }

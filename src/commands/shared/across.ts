@@ -1,5 +1,5 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { LimitError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits, readLevel } from '../../keyspace/limits.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
@@ -99,7 +99,7 @@ function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keysp
           const each = open[i]!
           bytes += keep(scratch, each, reply)
           if (bytes > limits.movedBytesMax)
-            throw new RoundhouseError('INVALID_ARGUMENT', {
+            throw new LimitError('INVALID_ARGUMENT', {
               what: `size of what the keys in several shards hold together`,
               accepted: `at most ${limits.movedBytesMax} bytes, or keys of one hash tag`,
             })

@@ -3,18 +3,20 @@ import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { parseInt64 } from './integer.ts'
 import { parseIndex } from './lists.ts'
-import { rejectOptions, rejectSyntax } from './refusals.ts'
+import { rejectOptions, rejectOverLimit, rejectSyntax } from './refusals.ts'
 
 /** Bitmap commands treat a string as a sequence of bits. Bit 0 is the highest bit of the first byte. */
 const bitsMax = BigInt(largeLimits.valueBytesMax) * 8n
+const redisBitsMax = 2n ** 32n
+const outOfRange = 'bit offset is not an integer or out of range'
 
 /** `#3` is the fourth field of `width` bits. Throws SYNTAX. */
 export function parseBitOffset(text: Bytes, width = 0): number {
   const isField = width > 0 && text[0] === '#'.charCodeAt(0)
   const given = parseInt64(isField ? text.subarray(1) : text)
   const offset = given === undefined ? -1n : isField ? given * BigInt(width) : given
-  if (offset < 0n || offset + BigInt(Math.max(1, width)) > bitsMax)
-    rejectOptions('bit offset is not an integer or out of range')
+  if (offset < 0n || offset >= redisBitsMax) rejectOptions(outOfRange)
+  if (offset + BigInt(Math.max(1, width)) > bitsMax) rejectOverLimit(outOfRange)
   return Number(offset)
 }
 

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { LimitError, RoundhouseError } from '../../errors.ts'
 import { type Bytes, quote } from '../../lib/bytes.ts'
 
 /** Errors that several commands share. */
@@ -53,4 +53,9 @@ export function rejectSyntax(detail: string): never {
 /** Throws an error with Redis's exact message, which clients may match on. */
 export function rejectOptions(words: string): never {
   throw new RoundhouseError('SYNTAX', { words })
+}
+
+/** Like `rejectOptions`, for a limit that Redis also has, but at a higher value. */
+export function rejectOverLimit(words: string): never {
+  throw new LimitError('SYNTAX', { words })
 }

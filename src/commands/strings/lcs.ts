@@ -4,7 +4,7 @@ import { type ListItem, type Reply, read } from '../command.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
+import { rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/refusals.ts'
 import { count } from '../shared/replies.ts'
 
 /** The algorithm fills one cell per pair of bytes and blocks the node meanwhile. This allows 4,000 by 4,000 bytes. */
@@ -80,7 +80,7 @@ interface Part {
 function commonOf(a: Bytes, b: Bytes): { length: number; parts: readonly Part[]; text: Bytes } {
   const width = b.length + 1
   if ((a.length + 1) * width > cellsMax)
-    rejectOptions('Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len')
+    rejectOverLimit('Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len')
   const lengths = new Uint32Array((a.length + 1) * width)
   for (let i = 1; i <= a.length; i++)
     for (let j = 1; j < width; j++) {

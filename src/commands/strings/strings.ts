@@ -16,7 +16,7 @@ import { addFloat, readFloat } from '../shared/float.ts'
 import { increment } from '../shared/increment.ts'
 import { int64Min, integerBytes, parseAmount } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { rejectFloat, rejectOptions, rejectSyntax } from '../shared/refusals.ts'
+import { rejectFloat, rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
 import { placeItems } from '../shared/scatter.ts'
 import { setWithExpiry } from '../shared/set-with-expiry.ts'
@@ -279,7 +279,7 @@ const setrange = write({
     if (part!.length === 0) return count(length)
     const offset = parseAmount(offsetText!)
     if (offset + BigInt(part!.length) > BigInt(keyspace.limits.valueBytesMax))
-      rejectOptions('string exceeds maximum allowed size (proto-max-bulk-len)')
+      rejectOverLimit('string exceeds maximum allowed size (proto-max-bulk-len)')
     const value = new Uint8Array(Math.max(length, Number(offset) + part!.length))
     if (old !== undefined) value.set(old)
     value.set(part!, Number(offset))

@@ -236,9 +236,9 @@ export class Participant {
   }
 
   private timed(piece: Piece, storedMs: number): Piece {
-    const { seed, level, isIndependent, operations } = piece
+    const { seed, level, isIndependent, isTried = false, operations } = piece
     return piece.timeMs === 0
-      ? { timeMs: storedMs || this.keyspace.nowMs, seed, level, isIndependent, operations }
+      ? { timeMs: storedMs || this.keyspace.nowMs, seed, level, isIndependent, isTried, operations }
       : piece
   }
 

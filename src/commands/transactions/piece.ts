@@ -15,6 +15,7 @@ import type { Operation } from '../machine/envelope.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { refusedReply } from '../server/exec.ts'
+import { checkNoLimitError, errorReply, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { partitionOf } from '../shared/stream-arguments.ts'
 
@@ -26,7 +27,7 @@ import { partitionOf } from '../shared/stream-arguments.ts'
  *  varint time · varint seed · flags(1) · [varint level] · varint count · each: varint position · sized command ·
  *  varint count · each argument sized
  *
- *  flags  bit 0: independent; bit 1: a level above 4 follows
+ *  flags  bit 0: independent; bit 1: a level above 4 follows; bit 2 (only with bit 1): from a trial
  * ```
  */
 export interface Piece {
@@ -37,6 +38,8 @@ export interface Piece {
   readonly level: number
   /** A rejected operation does not fail the piece, unless it is a guard (server/exec.ts). */
   readonly isIndependent: boolean
+  /** The piece repeats a trial, whose body has seen the error of each limit and has decided what it means. */
+  readonly isTried?: boolean
   readonly operations: readonly PieceOperation[]
 }
 
@@ -56,15 +59,17 @@ export const emptyPiece: Piece = {
 
 const flagIndependent = 1
 const flagLevel = 2
+const flagTried = 4
 
 export function writePiece(
   writer: ByteWriter,
-  { timeMs, seed, level, isIndependent, operations }: Piece,
+  { timeMs, seed, level, isIndependent, isTried, operations }: Piece,
 ): void {
   writer.varint(timeMs)
   writer.varint(seed)
-  writer.byte((isIndependent ? flagIndependent : 0) | (level > transactionLevel ? flagLevel : 0))
-  if (level > transactionLevel) writer.varint(level)
+  const levelFlags = level > transactionLevel ? flagLevel | (isTried === true ? flagTried : 0) : 0
+  writer.byte((isIndependent ? flagIndependent : 0) | levelFlags)
+  if (levelFlags !== 0) writer.varint(level)
   writer.varint(operations.length)
   for (const { position, command, args } of operations) {
     writer.varint(position)
@@ -88,7 +93,8 @@ export function readPiece(reader: ByteReader): Piece {
     for (let i = 0; i < args.length; i++) args[i] = reader.sized()
     operations.push({ position, command, args })
   }
-  return { timeMs, seed, level, isIndependent: (flags & flagIndependent) !== 0, operations }
+  const isIndependent = (flags & flagIndependent) !== 0
+  return { timeMs, seed, level, isIndependent, isTried: (flags & flagTried) !== 0, operations }
 }
 
 /** The encoding is canonical, so two runs gave the same replies if these bytes are equal. */
@@ -176,7 +182,9 @@ export class PieceRunner {
   runAll(piece: Piece): Bytes {
     const writer = new ByteWriter()
     for (const operation of piece.operations) {
-      writeReply(writer, this.run(piece, operation))
+      const reply = this.run(piece, operation)
+      if (piece.level >= limitsRejectAllLevel && piece.isTried !== true) checkNoLimitError(reply)
+      writeReply(writer, reply)
       // The margin covers the framing of a reply that a single command may return.
       if (writer.written > limits.replyBytesMax + 512 * 1024)
         throw new RoundhouseError('REPLY_TOO_LARGE', {
@@ -213,7 +221,7 @@ export class PieceRunner {
       if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error
       this.rows.rollBack(savepoint)
       this.events?.refused()
-      return refusedReply(error)
+      return piece.level >= limitsRejectAllLevel ? errorReply(error) : refusedReply(error)
     } finally {
       this.rows.meter = null
       keys.logNowMs = logNowMs

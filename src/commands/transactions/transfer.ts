@@ -5,7 +5,7 @@
  *  sized header · each element row: prefix(1) · sized row key after the generation · sized value
  * ```
  */
-import { RoundhouseError } from '../../errors.ts'
+import { LimitError } from '../../errors.ts'
 import type { Keys } from '../../keyspace/keys.ts'
 import { limits } from '../../keyspace/limits.ts'
 import {
@@ -73,7 +73,7 @@ function dump(keys: Keys, header: Header): Bytes {
       writer.sizedLatin1(row.slice(start.length))
       writer.sized(value)
       if (++rows > keys.limits.rowsVisitedMax || writer.written > limits.callBytesMax)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
+        throw new LimitError('INVALID_ARGUMENT', {
           what: 'move of a large key to another shard',
           accepted: `at most ${keys.limits.rowsVisitedMax} elements and ${limits.callBytesMax} bytes, or keys with one hash tag`,
         })

@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { LimitError } from '../../errors.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
@@ -139,7 +139,7 @@ export class StreamGroup {
   deleteConsumer({ name, pending }: Consumer): void {
     const { rowsVisitedMax } = this.stream.keys.limits
     if (pending > rowsVisitedMax)
-      throw new RoundhouseError('INVALID_ARGUMENT', {
+      throw new LimitError('INVALID_ARGUMENT', {
         what: `deletion of a consumer with ${pending} pending entries`,
         accepted: `at most ${rowsVisitedMax}; acknowledge or claim some of them first`,
       })

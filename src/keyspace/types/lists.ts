@@ -1,4 +1,4 @@
-import { RoundhouseError } from '../../errors.ts'
+import { LimitError, RoundhouseError } from '../../errors.ts'
 import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
 import { limits } from '../limits.ts'
@@ -163,7 +163,7 @@ export class Lists {
       const element = rows.get(rowOf(header, first + step * visited))!
       bytes += element.length
       if (visited >= this.keys.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
+        throw new LimitError('INVALID_ARGUMENT', {
           what: `removal from the middle of a list of ${tail - head} elements`,
           accepted: `what is found within ${this.keys.limits.rowsVisitedMax} elements and ${limits.movedBytesMax} bytes of its end`,
         })
@@ -224,7 +224,7 @@ export class Lists {
     const end = visitedMax === 0 ? length : Math.min(length, visitedMax)
     for (let visited = 0; visited < end; visited++) {
       if (visited >= limits.rowsVisitedMax)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
+        throw new LimitError('INVALID_ARGUMENT', {
           what: `search in a list of ${length} elements`,
           accepted: `what is found within ${limits.rowsVisitedMax} elements of its end`,
         })

@@ -28,7 +28,7 @@ export interface TrialContext {
   readonly checkTime: () => void
 }
 
-/** Throws SCRIPT_LIMIT and whatever ends the trial. */
+/** Throws the error of a limit, and whatever ends the trial. */
 export async function runInTrial(
   program: Program,
   script: Evaluation,
@@ -41,6 +41,7 @@ export async function runInTrial(
     const calls = new ScriptCalls(backend, script.isReadOnly || program.isReadOnly)
     try {
       const value = runScript(program, script, calls, budget)
+      calls.checkResult(value)
       return { value, messages: calls.messages, denied: calls.denied }
     } catch (error) {
       if (!(error instanceof Suspension)) throw error

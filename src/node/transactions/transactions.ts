@@ -2,6 +2,7 @@ import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
+import { checkNoLimitError } from '../../commands/server/limit-errors.ts'
 import { done } from '../../commands/shared/replies.ts'
 import type { ParsedCall } from '../../commands/table.ts'
 import { addLocksOf, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
@@ -341,7 +342,8 @@ export async function runSteps<Each extends Operation>(
   const replies: Reply[] = []
   for (const [position, step] of steps.entries()) {
     const reply = await run(step)
-    if (transaction?.isIndependent !== true) orThrow(reply)
+    if (transaction?.isIndependent === true) checkNoLimitError(reply)
+    else orThrow(reply)
     if (transaction?.isIndependent !== true && steps.length > 1)
       checkCondition(reply, { command: step.command, position })
     replies.push(reply)

@@ -1,7 +1,7 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Reply } from '../../commands/command.ts'
-import { refusedReply } from '../../commands/server/exec.ts'
 import { revision as keyRevision } from '../../commands/server/guard.ts'
+import { errorReply } from '../../commands/server/limit-errors.ts'
 import { checkOneSlot, maySpanShards } from '../../commands/shared/one-slot.ts'
 import { count, done } from '../../commands/shared/replies.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
@@ -69,7 +69,14 @@ export class TrialPiece {
   }
 
   pieceOf(operations: readonly PieceOperation[]): Piece {
-    return { timeMs: this.timeMs, seed: this.seed, level: this.level, isIndependent: true, operations }
+    return {
+      timeMs: this.timeMs,
+      seed: this.seed,
+      level: this.level,
+      isIndependent: true,
+      isTried: true,
+      operations,
+    }
   }
 }
 
@@ -126,7 +133,7 @@ export class TrialRun implements Trial {
         : yield* sequenceOf(step, this.shardCount)
     } catch (error) {
       if (!isRejection(error)) throw error
-      return refusedReply(error)
+      return errorReply(error)
     }
   }
 

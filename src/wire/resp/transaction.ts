@@ -10,6 +10,7 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../commands/server/exec.ts'
 import { guard, revision, watch } from '../../commands/server/guard.ts'
+import { isLimitError } from '../../commands/server/limit-errors.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseSpanningCall, commands as table } from '../../commands/table.ts'
 import { hasCode } from '../../errors.ts'
@@ -193,6 +194,7 @@ export class Transaction {
         parseSpanningCall(name, (scans.get(command) ?? command).args, table, false, command.database)
         sound.push(command)
       } catch (error) {
+        if (isLimitError(error)) throw error
         // As in Redis, the error affects only this command.
         answers.set(command, { kind: 'error', text: dispatcher.errorText(error as Error) })
       }

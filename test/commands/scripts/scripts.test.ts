@@ -207,13 +207,24 @@ describe('a script in a transaction', () => {
       ['SET', 'n', '10'],
       write("return redis.error_reply('MY error')"),
       ['EVALSHA', shaOf('unknown'), '0'],
-      write("return ('x'):rep(9 * 2^20)"),
       ['GET', 'n'],
     )
-    assert.match(
-      JSON.stringify(replies),
-      /^\["OK","-MY error","-NOSCRIPT[^"]*","-ERR script stopped[^"]*","11"\]$/,
-    )
+    assert.match(JSON.stringify(replies), /^\["OK","-MY error","-NOSCRIPT[^"]*","11"\]$/)
+  })
+
+  it('rejects all of MULTI if it exceeds a limit, but not in an entry of feature level 4', async () => {
+    for (const [level, stored] of [[4, '2'] as const, [5, null] as const]) {
+      const node = new ScriptedNode()
+      node.level = level
+      const replies = await node.transaction(
+        'KEY.EXEC',
+        write(''),
+        write("return ('x'):rep(9 * 2^20)"),
+        write(''),
+      )
+      assert.match(String(replies), /ERR script stopped/)
+      assert.equal(await node.call(['GET', 'n']), stored)
+    }
   })
 
   it('rejects all of ATOMIC if it fails', async () => {

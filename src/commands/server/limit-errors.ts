@@ -1,0 +1,35 @@
+/**
+ * In MULTI and in a script, a command that fails leaves the others applied, as in Redis. That does not hold for a command
+ * that exceeds a limit of Roundhouse: it would have succeeded in Redis, so its caller counts on all or nothing.
+ */
+import { type ErrorCode, isError, LimitError, RoundhouseError } from '../../errors.ts'
+import type { Reply } from '../command.ts'
+import { refusedReply, rejectionIn } from './exec.ts'
+
+/** From this feature level on, a shard rejects the whole entry or piece. */
+export const limitsRejectAllLevel = 5
+
+const limitCodes: ReadonlySet<ErrorCode> = new Set([
+  'SCRIPT_LIMIT',
+  'REPLY_TOO_LARGE',
+  'TOO_LARGE',
+  'OVERLOADED',
+])
+
+export function isLimitError(error: unknown): error is RoundhouseError {
+  return (
+    isError(error) && (limitCodes.has(error.code) || error instanceof LimitError || 'isLimit' in error.facts)
+  )
+}
+
+/** Like `refusedReply`, but `isLimitError` recognizes the decoded error too. */
+export function errorReply(error: RoundhouseError): Reply {
+  if (!(error instanceof LimitError)) return refusedReply(error)
+  return refusedReply(new RoundhouseError(error.code, { ...(error.facts as object), isLimit: true }))
+}
+
+/** Throws the error in the reply if it is that of a limit. */
+export function checkNoLimitError(reply: Reply): void {
+  const error = rejectionIn(reply)
+  if (isLimitError(error)) throw error
+}

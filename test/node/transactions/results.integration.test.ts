@@ -1,0 +1,71 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import { Redis } from 'ioredis'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+
+let cluster: Cluster
+let redis: Redis
+before(async () => {
+  cluster = await startCluster({ nodes: 1, shardCount: 4 })
+  redis = new Redis(`redis://${cluster.addresses[0]}`)
+})
+after(async () => {
+  redis.disconnect()
+  await cluster.stop()
+})
+
+type Line = readonly [string, ...(string | number)[]]
+
+async function multi(...lines: Line[]): Promise<unknown[]> {
+  const queued = [['MULTI'] as Line, ...lines].map(([name, ...args]) => redis.call(name, ...args))
+  return (await Promise.all([redis.call('EXEC'), ...queued]))[0] as unknown[]
+}
+
+// The tags {a} and {b} are in different shards.
+describe('a limit', () => {
+  const overLimit: readonly (readonly [Line, RegExp])[] = [
+    [['EVAL', "return ('x'):rep(9 * 2^20)", 1, '{a}k'], /script stopped/],
+    [['EVAL', "redis.call('setrange', KEYS[1], 9e6, 'x')", 1, '{a}k'], /exceeds maximum/],
+    [['SETRANGE', '{a}k', 9e6, 'x'], /exceeds maximum/],
+    [['SETBIT', '{a}k', 1e9, 1], /out of range/],
+    [['SET', `{a}${'k'.repeat(2_000)}`, 1], /key too large/],
+  ]
+  const layouts: Record<string, readonly Line[]> = {
+    'in one shard': [['INCR', '{a}n']],
+    'across shards': [
+      ['INCR', '{a}n'],
+      ['INCR', '{b}n'],
+    ],
+    'with data flow between shards': [
+      ['INCR', '{a}n'],
+      ['COPY', '{a}n', '{b}n'],
+    ],
+  }
+  for (const database of [0, 1])
+    for (const [layout, lines] of Object.entries(layouts))
+      it(`rejects all of MULTI in database ${database}, ${layout}`, async () => {
+        await redis.select(database)
+        for (const [line, message] of overLimit) {
+          await assert.rejects(multi(...lines, line), message)
+          assert.equal(await redis.exists('{a}n', '{b}n'), 0)
+        }
+        const replies = await multi(...lines, ['SETBIT', '{a}k', -1, 1], ['LPUSH', '{a}n', 'x'])
+        assert.deepEqual(
+          replies.map(reply => reply instanceof Error),
+          [...lines.map(() => false), true, true],
+        )
+        assert.equal(await redis.del('{a}n', '{b}n'), lines.length)
+        await redis.select(0)
+      })
+
+  it('rejects all of a script that does not handle the error of a command', async () => {
+    for (const first of ['{a}n', '{b}n']) {
+      const script = (call: string) =>
+        `redis.call('incr', KEYS[1]) redis.${call}('setrange', KEYS[2], 9e6, 'x') return 1`
+      await assert.rejects(redis.eval(script('call'), 2, first, '{a}k'), /exceeds maximum/)
+      assert.equal(await redis.get(first), null)
+      assert.equal(await redis.eval(script('pcall'), 2, first, '{a}k'), 1)
+      assert.equal(await redis.getdel(first), '1')
+    }
+  })
+})
