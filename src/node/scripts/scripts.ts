@@ -30,9 +30,10 @@ import type { ChannelService } from '../pubsub/ports.ts'
 import { requireJoined } from '../require.ts'
 import type { CallOrder } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Interaction } from '../transactions/transactions.ts'
+import { type Interaction, retriedSessionOf } from '../transactions/transactions.ts'
 import { bodyOf } from './across.ts'
 import { confirmationMs, ScriptBodies } from './bodies.ts'
+import { findEarlierResult, missingSha } from './earlier-result.ts'
 import { ScriptCall } from './script-call.ts'
 import { type Mode, ScriptOrder } from './script-order.ts'
 
@@ -222,10 +223,11 @@ export class Scripts {
 
   private async attemptAll(scriptCall: ScriptCall, progress: Progress, first: Call): Promise<CallResult> {
     const { call, scripts, keys, steps } = scriptCall
-    let mayMove = keys.length === 0
+    let mayMove = keys.length === 0 && steps.length === 1
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const next = attempt === 0 ? first : unordered(call)
-      const result = await this.attempt(scriptCall, progress, next)
+      const running = this.attempt(scriptCall, progress, next)
+      const result = await (mayMove ? this.orEarlierResult(scriptCall, progress, running) : running)
       const replies = scriptCall.split(result.reply)
       const detour = detourIn(replies[0]!)
       if (detour === null) {
@@ -240,7 +242,7 @@ export class Scripts {
       } else if (detour.kind === 'right') {
         const list = [...progress.grants!.list, call.access!.decide(detour.need)]
         progress.grants = { list, isComplete: false }
-      } else if (detour.kind === 'moved' && mayMove && steps.length === 1) {
+      } else if (detour.kind === 'moved' && mayMove) {
         mayMove = false
         progress.routingKey = detour.key
         progress.shard = shardOf(detour.key, call, progress.shardCount)
@@ -252,7 +254,31 @@ export class Scripts {
     throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'rights' })
   }
 
-  private attempt({ steps, transaction }: ScriptCall, progress: Progress, call: Call): Promise<CallResult> {
+  /** Replaces NO_SCRIPT with the result of an earlier attempt of the caller that moved to another shard. */
+  private async orEarlierResult(
+    scriptCall: ScriptCall,
+    progress: Progress,
+    running: Promise<CallResult>,
+  ): Promise<CallResult> {
+    const { call, steps, scripts, transaction } = scriptCall
+    const isRead = transaction === null && scripts[0]!.isReadOnly
+    if (retriedSessionOf(call) === null || (call.database ?? 0) !== 0 || isRead) return running
+    const rejectionOf = ({ reply }: CallResult) => rejectionIn(scriptCall.split(reply)[0]!)
+    if (!hasCode(await running.then(rejectionOf, error => error), 'NO_SCRIPT')) return running
+    const query = { transaction, steps: [{ ...steps[0]!, script: { ...scripts[0]!, sha: missingSha } }] }
+    const missing = { ...progress, bodies: new Map([[missingSha, null]]) }
+    const earlier = await findEarlierResult(progress.shardCount, async shard => {
+      const result = await this.attempt(query, missing, { ...unordered(call), shard })
+      return rejectionOf(result) === undefined ? result : null
+    })
+    return earlier ?? running
+  }
+
+  private attempt(
+    { steps, transaction }: Pick<ScriptCall, 'steps' | 'transaction'>,
+    progress: Progress,
+    call: Call,
+  ): Promise<CallResult> {
     const { routingKey, shardCount, caller, grants, bodies } = progress
     const carried = new Set<string>()
     const operations = steps.map(step => {

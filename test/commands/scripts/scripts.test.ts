@@ -176,6 +176,26 @@ describe('stored scripts', () => {
     }
   })
 
+  it('return the first result to a retry after a flush, also if the script declares no keys', async () => {
+    const script = "return redis.call('incr', ARGV[1])"
+    for (const key of keys)
+      for (const transaction of [null, 'ATOMIC', 'KEY.EXEC'] as const) {
+        const node = new ScriptedNode(4)
+        const other = new ScriptedNode(node.shards)
+        const line = ['EVALSHA', shaOf(script), '0', key]
+        const send = async (sequence: number) => {
+          withSession(node, sequence)
+          return String(await (transaction === null ? node.call(line) : node.transaction(transaction, line)))
+        }
+        await other.call(['SCRIPT', 'LOAD', script])
+        assert.equal(await send(1), '1')
+        await other.call(['SCRIPT', 'FLUSH'])
+        assert.deepEqual([await send(1), await send(2)], ['1', noScript])
+        await other.call(['SCRIPT', 'LOAD', script])
+        assert.deepEqual([await send(1), await send(2), await other.call(['GET', key])], ['1', noScript, '1'])
+      }
+  })
+
   it('are available to an EVALSHA that is sent right after their EVAL', async () => {
     const node = new ScriptedNode(4)
     const calls = [node.eval(increment, [a]), node.call(['EVALSHA', shaOf(increment), '1', b])]
