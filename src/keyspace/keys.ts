@@ -28,6 +28,7 @@ import {
   systemRows,
   writeCount,
 } from './rows/rows.ts'
+import type { ExpiryObserver } from './transactions/expiry-window.ts'
 
 export type ValueType = Header['type']
 type HeaderOf<Type extends ValueType> = Extract<Header, { type: Type }>
@@ -78,6 +79,8 @@ export class Keys {
   onAccess: ((name: string) => void) | null = null
   /** Whether a prepared transaction holds the key. Background work skips such a key instead of waiting. */
   isLocked: (name: string) => boolean = () => false
+  /** Set while a piece of a transaction runs at a time other than that of the log clock. */
+  expiryObserver: ExpiryObserver | null = null
   private lastName = ''
   private lastRow: string = prefixes.header
   /**
@@ -329,6 +332,7 @@ export class Keys {
 
   isExpired(expiresAtMs: number | null): boolean {
     if (expiresAtMs === null) return false
+    this.expiryObserver?.onExpiry(expiresAtMs)
     if (expiresAtMs <= this.logNowMs) return true
     if (this.wallNowMs !== null && expiresAtMs <= this.wallNowMs) this.clockWanted = true
     return false
@@ -337,6 +341,7 @@ export class Keys {
   isLive(header: Header): boolean {
     if (this.isExpired(header.expiresAtMs)) return false
     if (header.type !== 'hash' || header.fields > header.expiringFields) return true
+    this.expiryObserver?.onLastField(header, this.rows)
     // Every field has an expiry, so the hash is live only if some field is. Usually none is due yet.
     if (header.fieldsDueMs > this.nowMs) return true
     if (!this.hasFieldAfter(header, this.logNowMs)) return false

@@ -18,6 +18,7 @@ import {
 import {
   addLocksOf,
   decodeReplies,
+  emptyPiece,
   encodeReplies,
   type Piece,
 } from '../../src/commands/transactions/piece.ts'
@@ -296,5 +297,51 @@ describe('a damaged request', () => {
         assert.match((error as { code: string }).code, /^(INVALID_ARGUMENT|LOCKED|CONFLICT)$/)
       }
     }
+  })
+})
+
+describe('a piece that was tried before some fields of a hash expired', () => {
+  /** The field `short` expires after the trial, `long` much later, and `kept` never. */
+  function prepareLate(lines: string, { level = 5, hasKept = true, lock = null as boolean | null } = {}) {
+    const shard = new Participant()
+    shard.call('HSET', 'h', 'short', '1', 'long', '1', ...(hasKept ? ['kept', '1'] : []))
+    shard.call('HPEXPIRE', 'h', '100', 'FIELDS', '1', 'short')
+    shard.call('HPEXPIRE', 'h', '9000', 'FIELDS', '1', 'long')
+    const request = { ...flags, id: shard.id, home: 1 }
+    if (lock !== null)
+      shard.step(
+        steps.prepare,
+        encodePrepare({ ...request, piece: emptyPiece, step: 0, locks: new Map([['h', lock]]) }),
+      )
+    const piece = { ...pieceOf(lines, shard.nowMs), level }
+    shard.nowMs += 100
+    const reply = shard.step(steps.prepare, encodePrepare({ ...request, piece, step: 1, locks: new Map() }))
+    assert.ok(!(readResponse(reply, 1) instanceof Error))
+  }
+
+  it('is prepared if it did not touch them, from feature level 5', () => {
+    for (const lines of ['HGET h long', 'HSET h new 1; HDEL h long', 'EXISTS h', 'TXN.DUMP h', 'DEL h']) {
+      prepareLate(lines)
+      assert.throws(() => prepareLate(lines, { level: 4 }), conflict)
+    }
+    prepareLate('HINCRBY h long 1', { hasKept: false })
+  })
+
+  it('conflicts if it observed one of them', () => {
+    for (const lines of [
+      'HGET h short',
+      'HINCRBY h short 1',
+      'HDEL h short',
+      'HLEN h',
+      'HGETALL h',
+      'RENAME h g; HLEN g',
+    ])
+      assert.throws(() => prepareLate(lines), conflict, lines)
+    assert.throws(() => prepareLate('HDEL h long; EXISTS h', { hasKept: false }), conflict)
+  })
+
+  it('may observe them if it locked the hash exclusively before the trial', () => {
+    prepareLate('HLEN h; HGET h short', { lock: true })
+    assert.throws(() => prepareLate('HLEN h', { lock: false }), conflict)
   })
 })

@@ -2,7 +2,8 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import { prefixes, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
-import { transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { ExpiryWindow } from '../../keyspace/transactions/expiry-window.ts'
+import { exactConflictsLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { Locks } from '../../keyspace/transactions/locks.ts'
 import {
   deadlineOf,
@@ -127,7 +128,7 @@ export class Participant {
     const storedMs = isRepeated && held.writes.length > 0 ? readPiece(new ByteReader(held.writes)).timeMs : 0
     const piece = this.timed(request.piece, storedMs)
     for (const [key, isExclusive] of request.locks) this.locks.check(key, isExclusive, id)
-    const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece.timeMs)
+    const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece)
     let replies: Bytes
     try {
       replies = runner.runAll(piece)
@@ -154,7 +155,7 @@ export class Participant {
     // After the deadline an outcome may have been removed, and the log clock never goes back.
     if (outcome !== undefined || this.isOver(id)) throw conflict('it was aborted')
     const piece = this.timed(request.piece, 0)
-    const runner = this.guarded(isDry ? this.dryRunner() : this.runner(), id, isDry, piece.timeMs)
+    const runner = this.guarded(isDry ? this.dryRunner() : this.runner(), id, isDry, piece)
     const replies = runner.runAll(piece)
     if (expected.length > 0 && !equalBytes(replies, expected)) throw conflict('what it read has changed')
     if (!isDry && [...runner.locks.values()].includes(true)) this.noteTransacted()
@@ -207,7 +208,7 @@ export class Participant {
     const { rows } = this
     const { logNowMs, nowMs } = this.keyspace.keys
     const piece = this.timed(request.piece, 0)
-    const runner = this.guarded(this.dryRunner(), id, true, piece.timeMs)
+    const runner = this.guarded(this.dryRunner(), id, true, piece)
     try {
       const replies = isLastOnly
         ? encodeReplies(piece.operations.map(operation => runner.run(piece, operation)).slice(-1))
@@ -251,19 +252,28 @@ export class Participant {
     return PieceRunner.dry(this.rows, this.table, this.isEntry ? revision : revision + 1, nowMs)
   }
 
-  /** Makes the runner respect the locks of other transactions and, if `timeMs` is given, the shard's clock. */
-  private guarded(runner: PieceRunner, id: string, isDry: boolean, timeMs: number | null): PieceRunner {
+  /** Makes the runner respect the locks of other transactions and, if `piece` is given, the shard's clock. */
+  private guarded(runner: PieceRunner, id: string, isDry: boolean, piece: Piece | null): PieceRunner {
     const { rows } = this
     const { keys } = this.keyspace
     const { logNowMs, nowMs } = keys
+    const timeMs = piece?.timeMs ?? logNowMs
+    const [afterMs, untilMs] = [Math.min(timeMs, logNowMs), Math.max(timeMs, logNowMs)]
+    const isExact = piece !== null && piece.level >= exactConflictsLevel && afterMs < untilMs
+    const window = isExact ? new ExpiryWindow(afterMs, untilMs, rejectExpired) : null
+    runner.expiryObserver = window
     runner.onLock = (key, isExclusive, isFirst) => {
       this.locks.check(key, isExclusive && !isDry, id)
-      if (!isFirst || timeMs === null) return
+      if (!isFirst || piece === null) return
       // As for any read, an expiry must be committed before it is reported (keyspace/keys.ts).
       if (expiresWithin(rows, key, logNowMs, nowMs)) keys.clockWanted = true
       // Other clients see this key expire by the log clock. At its own time, the piece would disagree with them.
-      else if (expiresWithin(rows, key, Math.min(timeMs, logNowMs), Math.max(timeMs, logNowMs)))
-        throw conflict('a key has expired')
+      else if (expiresWithin(rows, key, afterMs, untilMs)) {
+        if (window === null) rejectExpired()
+        // A trial runs after its locks are taken, and no client has read an exclusively locked key since then.
+        const isUnseen = timeMs < logNowMs && this.locks.holders.get(id)?.locks.get(key) === true
+        if (!isUnseen) window.add(rows, key)
+      }
     }
     return runner
   }
@@ -292,6 +302,10 @@ export class Participant {
 
 export function conflict(why: string): RoundhouseError {
   return new RoundhouseError('CONFLICT', { why })
+}
+
+function rejectExpired(): never {
+  throw conflict('a key has expired')
 }
 
 function replyOf(error: unknown): Reply {

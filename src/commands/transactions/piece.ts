@@ -4,6 +4,7 @@ import { limits } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
+import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
@@ -149,6 +150,7 @@ export function isRejection(error: unknown): error is RoundhouseError {
 export class PieceRunner {
   /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
   onLock: (key: string, isExclusive: boolean, isFirst: boolean) => void = () => {}
+  expiryObserver: ExpiryObserver | null = null
   private readonly accessed = new Map<string, boolean>()
   private readonly keyspace: Keyspace
   private readonly rows: Overlay
@@ -205,6 +207,7 @@ export class PieceRunner {
     // The timestamps of a partition's records must never decrease, and they are in no reply.
     if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
     keys.level = piece.level
+    keys.expiryObserver = this.expiryObserver
     // Each operation has its own seed, so that omitting the reads does not change the writes.
     const random = new Prng(piece.seed + operation.position)
     keys.useRandom(random)
@@ -226,6 +229,7 @@ export class PieceRunner {
       this.rows.meter = null
       keys.logNowMs = logNowMs
       keys.level = level
+      keys.expiryObserver = null
       keys.onAccess = onAccess
     }
   }

@@ -9,6 +9,7 @@ import type { Operation } from '../machine/envelope.ts'
 import { operationsOf } from '../server/atomic.ts'
 import { rejectionIn } from '../server/exec.ts'
 import { planAcross } from '../shared/across.ts'
+import { integerBytes } from '../shared/integer.ts'
 import { checkOneSlot } from '../shared/one-slot.ts'
 import { rejectNoSuchKey } from '../shared/refusals.ts'
 import { count, done, nil } from '../shared/replies.ts'
@@ -19,6 +20,8 @@ import { dumpKey, putKey } from './transfer.ts'
 export interface Request extends Operation {
   /** A read of one key whose reply may be too long to repeat at commit. */
   readonly mayBeLong?: true
+  /** A read that is not repeated at commit. */
+  readonly isUnchecked?: true
 }
 
 /** Yields requests and receives their replies. Requests that are yielded together are reads, and may run concurrently. */
@@ -50,6 +53,19 @@ export function sequenceOf(step: Step, shardCount: number): Sequence {
     default:
       return rejectSpan(keysOf(command, args))
   }
+}
+
+/**
+ * Runs GETREV or KEY.REVISION on a key that the transaction has written. Its revision is not known before the commit, and
+ * rises with every write to the shard, so only the rest of the reply is validated.
+ */
+export function* readOwnRevision(key: Bytes, hasValue: boolean): Sequence {
+  const found = yield* call(hasValue ? 'GET' : 'EXISTS', key)
+  if (found.kind === 'nil' || isZero(found)) return found
+  const reply = yield* send({ command: 'KEY.REVISION', args: [key], isUnchecked: true })
+  const revision = Math.max(1, reply.kind === 'count' ? Number(reply.count) : 0)
+  if (found.kind !== 'value') return count(revision)
+  return { kind: 'list', items: [{ value: found.value }, { value: integerBytes(revision) }] }
 }
 
 function rejectSpan(keys: readonly Bytes[]): never {

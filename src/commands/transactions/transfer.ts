@@ -15,11 +15,12 @@ import {
   emptyRow,
   encodeHeader,
   endOf,
+  generationOf,
   type Header,
   numberKey,
   prefixes,
 } from '../../keyspace/rows/rows.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { exactConflictsLevel, transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
@@ -53,11 +54,16 @@ export const putKey = write({
   },
 })
 
+const noGeneration = generationOf(0, 0)
+
 /** Throws INVALID_ARGUMENT if the key is too large. */
 function dump(keys: Keys, header: Header): Bytes {
   const writer = new ByteWriter()
-  // Without the revision, equal values have equal dumps.
-  writer.sized(encodeHeader({ ...header, revision: 0 }))
+  // Equal values must have equal dumps. The generation of a new collection is a revision too, which differs in each run.
+  const isPlain = header.type === 'string' || keys.level < exactConflictsLevel
+  writer.sized(
+    encodeHeader(isPlain ? { ...header, revision: 0 } : { ...header, revision: 0, generation: noGeneration }),
+  )
   if (header.type === 'string') return writer.finish()
   let rows = 0
   // A stream's garbage rows tell the sweep which of its other rows are obsolete.

@@ -25,3 +25,6 @@ export const transactionLimits = {
 
 /** The feature level that introduced transactions across shards. */
 export const transactionLevel = 4
+
+/** From this feature level on, a piece conflicts only with changes of what it has observed. */
+export const exactConflictsLevel = 5

@@ -137,6 +137,7 @@ export class Hashes {
     const { keys } = this
     const header = keys.findTyped(toLatin1(key), 'hash')
     if (header === undefined) return 0
+    keys.expiryObserver?.onFieldCount(header)
     if (header.fieldsDueMs === 0 || header.fieldsDueMs > keys.nowMs) return header.fields
     // Subtract the expired fields that have not been swept yet.
     let expired = 0

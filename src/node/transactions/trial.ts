@@ -17,7 +17,12 @@ import {
   type PieceOperation,
   PieceRunner,
 } from '../../commands/transactions/piece.ts'
-import { type Request, type Sequence, sequenceOf } from '../../commands/transactions/spanning.ts'
+import {
+  type Request,
+  readOwnRevision,
+  type Sequence,
+  sequenceOf,
+} from '../../commands/transactions/spanning.ts'
 import { keysByShard, type Step } from '../../commands/transactions/split.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
@@ -127,6 +132,8 @@ export class TrialRun implements Trial {
       const { command } = step
       if (command.keys === 'none') return command.run(empty, args)
       checkAllowed(step)
+      if ((command === keyRevision || command.name === 'GETREV') && this.hasWritten(args[0]!))
+        return yield* readOwnRevision(args[0]!, command !== keyRevision)
       const isInOneShard = command.keys === 'first' || keysByShard(step, this.shardCount).size === 1
       return isInOneShard
         ? (yield [{ command: command.name, args }])[0]!
@@ -135,6 +142,10 @@ export class TrialRun implements Trial {
       if (!isRejection(error)) throw error
       return errorReply(error)
     }
+  }
+
+  private hasWritten(key: Bytes): boolean {
+    return this.pieces.get(shardOfSlot(slotOf(key), this.shardCount))?.writtenKeys.has(toLatin1(key)) === true
   }
 
   private drive(sequence: Sequence, received: readonly Reply[] = []): Reply | Promise<Reply> {
@@ -156,7 +167,7 @@ export class TrialRun implements Trial {
     }
   }
 
-  private request({ command: name, args, mayBeLong }: Request): Reply | Promise<Reply> {
+  private request({ command: name, args, mayBeLong, isUnchecked }: Request): Reply | Promise<Reply> {
     const command = this.steps.options.commands.get(name)!
     const keys = keysOf(command, args)
     const shard = shardOfSlot(slotOf(keys[0]!), this.shardCount)
@@ -164,6 +175,7 @@ export class TrialRun implements Trial {
       this.pieces.get(shard) ?? new TrialPiece(this.steps.options.random.below(2 ** 32), this.level)
     this.pieces.set(shard, piece)
     const operation = { command: name, args, position: this.positions++ }
+    if (isUnchecked === true) return this.run(shard, piece, operation)
     const record = (each: PieceOperation, reply: Reply, encoded = encodeReplies([reply])) => {
       this.record(piece, each, encoded)
       if (isWriting(command)) {

@@ -1,16 +1,20 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
+import { type Client, connect } from '../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 
 let cluster: Cluster
 let redis: Redis
+let client: Client
 before(async () => {
   cluster = await startCluster({ nodes: 1, shardCount: 4 })
   redis = new Redis(`redis://${cluster.addresses[0]}`)
+  client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
 })
 after(async () => {
   redis.disconnect()
+  await client.destroy()
   await cluster.stop()
 })
 
@@ -67,5 +71,70 @@ describe('a limit', () => {
       assert.equal(await redis.eval(script('pcall'), 2, first, '{a}k'), 1)
       assert.equal(await redis.getdel(first), '1')
     }
+  })
+})
+
+describe('a transaction across shards', () => {
+  /** Runs the work while another connection keeps writing to the shard of {a}. */
+  async function whileWriting(
+    write: (other: Redis, i: number) => Promise<unknown>,
+    work: () => Promise<void>,
+  ) {
+    const other = redis.duplicate()
+    let isDone = false
+    const writers = Array.from({ length: 4 }, async (_, i) => {
+      for (; !isDone; i += 4) await write(other, i)
+    })
+    try {
+      await work()
+    } finally {
+      isDone = true
+      await Promise.all(writers)
+      other.disconnect()
+    }
+  }
+
+  it('moves a collection that it has created while unrelated keys are written', () =>
+    whileWriting(
+      (other, i) => other.set('{a}unrelated', i),
+      async () => {
+        const creations: [type: string, Line][] = [
+          ['set', ['SADD', '{a}new', 'x']],
+          ['list', ['RPUSH', '{a}new', 'x']],
+          ['hash', ['HSET', '{a}new', 'f', 'x']],
+          ['zset', ['ZADD', '{a}new', 1, 'x']],
+          ['stream', ['XADD', '{a}new', '*', 'f', 'x']],
+          ['stream', ['XGROUP', 'CREATE', '{a}new', 'group', '$', 'MKSTREAM']],
+        ]
+        for (const [type, line] of creations) {
+          await multi(line, ['COPY', '{a}new', '{b}copy', 'REPLACE'], ['RENAME', '{a}new', '{b}live'])
+          assert.deepEqual([await redis.type('{b}copy'), await redis.type('{b}live')], [type, type])
+        }
+      },
+    ))
+
+  it('reads the revision of a key that it has written while unrelated keys are written', () =>
+    whileWriting(
+      (other, i) => other.set('{a}unrelated', i),
+      async () => {
+        const { replies } = await client.atomic([
+          ['SET', '{a}own', 'x'],
+          ['GETREV', '{a}own'],
+          ['KEY.REVISION', '{a}own'],
+          ['RENAME', '{a}own', '{b}own'],
+          ['KEY.REVISION', '{a}own'],
+        ])
+        assert.match(JSON.stringify(replies), /^\[true,\["x","[1-9]\d*"\],[1-9]\d*,true,0\]$/)
+      },
+    ))
+
+  it('uses and moves a hash whose fields keep expiring', async () => {
+    const fields = Array.from({ length: 10_000 }, (_, i) => `f${i}`)
+    await redis.hset('{a}expiring', 'n', 0, ...fields.flatMap(field => [field, 1]))
+    await multi(...fields.map((field, i): Line => ['HPEXPIRE', '{a}expiring', i + 1, 'FIELDS', 1, field]))
+    const script = "redis.call('incr', KEYS[2]) return redis.call('hincrby', KEYS[1], 'n', 1)"
+    for (let n = 1; n <= 3; n++) assert.equal(await redis.eval(script, 2, '{a}expiring', '{b}count'), n)
+    await redis.rename('{a}expiring', '{b}expiring')
+    assert.equal(await redis.hget('{b}expiring', 'n'), '3')
   })
 })
