@@ -3,7 +3,7 @@ import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, Reply } from '../command.ts'
 import { refusedReply, rejectionIn } from '../server/exec.ts'
-import { argsOfPart, keysOf } from '../shared/scatter.ts'
+import { argsOfPart, keysOf, placeItems } from '../shared/scatter.ts'
 import { isRejection, type PieceOperation } from './piece.ts'
 
 export interface Step {
@@ -35,6 +35,8 @@ export class Split {
   readonly pieces: ReadonlyMap<number, readonly PieceOperation[]>
   /** True if a step carries data from one shard to another. The pieces then only tell which shards are involved. */
   readonly hasDataFlow: boolean
+  /** True if `combine` can reject a step that succeeded in each shard, because its whole reply is too large. */
+  readonly mayOverflow: boolean
   readonly steps: readonly Step[]
   private readonly parts: readonly (readonly Part[])[]
 
@@ -57,6 +59,9 @@ export class Split {
     })
     this.pieces = new Map([...pieces].sort(([a], [b]) => a - b))
     this.hasDataFlow = hasDataFlow
+    this.mayOverflow = steps.some(
+      ({ command }, i) => command.gather === placeItems && this.parts[i]!.length > 1,
+    )
   }
 
   /** The highest shard. It is the same for every attempt, and it is last in the order in which locks are taken. */

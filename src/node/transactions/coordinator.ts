@@ -1,6 +1,7 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Reply } from '../../commands/command.ts'
 import { refusedReply } from '../../commands/server/exec.ts'
+import { checkNoLimitError } from '../../commands/server/limit-errors.ts'
 import { nil } from '../../commands/shared/replies.ts'
 import { committedIn, unwrapCommitted } from '../../commands/transactions/messages.ts'
 import { conflict } from '../../commands/transactions/participant.ts'
@@ -136,11 +137,15 @@ export class Coordinator {
     const others = pieces.slice(0, -1)
     const frees = this.frees(pieces)
     const unless = run.mayBeScattered === true ? session! : undefined
+    // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
+    const isChecked =
+      split.mayOverflow && (run.isRetried || split.steps.some(({ command }) => isWriting(command)))
     const replies = await attempt
-      .prepare(others, { step: 1, mayWait: true, isDry: false, frees, unless })
+      .prepare(isChecked ? pieces : others, { step: 1, mayWait: true, isDry: false, frees, unless })
       .catch(definite)
     try {
       checkTotal(replies)
+      if (isChecked) combine(split, replies).forEach(checkNoLimitError)
     } catch (error) {
       throw new Rejected(error as RoundhouseError)
     }

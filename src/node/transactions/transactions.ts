@@ -361,6 +361,8 @@ function resultOf(
   if (replies === null && (command.operations === undefined || !hasSession))
     throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
   const all = replies ?? steps.map(() => done)
+  // A transaction that writes was checked before its commit.
+  if (!steps.some(({ command }) => isWriting(command))) all.forEach(checkNoLimitError)
   const reply = command.operations === undefined ? orThrow(all[0]!) : atomicReply(all)
   return { reply, revision, lagMs: 0 }
 }

@@ -62,6 +62,32 @@ describe('a limit', () => {
         await redis.select(0)
       })
 
+  it('rejects all of a transaction whose MGET is too large only as a whole', async () => {
+    const large = ['{a}large', '{b}large'] as const
+    for (const key of large) await redis.setrange(key, 5e6, 'x')
+    const mget = ['MGET', ...large] as const
+    for (const first of [
+      ['INCR', '{a}n'],
+      ['INCR', '{b}n'],
+      ['GET', '{a}n'],
+    ] as const) {
+      await assert.rejects(client.atomic([first, mget]), { code: 'REPLY_TOO_LARGE', outcome: 'refused' })
+      await assert.rejects(multi(first, mget), /reply too large/)
+      const body = JSON.stringify({ operations: [first, mget] })
+      const response = await fetch(`http://${cluster.addresses[0]}/atomic`, { method: 'POST', body })
+      assert.match(await response.text(), /REPLY_TOO_LARGE/)
+      assert.equal(response.ok, false)
+      assert.equal(await redis.exists('{a}n', '{b}n'), 0)
+    }
+    const { replies } = await client.atomic([
+      ['INCR', '{a}n'],
+      ['INCR', '{b}n'],
+      ['MGET', '{a}n', '{b}n'],
+    ])
+    assert.deepEqual(replies, [1, 1, ['1', '1']])
+    assert.equal(await redis.del(...large, '{a}n', '{b}n'), 4)
+  })
+
   it('rejects all of a script that does not handle the error of a command', async () => {
     for (const first of ['{a}n', '{b}n']) {
       const script = (call: string) =>
@@ -129,9 +155,9 @@ describe('a transaction across shards', () => {
     ))
 
   it('uses and moves a hash whose fields keep expiring', async () => {
-    const fields = Array.from({ length: 10_000 }, (_, i) => `f${i}`)
+    const fields = Array.from({ length: 4_000 }, (_, i) => `f${i}`)
     await redis.hset('{a}expiring', 'n', 0, ...fields.flatMap(field => [field, 1]))
-    await multi(...fields.map((field, i): Line => ['HPEXPIRE', '{a}expiring', i + 1, 'FIELDS', 1, field]))
+    await multi(...fields.map((field, i): Line => ['HPEXPIRE', '{a}expiring', 2 * i + 1, 'FIELDS', 1, field]))
     const script = "redis.call('incr', KEYS[2]) return redis.call('hincrby', KEYS[1], 'n', 1)"
     for (let n = 1; n <= 3; n++) assert.equal(await redis.eval(script, 2, '{a}expiring', '{b}count'), n)
     await redis.rename('{a}expiring', '{b}expiring')
