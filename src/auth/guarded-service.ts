@@ -281,6 +281,10 @@ function guardedStreams(
       guard.rights()
       return streams.list().filter(({ name }) => knows(name))
     },
+    async catchUp() {
+      guard.rights()
+      return streams.catchUp()
+    },
     async describe(name) {
       authorizeKnown(name)
       return streams.describe(name)

@@ -8,7 +8,7 @@ import type { PeerService, Service } from '../node/ports.ts'
 import { type Caller, requireAdmin, requireNode } from './caller.ts'
 import type { Guard } from './guard.ts'
 import { guardedService, noPeerService } from './guarded-service.ts'
-import { keyObject } from './rules/rights.ts'
+import { type Action, keyObject } from './rules/rights.ts'
 
 /**
  * What a request requires before its handler runs. Rights on keys, streams and channels are checked by `service`.
@@ -50,6 +50,8 @@ export interface Principal {
   authorize(need: Need, what: string): void
   /** Whether `authorize` would pass. Does not report a rejection. */
   may(need: Need): boolean
+  /** Whether the rules allow the action. Only for predicting what `service` would do, which checks again. */
+  allows(action: Action, object: string): boolean
 }
 
 /** The unrestricted node. */
@@ -76,6 +78,7 @@ export function trustedPrincipal(
     },
     may: need =>
       caller === null || (need === 'node' ? caller.node !== null : !needsAdmin(need) || caller.isAdmin),
+    allows: () => true,
   }
 }
 
@@ -138,6 +141,7 @@ export function guardedPrincipal(node: Service, guard: Guard, user: string | nul
       throw error
     },
     may,
+    allows: (action, object) => guard.rights().may(action, object),
   }
 }
 

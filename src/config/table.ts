@@ -4,6 +4,7 @@ import {
   address,
   addresses,
   bindAddress,
+  boolean,
   duration,
   type Form,
   founder,
@@ -159,6 +160,18 @@ export const table = {
     30_000,
     'How long a Loggerhead client may leave responses unread after it closes its sending side.',
     { aliases: ['max_eof_wait'], variables: ['MAX_EOF_WAIT'], isSafeByDefault: true },
+  ),
+  kafkaAutoCreateTopics: setting(
+    'kafka_auto_create_topics',
+    boolean,
+    true,
+    'Create a missing topic when a Kafka client that may create streams requests it.',
+  ),
+  kafkaDefaultPartitions: setting(
+    'kafka_default_partitions',
+    integer(1, 1024),
+    1,
+    'Number of partitions of a topic that a Kafka client creates without giving a number.',
   ),
   httpAllowedHost: setting(
     'http_allowed_host',

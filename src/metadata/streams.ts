@@ -293,11 +293,14 @@ const find = define<FindStreamRequest>(
   'read',
 )
 
+/** Returns the current epoch, which a node's local metadata must reach to be up to date. */
+const epoch = define<object>('META.EPOCH', {}, keyspace => json(loadCluster(keyspace).epoch), 'read')
+
 export function nextStreamOf(cluster: ClusterRow): number {
   return cluster.nextStream ?? 1
 }
 
 export const streamCommands: readonly Command[] = [
-  ...[create, remove, change, find],
+  ...[create, remove, change, find, epoch],
   ...[place, extend].map(ofLevel3),
 ]

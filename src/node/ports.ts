@@ -449,6 +449,8 @@ export interface StreamService {
   delete(name: string): Promise<void>
   /** Sorted by name. */
   list(): readonly StreamRecord[]
+  /** Waits briefly until `list` shows the changes made through other nodes. It gives up if the meta shard is unavailable. */
+  catchUp(): Promise<void>
   describe(name: string): Promise<StreamDescription>
   /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
   truncate(name: string, partition: number, before: number): Promise<number>

@@ -15,6 +15,7 @@ import { hasCode, RoundhouseError } from '../errors.ts'
 import { BrokenInvariant } from '../lib/assert.ts'
 import { systemClock } from '../lib/clock.ts'
 import { deferred } from '../lib/deferred.ts'
+import { Durations } from '../lib/durations.ts'
 import type { Logger } from '../lib/logger.ts'
 import { openFilesMax } from '../lib/open-files.ts'
 import { systemRandom } from '../lib/prng.ts'
@@ -353,6 +354,10 @@ async function bind(
       connectionsMax: settings.loggerheadConnectionsMax,
       eofWaitMs: settings.loggerheadEofWaitMs,
     },
+    kafka: {
+      autoCreatesTopics: settings.kafkaAutoCreateTopics,
+      defaultPartitions: settings.kafkaDefaultPartitions,
+    },
     measured: {
       commands: node.router.durations,
       failures: node.router.failures,
@@ -361,6 +366,7 @@ async function bind(
       applies: host.applier.durations,
       checkpoints: host.checkpointer.durations,
       snapshots: host.snapshotDurations,
+      kafkaRequests: new Durations(),
       release: programVersion(),
     },
     ...(tls === null ? {} : { certificates: tls.server }),

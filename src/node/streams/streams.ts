@@ -51,6 +51,7 @@ import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
 import { AppendQueue } from './append-queue.ts'
 import { checkKeys, encodeBatch, packBatch, partitionOfKeys, produceLimits } from './batch.ts'
+import { CatalogSync } from './catalog-sync.ts'
 import { goneOf, keeperLimits, StreamKeeper } from './keeper.ts'
 import { named, StreamNames } from './names.ts'
 import { StreamTails } from './tails.ts'
@@ -77,6 +78,7 @@ export class Streams implements StreamService {
   private readonly keeper: StreamKeeper
   private readonly appends: AppendQueue
   private readonly names: StreamNames
+  private readonly sync: CatalogSync
   private ids: ReadonlySet<number> = new Set()
   /** The round-robin counter for batches without a key or a session. */
   private turn: number
@@ -87,6 +89,7 @@ export class Streams implements StreamService {
     this.names = new StreamNames(options, name =>
       this.create({ name, partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: true }),
     )
+    this.sync = new CatalogSync(options)
     this.tails = new StreamTails(options)
     this.keeper = new StreamKeeper({
       timeMs: options.timeMs,
@@ -243,6 +246,10 @@ export class Streams implements StreamService {
 
   list(): readonly StreamRecord[] {
     return this.names.all()
+  }
+
+  catchUp(): Promise<void> {
+    return this.sync.run()
   }
 
   async describe(name: string): Promise<StreamDescription> {

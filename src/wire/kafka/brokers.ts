@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { ClusterStatus, NodeStatus } from '../../node/ports.ts'
+import type { ClusterStatus, NodeStatus, ShardStatus } from '../../node/ports.ts'
 
 export interface Broker {
   readonly nodeId: number
@@ -61,11 +61,18 @@ export class BrokerView {
     this.live = [...this.liveByName.values()].sort((a, b) => a.nodeId - b.nodeId)
   }
 
-  /** Returns the shard's leader. During an election it returns a live voter or this node, where requests wait for one. */
+  /** The broker to which clients send administrative requests: the leader of the meta shard. */
+  get controller(): Broker {
+    return this.brokerFor(this.status.meta)
+  }
+
+  /** The number of voters per shard. */
+  get voters(): number {
+    return this.status.shards[0]?.voters.length ?? 1
+  }
+
   leaderOf(shard: number): Broker {
-    const { leader = null, voters = [] } = this.status.shards[shard] ?? {}
-    const name = [leader ?? '', ...voters].find(each => this.liveByName.has(each))
-    return name === undefined ? this.self : this.liveByName.get(name)!
+    return this.brokerFor(this.status.shards[shard])
   }
 
   shardOf(key: Bytes): number {
@@ -79,6 +86,12 @@ export class BrokerView {
       all: voters.flatMap(name => this.ids.get(name) ?? []),
       live: voters.flatMap(name => this.liveByName.get(name)?.nodeId ?? []),
     }
+  }
+
+  /** Returns the leader. During an election it returns a live voter or this node, where requests wait for the result. */
+  private brokerFor(shard: ShardStatus | undefined): Broker {
+    const name = [shard?.leader ?? '', ...(shard?.voters ?? [])].find(each => this.liveByName.has(each))
+    return name === undefined ? this.self : this.liveByName.get(name)!
   }
 }
 

@@ -1,7 +1,10 @@
 /** One connection of a Kafka client. The pipeline keeps its responses in the order of its requests. */
 import { setMaxListeners } from 'node:events'
+import { hasCode } from '../../errors.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
+import { splitAddress } from '../../net/address.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
+import { advertisedAddress } from '../shared/advertised.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { exclusiveLane, type Lane, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
@@ -122,13 +125,17 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     if (this.sasl.state === 'token' && api !== saslAuthenticate && api.isPublic !== true)
       throw new KafkaError('ILLEGAL_SASL_STATE', `${schema.name} was sent in the middle of a SASL exchange`)
     const request = readRequest(reader, schema, header.version)
+    const { clock, measured } = this.options
+    const startedMs = clock.now()
     let response: unknown
     try {
       if (api.isPublic !== true) this.connection.admit(context.principal, 'client', `call ${schema.name}`)
       response = await api.handle(request, context)
     } catch (error) {
+      if (hasCode(error, 'UNAUTHENTICATED')) this.connection.reportDenied(schema.name, error.message)
       response = api.reject(request, context.failureOf(error), context)
     }
+    measured?.kafkaRequests.observe(schema.name, clock.now() - startedMs)
     return response === null ? noResponse : encodeResponse(schema, header, response)
   }
 
@@ -153,15 +160,12 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
 
   private brokers(): BrokerView {
     const { node } = this.options
-    const { localAddress = '', localPort = 0 } = this.connection.socket
-    return new BrokerView(node.status(), node.nodeId, member => {
-      if (member === null) return { host: localAddress, port: localPort }
-      const colon = member.clientAddress.lastIndexOf(':')
-      return {
-        host: member.clientAddress.slice(0, colon),
-        port: Number(member.clientAddress.slice(colon + 1)),
-      }
-    })
+    const { socket, addressKind } = this.connection
+    return new BrokerView(node.status(), node.nodeId, member =>
+      member === null
+        ? { host: socket.localAddress ?? '', port: socket.localPort ?? 0 }
+        : splitAddress(advertisedAddress(member, addressKind)),
+    )
   }
 
   private failureOf(error: unknown, resource: Resource): Failure {

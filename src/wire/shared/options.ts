@@ -50,7 +50,16 @@ export interface ProtocolOptions {
   readonly measured?: Measured
   /** Defaults to `loggerheadLimits`. */
   readonly loggerhead?: LoggerheadLimits
+  /** Defaults to `kafkaSettings`. */
+  readonly kafka?: KafkaSettings
 }
+
+export interface KafkaSettings {
+  readonly autoCreatesTopics: boolean
+  readonly defaultPartitions: number
+}
+
+export const kafkaSettings: KafkaSettings = { autoCreatesTopics: true, defaultPartitions: 1 }
 
 /** The limits of each Loggerhead port. */
 export interface LoggerheadLimits {
@@ -74,6 +83,8 @@ export interface Measured {
   readonly checkpoints: Durations
   /** Durations by snapshot step. */
   readonly snapshots: Durations
+  /** Latencies of Kafka requests by API. The Kafka protocol records them here. */
+  readonly kafkaRequests: Durations
   readonly release: string
 }
 

@@ -71,6 +71,8 @@ export class FakeStreams implements StreamService {
     return [...this.streams.values()].map(each => each.record)
   }
 
+  async catchUp(): Promise<void> {}
+
   async describe(name: string): Promise<StreamDescription> {
     const { record, partitions } = this.of(name)
     return {

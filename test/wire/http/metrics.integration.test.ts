@@ -29,6 +29,7 @@ describe('GET /metrics', () => {
       measured: {
         ...{ commands, syncs, failures, snapshots, release: '1.2.3' },
         ...{ applies: new Durations(), checkpoints: new Durations() },
+        kafkaRequests: new Durations(),
         proposalFailures: new Map([['outcome_unknown', 1]]),
       },
     })

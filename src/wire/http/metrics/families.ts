@@ -284,6 +284,12 @@ export const families: readonly Family[] = [
     stats.lock_age_ms === undefined ? null : stats.lock_age_ms / 1_000,
   ),
 
+  timed(
+    'kafka_request_duration_seconds',
+    'Latency of Kafka requests by API. Fetch, JoinGroup and SyncGroup include their wait.',
+    ({ kafkaRequests }) => kafkaRequests,
+    'api',
+  ),
   counter('stream_batches_total', 'Batches appended to streams.', 'stream_batches'),
   counter('stream_records_total', 'Records appended to streams.', 'stream_records'),
   counter('stream_reads_total', 'Stream reads.', 'stream_reads'),

@@ -1,4 +1,8 @@
 import type { Api } from '../api.ts'
+import { createTopics } from './create-topics.ts'
+import { deleteTopics } from './delete-topics.ts'
+import { describeConfigs } from './describe-configs.ts'
+import { metadata } from './metadata.ts'
 
 /** The APIs that describe, create and delete topics. */
-export const topicApis: readonly Api[] = []
+export const topicApis: readonly Api[] = [metadata, createTopics, deleteTopics, describeConfigs]

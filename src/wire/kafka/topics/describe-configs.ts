@@ -1,0 +1,118 @@
+import { produceLimits } from '../../../node/streams/batch.ts'
+import { kafkaSettings } from '../../shared/options.ts'
+import { defineApi, type RequestContext } from '../api.ts'
+import type { BrokerView } from '../brokers.ts'
+import { defineSchema } from '../codec/message.ts'
+import {
+  array,
+  boolean,
+  int8,
+  int16,
+  int32,
+  nullableArray,
+  nullableString,
+  string,
+  struct,
+} from '../codec/schema.ts'
+import { KafkaError } from '../errors.ts'
+import { type Config, configSources, configsOf } from './configs.ts'
+import { administrationFailure } from './create-topics.ts'
+import { findTopic, mapTopics, unknownTopic } from './lookup.ts'
+
+export const resourceTypes = { topic: 2, broker: 4 } as const
+
+export const describeConfigsSchema = defineSchema({
+  name: 'DescribeConfigs',
+  key: 32,
+  versions: [1, 2],
+  request: struct({
+    resources: array(
+      struct({
+        resourceType: int8,
+        resourceName: string,
+        configurationKeys: nullableArray(string).default(null),
+      }),
+    ),
+    includeSynonyms: boolean.default(false),
+  }),
+  response: struct({
+    throttleTimeMs: int32.default(0),
+    results: array(
+      struct({
+        errorCode: int16.default(0),
+        errorMessage: nullableString.default(null),
+        resourceType: int8,
+        resourceName: string,
+        configs: array(
+          struct({
+            name: string,
+            value: nullableString,
+            readOnly: boolean,
+            configSource: int8,
+            isSensitive: boolean.default(false),
+            synonyms: array(struct({ name: string, value: nullableString, source: int8 })).default([]),
+          }),
+        ).default([]),
+      }),
+    ),
+  }),
+})
+
+export const describeConfigs = defineApi(describeConfigsSchema, {
+  resource: 'topic',
+  async handle({ resources }, context) {
+    await context.service.streams.catchUp()
+    const brokers = context.brokers()
+    const results = await mapTopics(resources, context, async ({ configurationKeys: keys, ...resource }) => {
+      try {
+        const configs = await configsOfResource(
+          resource.resourceType,
+          resource.resourceName,
+          brokers,
+          context,
+        )
+        return { ...resource, configs: configs.filter(({ name }) => !keys?.length || keys.includes(name)) }
+      } catch (error) {
+        return { ...resource, ...administrationFailure(error, context) }
+      }
+    })
+    return { results }
+  },
+  reject: ({ resources }, failure) => ({ results: resources.map(resource => ({ ...resource, ...failure })) }),
+})
+
+async function configsOfResource(
+  type: number,
+  name: string,
+  brokers: BrokerView,
+  context: RequestContext,
+): Promise<Config[]> {
+  if (type === resourceTypes.topic) {
+    const stream = await findTopic(name, context)
+    if (stream === null) throw unknownTopic(name)
+    return configsOf(stream, brokers.voters)
+  }
+  if (type !== resourceTypes.broker)
+    throw new KafkaError('INVALID_REQUEST', `invalid resource type ${type}: expected a topic or a broker`)
+  // An empty name selects the dynamic defaults of all brokers, and there are none.
+  if (name === '') return []
+  const { nodeId } = brokers.self
+  if (name !== String(nodeId))
+    throw new KafkaError('INVALID_REQUEST', `this is broker ${nodeId}: send the request to broker ${name}`)
+  const { autoCreatesTopics, defaultPartitions } = context.options.kafka ?? kafkaSettings
+  return Object.entries({
+    'auto.create.topics.enable': autoCreatesTopics,
+    'broker.id': nodeId,
+    'default.replication.factor': brokers.voters,
+    'delete.topic.enable': true,
+    'log.retention.bytes': -1,
+    'log.retention.ms': -1,
+    'message.max.bytes': produceLimits.recordBytesMax,
+    'num.partitions': defaultPartitions,
+  }).map(([key, value]) => ({
+    name: key,
+    value: String(value),
+    readOnly: true,
+    configSource: configSources.staticBroker,
+  }))
+}

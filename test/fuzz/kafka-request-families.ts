@@ -1,0 +1,48 @@
+/** Fuzzes the frames, headers and bodies of Kafka requests, in every version of every API. */
+import { Malformed } from '../../src/lib/byte-reader.ts'
+import { apis } from '../../src/wire/kafka/apis.ts'
+import { FrameSplitter } from '../../src/wire/kafka/codec/frames.ts'
+import { formatOf, readHeader, readRequest } from '../../src/wire/kafka/codec/message.ts'
+import { KafkaReader } from '../../src/wire/kafka/codec/reader.ts'
+import { requestBytesMax } from '../../src/wire/kafka/connection.ts'
+import { randomMessage } from '../wire/kafka/random-messages.ts'
+import { encodeRequest, framed } from '../wire/kafka/raw-client.ts'
+import type { Family } from './family.ts'
+import { Mutator } from './mutate.ts'
+
+const kafkaRequests: Family = {
+  name: 'kafka-requests',
+  refuses: 'Malformed, which closes the connection',
+  share: 1,
+  async open(seed) {
+    const corpus: Buffer[] = []
+    for (const { schema } of apis.values())
+      for (let version = schema.versions[0]; version <= schema.versions[1]; version++) {
+        const request = randomMessage(schema.request, formatOf(schema, version), seed)
+        corpus.push(encodeRequest(schema, version, request).subarray(4))
+      }
+    const mutator = new Mutator(corpus)
+    return {
+      run(random) {
+        const body = Buffer.from(mutator.next(random))
+        const input = random.below(8) === 0 ? body : framed(body)
+        const splitter = new FrameSplitter()
+        const at = random.below(input.length + 1)
+        for (const chunk of [input.subarray(0, at), input.subarray(at)]) splitter.push(chunk)
+        try {
+          const reader = new KafkaReader(splitter.next(requestBytesMax) ?? Buffer.alloc(0))
+          const { key, version } = readHeader(reader)
+          const api = apis.get(key)
+          if (api === undefined) return 'refused'
+          readRequest(reader, api.schema, version)
+          return 'taken'
+        } catch (error) {
+          if (error instanceof Malformed) return 'refused'
+          throw error
+        }
+      },
+    }
+  },
+}
+
+export const kafkaRequestFamilies = [kafkaRequests]

@@ -1,0 +1,53 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { splitAddress } from '../../../src/net/address.ts'
+import type { NodeStatus } from '../../../src/node/ports.ts'
+import { BrokerView, brokerIds } from '../../../src/wire/kafka/brokers.ts'
+import { someStatus } from '../grpc/fake-service.ts'
+
+describe('broker IDs', () => {
+  it('depend only on the name of the node', () => {
+    assert.deepEqual(Object.fromEntries(brokerIds(['node7', 'store-0'])), {
+      node7: 7,
+      'store-0': 2_117_655_757,
+    })
+    assert.equal(brokerIds(['a', 'node07', 'store-0', 'z']).get('store-0'), 2_117_655_757)
+  })
+
+  it('differ for names whose hashes collide', () => {
+    const [first, second] = ['n12080', 'n29990'] as const
+    assert.equal(brokerIds([first]).get(first), brokerIds([second]).get(second))
+    assert.equal(new Set(brokerIds([second, first]).values()).size, 2)
+    assert.deepEqual(brokerIds([second, first]), brokerIds([first, second]))
+  })
+})
+
+describe('the brokers of a cluster', () => {
+  const viewWith = (second: Partial<NodeStatus>, leader: string | null) => {
+    const nodes = [1, 2, 3].map(number => ({
+      ...someStatus.nodes[0]!,
+      nodeId: `node${number}`,
+      level: 5,
+      ...(number === 2 ? second : {}),
+    }))
+    const shards = [{ ...someStatus.shards[0]!, leader, voters: ['node2', 'node3'] }]
+    return new BrokerView({ ...someStatus, nodes, shards }, 'node1', node => splitAddress(node!.address))
+  }
+
+  it('name the real leader, or a live voter during an election', () => {
+    assert.equal(viewWith({}, 'node3').leaderOf(0).nodeId, 3)
+    assert.equal(viewWith({}, null).leaderOf(0).nodeId, 2)
+  })
+
+  it('leave out a node that is down or whose release lacks the protocol', () => {
+    for (const change of [{ state: 'dead' }, { isUnreachable: true }, { level: 4 }] as const) {
+      const view = viewWith(change, 'node2')
+      assert.deepEqual(
+        view.live.map(({ nodeId }) => nodeId),
+        [1, 3],
+      )
+      assert.equal(view.leaderOf(0).nodeId, 3)
+      assert.deepEqual(view.replicasOf(0), { all: [2, 3], live: [3] })
+    }
+  })
+})

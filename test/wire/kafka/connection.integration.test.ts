@@ -1,0 +1,169 @@
+/** Version negotiation, SASL and access rules, on a server with a fake node. */
+import assert from 'node:assert/strict'
+import { describe, it, type TestContext } from 'node:test'
+import { AccessControl } from '../../../src/auth/access.ts'
+import { loadRules } from '../../../src/auth/casbin.ts'
+import { readUsers } from '../../../src/auth/rules/users.ts'
+import { lineFor } from '../../../src/cli/server/user-add.ts'
+import { apiVersionsSchema } from '../../../src/wire/kafka/api-versions.ts'
+import { errorCodes } from '../../../src/wire/kafka/errors.ts'
+import { saslAuthenticateSchema, saslHandshakeSchema } from '../../../src/wire/kafka/sasl.ts'
+import { createTopicsSchema } from '../../../src/wire/kafka/topics/create-topics.ts'
+import { deleteTopicsSchema } from '../../../src/wire/kafka/topics/delete-topics.ts'
+import { metadataSchema } from '../../../src/wire/kafka/topics/metadata.ts'
+import type { ServerOptions } from '../../../src/wire/shared/options.ts'
+import { startServer } from '../grpc/harness.ts'
+import { decodeResponse, encodeRequest, framed, RawKafkaClient } from './raw-client.ts'
+
+async function start(t: TestContext, options: Partial<ServerOptions> = {}) {
+  const harness = await startServer(5_000, {}, options)
+  t.after(async () => {
+    await harness.close()
+    assert.deepEqual(harness.unexpected, [])
+  })
+  return { ...harness, connect: () => RawKafkaClient.connect(harness.address) }
+}
+
+const topicOf = async (client: RawKafkaClient, name: string) =>
+  (await client.call(metadataSchema, { topics: [{ name }], includeTopicAuthorizedOperations: true }))
+    .topics[0]!
+
+describe('a Kafka connection', () => {
+  it('returns its versions to a client that is too new, and stays usable', async t => {
+    const client = await (await start(t)).connect()
+    const response = decodeResponse(
+      apiVersionsSchema,
+      0,
+      await client.exchange(encodeRequest(apiVersionsSchema, 9, {})),
+    )
+    assert.equal(response.errorCode, errorCodes.UNSUPPORTED_VERSION)
+    assert.deepEqual(response.apiKeys, (await client.call(apiVersionsSchema, {})).apiKeys)
+  })
+
+  it('responds to the requests before an invalid one, runs none after it, and logs the reason', async t => {
+    const node = await start(t)
+    const cases: readonly (readonly [Buffer, RegExp])[] = [
+      [encodeRequest({ ...apiVersionsSchema, key: 29 }, 0, {}), /API key 29 is not supported/],
+      [
+        encodeRequest(metadataSchema, 12, { topics: null }),
+        /Metadata version 12 is not supported: expected 0 to 9/,
+      ],
+      [framed(encodeRequest(metadataSchema, 1, { topics: [] }).subarray(4, -1)), /invalid Kafka request/],
+      [Buffer.from('7fffffff', 'hex'), /the limit is 104857600/],
+    ]
+    for (const [input, reason] of cases) {
+      const client = await node.connect()
+      const [before, invalid] = await Promise.allSettled([
+        client.call(apiVersionsSchema, {}),
+        client.exchange(input),
+        client.call(createTopicsSchema, { topics: [{ name: 'late' }] }),
+      ])
+      assert.deepEqual([before.status, invalid.status], ['fulfilled', 'rejected'])
+      assert.match(node.refusals.at(-1)!.why, reason)
+    }
+    assert.deepEqual(node.service.streams.list(), [])
+  })
+
+  it('creates topics as the settings say', async t => {
+    const off = await start(t, { kafka: { autoCreatesTopics: false, defaultPartitions: 1 } })
+    for (const name of ['new', 'default'])
+      assert.equal(
+        (await topicOf(await off.connect(), name)).errorCode,
+        errorCodes.UNKNOWN_TOPIC_OR_PARTITION,
+      )
+    const on = await start(t, { kafka: { autoCreatesTopics: true, defaultPartitions: 3 } })
+    assert.equal((await topicOf(await on.connect(), 'new')).partitions.length, 3)
+  })
+
+  it('fails a login on a node without users', async t => {
+    assert.equal(
+      await (await (await start(t)).connect()).login('ada', 'secret'),
+      errorCodes.SASL_AUTHENTICATION_FAILED,
+    )
+  })
+})
+
+describe('a Kafka connection to a node with users', () => {
+  const users = readUsers(lineFor('ada', 'secret'))
+  const startGuarded = async (t: TestContext) => {
+    const rules = await loadRules(null, 'p, ada, stream:own*, admin\np, ada, stream:shared*, consume')
+    assert.ok(users.ok && rules.ok)
+    const access = new AccessControl({ users: users.value, rules: rules.value }, null, () => {})
+    t.after(() => access.close())
+    return start(t, { access })
+  }
+
+  it('serves nothing before a login', async t => {
+    const client = await (await startGuarded(t)).connect()
+    assert.equal((await topicOf(client, 'own')).errorCode, errorCodes.TOPIC_AUTHORIZATION_FAILED)
+    await assert.rejects(client.call(metadataSchema, { topics: null }), /closed/)
+  })
+
+  it('accepts a raw token after version 0 of the handshake', async t => {
+    const node = await startGuarded(t)
+    const login = async (token: string) => {
+      const client = await node.connect()
+      await client.call(saslHandshakeSchema, { mechanism: 'PLAIN' }, 0)
+      assert.equal((await client.exchange(framed(Buffer.from(token)))).length, 0)
+      return client
+    }
+    assert.equal((await topicOf(await login('ada\0ada\0secret'), 'own')).errorCode, 0)
+    for (const token of ['\0ada\0guess', 'root\0ada\0secret', 'ada secret'])
+      await assert.rejects(login(token), /closed/)
+  })
+
+  it('closes after another mechanism, a token out of turn or a wrong password', async t => {
+    const node = await startGuarded(t)
+    const [scram, early, wrong] = [await node.connect(), await node.connect(), await node.connect()]
+    assert.deepEqual(await scram.call(saslHandshakeSchema, { mechanism: 'SCRAM-SHA-256' }), {
+      errorCode: errorCodes.UNSUPPORTED_SASL_MECHANISM,
+      mechanisms: ['PLAIN'],
+    })
+    const authBytes = Buffer.from('\0ada\0secret')
+    assert.equal(
+      (await early.call(saslAuthenticateSchema, { authBytes })).errorCode,
+      errorCodes.ILLEGAL_SASL_STATE,
+    )
+    assert.equal(await wrong.login('ada', 'secret'), 0)
+    assert.equal(await wrong.login('ada', 'guess'), errorCodes.SASL_AUTHENTICATION_FAILED)
+    await Promise.all([scram.closed, early.closed, wrong.closed])
+  })
+
+  it('lists, creates and deletes only the topics that the rules allow', async t => {
+    const node = await startGuarded(t)
+    const { streams } = node.service
+    for (const name of ['shared', 'hidden'])
+      await streams.create({ name, partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: false })
+    const client = await node.connect()
+    assert.equal(await client.login('ada', 'secret'), 0)
+    const denied = errorCodes.TOPIC_AUTHORIZATION_FAILED
+    const expected = {
+      own: 0,
+      shared: 0,
+      shared2: errorCodes.UNKNOWN_TOPIC_OR_PARTITION,
+      hidden: denied,
+      hidden2: denied,
+    }
+    for (const [name, errorCode] of Object.entries(expected))
+      assert.equal((await topicOf(client, name)).errorCode, errorCode, name)
+    assert.equal((await topicOf(client, 'shared')).topicAuthorizedOperations, 0b101_0000_1000)
+    const all = await client.call(metadataSchema, { topics: null })
+    assert.deepEqual(all.topics.map(({ name }) => name).sort(), ['own', 'shared'])
+    for (const validateOnly of [true, false]) {
+      const { topics } = await client.call(createTopicsSchema, {
+        topics: [{ name: 'shared2' }],
+        validateOnly,
+      })
+      assert.equal(topics[0]!.errorCode, denied)
+    }
+    const { responses } = await client.call(deleteTopicsSchema, { topicNames: ['own', 'shared'] }, 5)
+    assert.deepEqual(
+      responses.map(({ errorCode }) => errorCode),
+      [0, denied],
+    )
+    assert.deepEqual(
+      streams.list().map(({ name }) => name),
+      ['shared', 'hidden'],
+    )
+  })
+})
