@@ -80,6 +80,19 @@ export const limits = {
   /** A sweep that is later than this assumes an outage and gives silent members a grace period. */
   groupSweepLateMs: 5_000,
   groupGraceMs: 10_000,
+  /** The metadata that a Kafka client stores with an offset. */
+  offsetMetadataBytesMax: 4_096,
+  /** The limits of a group of Kafka clients. Reserved member IDs count as members. */
+  kafkaMembersMax: 1_024,
+  kafkaProtocolsMax: 32,
+  kafkaStreamsMax: 2_000,
+  /** The metadata of all members, and separately their assignments. Both fit into one reply in base64. */
+  kafkaGroupBytesMax: 2 * 1024 * 1024,
+  kafkaRebalanceMsMin: 100,
+  /** How long a Kafka group without members and offsets is retained. */
+  kafkaUnusedGroupMs: 600_000,
+  /** Like `groupSweepLateMs`. Kafka clients may have only three seconds between a heartbeat and the end of their session. */
+  kafkaSweepLateMs: 2_000,
 } as const
 
 /**

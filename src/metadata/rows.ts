@@ -2,6 +2,7 @@ import type { Command, Reply } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
+import { fits, type Shape } from '../lib/shape.ts'
 import type { BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from './metadata.ts'
 
 /**
@@ -57,22 +58,13 @@ export function storeCluster(keyspace: Keyspace, row: ClusterRow): void {
 
 export const json = (value: unknown): Reply => ({ kind: 'value', value: fromUtf8(JSON.stringify(value)) })
 
-/** A check for each field of a request. */
-export type Shape<Request> = { readonly [Field in keyof Request]-?: (value: unknown) => boolean }
+export { fits, type Shape }
 
 export const text = (value: unknown) => typeof value === 'string' && value.length <= textMax
 export const id = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
 export const flag = (value: unknown) => typeof value === 'boolean'
 export const optional = (check: (value: unknown) => boolean) => (value: unknown) =>
   value === undefined || check(value)
-export const fits =
-  <Value>(shape: Shape<Value>) =>
-  (value: unknown) =>
-    typeof value === 'object' &&
-    value !== null &&
-    (Object.entries(shape) as [keyof Value, (field: unknown) => boolean][]).every(([field, check]) =>
-      check((value as Value)[field]),
-    )
 export const list =
   (check: (value: unknown) => boolean, max = listMax) =>
   (value: unknown) =>

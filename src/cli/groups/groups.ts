@@ -94,10 +94,11 @@ async function show(
     const group = await describe(nodes, name, input.options.group === undefined)
     if (group !== null) found.push({ name, group, rows: rowsOf(group, id, parts) })
   }
-  const groups = found.map(({ name, group: { generation, strategy, state, members }, rows }) => ({
+  const groups = found.map(({ name, group: { generation, strategy, protocol, state, members }, rows }) => ({
     ...{
       group: name,
       generation,
+      protocol: protocol ?? 'roundhouse',
       strategy,
       state,
       lag: totalLag(rows.map(({ lag }) => lag)),
@@ -108,7 +109,7 @@ async function show(
       last_heartbeat: new Date(lastHeartbeatMs).toISOString(),
     })),
   }))
-  const texts = groups.map(({ group, state, strategy, generation, members, lag, partitions }) => {
+  const texts = groups.map(({ group, state, protocol, strategy, generation, members, lag, partitions }) => {
     const head = ['PARTITION', 'COMMITTED', 'END', 'LAG', 'MEMBER']
     const rows = partitions.map(each => [
       each.partition,
@@ -117,9 +118,10 @@ async function show(
       each.lag ?? '?',
       each.member === null ? '-' : `${each.member}${each.awaited_by === null ? '' : ` → ${each.awaited_by}`}`,
     ])
+    const assignor = protocol === 'kafka' ? `Kafka ${strategy}`.trim() : strategy
     return (
       `${group}: ${state}, ${members.length} ${members.length === 1 ? 'member' : 'members'}, ` +
-      `generation ${generation}, ${strategy}, lag ${lag}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
+      `generation ${generation}, ${assignor}, lag ${lag}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
     )
   })
   const noGroups = `${stream} has no consumer groups; "roundhouse consume --group NAME" creates one`

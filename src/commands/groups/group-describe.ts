@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
+import type { KafkaOverview } from '../../keyspace/groups/kafka/reads.ts'
 import type { Partition } from '../../keyspace/groups/rows.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { quote, toUtf8 } from '../../lib/bytes.ts'
@@ -8,7 +9,10 @@ import { byStream, checkGroup, json } from '../shared/groups.ts'
 /** A group as GROUP.DESCRIBE returns it. Times are Unix milliseconds on the log clock. */
 export interface DescribedGroup {
   readonly generation: number
+  /** For a group of Kafka clients, the name of their assignor. */
   readonly strategy: string
+  /** Present if Kafka clients were the last to join the group, or have created it. */
+  readonly protocol?: 'kafka'
   /** `moving` means that some members have not yet acknowledged the generation. */
   readonly state: 'empty' | 'moving' | 'stable'
   /** When the group and its offsets expire unless a member joins. It is null while the group has members. */
@@ -50,7 +54,10 @@ export const groupDescribe = read({
   run(keyspace, [group]) {
     const found = keyspace.groups.describe(group!)
     if (found === undefined) throw new RoundhouseError('NO_SUCH_GROUP', { group: quote(group!) })
-    const { generation, strategy, emptySinceMs, members, offsets } = found
+    const { generation, strategy, emptySinceMs, members } = found
+    const offsets = found.offsets.map(({ metadata, ...offset }) => offset)
+    const kafka = keyspace.groups.kafka.reads.overview(group!)
+    if (kafka !== undefined) return json(describeKafka(kafka, offsets))
     const isMoving = members.some(member => member.generation !== generation || member.awaited.length > 0)
     const described: DescribedGroup = {
       generation,
@@ -73,6 +80,29 @@ export const groupDescribe = read({
     return json(described)
   },
 })
+
+function describeKafka(group: KafkaOverview, offsets: DescribedGroup['offsets']): DescribedGroup {
+  const { generation, state } = group
+  return {
+    generation,
+    strategy: group.protocol,
+    protocol: 'kafka',
+    state: state === 'Empty' ? 'empty' : state === 'Stable' ? 'stable' : 'moving',
+    expiresAtMs: group.expiresAtMs,
+    members: group.members.map(({ id, joinedMs, lastMs, sessionMs, reads, partitions }) => ({
+      member: id,
+      generation,
+      joinedMs,
+      lastHeartbeatMs: lastMs,
+      timeoutMs: sessionMs,
+      reads,
+      assigned: partitions,
+      revoked: [],
+      awaited: [],
+    })),
+    offsets,
+  }
+}
 
 function describe(partitions: readonly Partition[]): DescribedPartitions[] {
   return Array.from(byStream(partitions), ([stream, partitions]) => ({ stream, partitions }))

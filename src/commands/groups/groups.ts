@@ -1,8 +1,7 @@
 /** Consumer group commands. */
 
-import { assert } from '../../lib/assert.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { type ListItem, read, write } from '../command.ts'
+import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
+import { read, write } from '../command.ts'
 import { allGroupStreams, groupMember, groupStreams } from '../rights.ts'
 import {
   checkGroup,
@@ -15,9 +14,11 @@ import {
   parseStream,
 } from '../shared/groups.ts'
 import { rejectSyntax } from '../shared/refusals.ts'
-import { done, ReplyBudget } from '../shared/replies.ts'
+import { done } from '../shared/replies.ts'
 import { groupDescribe } from './group-describe.ts'
 import { groupJoin } from './group-join.ts'
+import { groupList } from './group-list.ts'
+import { kafkaGroupCommands } from './kafka/kafka.ts'
 
 /** `generation` acknowledges the last generation whose revocations the member has carried out. */
 const groupHeartbeat = write({
@@ -156,36 +157,11 @@ const groupDelete = write({
   }),
 })
 
-const groupList = read({
+const list = groupList({
   name: 'GROUP.LIST',
   summary:
     'Lists consumer groups with their member count and generation, optionally only those of one stream',
-  usage: '[stream]',
-  rights: args => (args.length > 0 ? groupStreams(args, 0, 1) : allGroupStreams),
-  arity: { min: 0, max: 1 },
-  keys: 'every-shard',
-  check: ([stream]) => void (stream === undefined || parseStream(stream)),
-  run: (keyspace, [stream]) => ({
-    kind: 'list',
-    items: keyspace.groups
-      .list(stream === undefined ? null : parseStream(stream))
-      .map(({ name, members, generation }) => ({ key: name, value: fromLatin1(`${members} ${generation}`) })),
-  }),
-  gather(parts) {
-    const budget = new ReplyBudget('ask for the groups of one stream')
-    const items: ListItem[] = []
-    for (const { reply } of parts) {
-      assert(reply.kind === 'list', `a ${reply.kind} among lists`)
-      for (const item of reply.items) {
-        budget.spend(item.key, item.value)
-        items.push(item)
-      }
-    }
-    const sorted = items
-      .map(item => [toLatin1(item.key!), item] as const)
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-    return { kind: 'list', items: sorted.map(([, item]) => item) }
-  },
+  textOf: ({ members, generation }) => `${members} ${generation}`,
 })
 
 export const groupCommands = [
@@ -198,5 +174,6 @@ export const groupCommands = [
   groupDescribe,
   groupReset,
   groupDelete,
-  groupList,
+  list,
+  ...kafkaGroupCommands,
 ]

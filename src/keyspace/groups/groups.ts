@@ -4,6 +4,7 @@ import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
 import { limits } from '../limits.ts'
 import type { Strategy } from './assignment.ts'
+import { KafkaGroups } from './kafka/groups.ts'
 import { hasRevocation, rebalance, release } from './rebalance.ts'
 import {
   type Beat,
@@ -42,10 +43,13 @@ import { GroupStore } from './store.ts'
  * 3. The sweep removes a member that is silent for its timeout or does not acknowledge a revocation within five
  * minutes, by the log clock. Its partitions become free.
  *
+ * Kafka clients use another protocol on the same groups and offsets (kafka/groups.ts).
+ *
  * Invariants:
  * - A partition has at most one owner per generation (the ranges above do not overlap), and a commit is accepted only
  *   with a generation in the owner's range.
- * - A committed offset decreases only through RESET. A start (`start`) is not a commit: the first commit replaces it.
+ * - A committed offset decreases only through RESET or a Kafka client. A start (`start`) is not a commit: the first
+ *   commit replaces it.
  * - A group name never reuses a generation, even after deletion, because the shard remembers the highest one.
  */
 export interface Joining {
@@ -94,10 +98,12 @@ export interface GroupSummary {
 }
 
 export class Groups {
+  readonly kafka: KafkaGroups
   private readonly store: GroupStore
 
   constructor(keys: Keys) {
     this.store = new GroupStore(keys)
+    this.kafka = new KafkaGroups(keys, this.store)
   }
 
   /** Groups in this shard. */
@@ -114,6 +120,8 @@ export class Groups {
   join(group: Bytes, { member, timeoutMs, strategy, reads }: Joining): Membership {
     const [name, id] = [toLatin1(group), toLatin1(member)]
     const row = this.store.load(name) ?? this.store.create(name, strategy)
+    this.kafka.rejectIfActive(group, strategy)
+    this.kafka.forget(name)
     if (row.members === 0) row.strategy = strategy
     else if (row.strategy !== strategy)
       throw new RoundhouseError('GROUP_STRATEGY', {
@@ -169,6 +177,7 @@ export class Groups {
   leave(group: Bytes, member: Bytes, generation: number | null): boolean {
     const [name, id] = [toLatin1(group), toLatin1(member)]
     const row = this.store.load(name)
+    if (generation === null && this.kafka.evict(group, each => each.id === id) > 0) return true
     if (row === undefined || this.store.member(name, id) === undefined) return false
     if (generation !== null) this.find(group, member, generation)
     this.remove(name, row, [id])
@@ -205,13 +214,15 @@ export class Groups {
 
   /**
    * Records where the group starts in the partitions that have no offset, creating the group if necessary. It needs no
-   * membership, because it never changes an offset that a member may have read. Throws GROUP_FULL.
+   * membership, because it never changes an offset that a member may have read. Throws GROUP_STRATEGY,
+   * GROUP_FULL.
    */
   start(group: Bytes, offsets: readonly (Partition & { readonly offset: number })[]): void {
     const name = toLatin1(group)
     const row = this.store.load(name) ?? this.store.create(name, 'sticky')
+    this.kafka.rejectIfActive(group, row.strategy)
     for (const each of offsets)
-      if (this.store.offsetOf(row, each) === undefined) this.store.putOffset(row, each, startGeneration)
+      if ((this.store.offsetOf(row, each)?.offset ?? -1) < 0) this.store.putOffset(row, each, startGeneration)
     this.store.save(name, row)
   }
 
@@ -222,6 +233,10 @@ export class Groups {
    */
   reset(group: Bytes, offsets: readonly NewOffset[], isForced: boolean): void {
     const name = toLatin1(group)
+    // A rebalance can give a Kafka member any partition of its streams. The error discards the eviction.
+    const streams = new Set(offsets.map(({ stream }) => stream))
+    const evicted = this.kafka.evict(group, ({ reads }) => reads.some(({ stream }) => streams.has(stream)))
+    if (evicted > 0 && !isForced) throwActive(group, evicted)
     const row = this.store.load(name) ?? this.store.create(name, 'sticky')
     const wanted = new Set(offsets.map(partitionKey))
     const holders: string[] = []
@@ -242,7 +257,7 @@ export class Groups {
   /** Lists committed offsets by stream and partition, optionally for one stream. A missing group has none. */
   offsets(group: Bytes, stream: number | null): CommittedOffset[] {
     const row = this.store.load(toLatin1(group))
-    return row === undefined ? [] : this.store.offsets(row, stream)
+    return row === undefined ? [] : this.store.offsets(row, stream).filter(({ offset }) => offset >= 0)
   }
 
   // --- Groups ---------------------------------------------------------------------------------------------------------
@@ -277,7 +292,11 @@ export class Groups {
     for (const [name, row] of this.store.all()) {
       const isAbout = row.streams.some(read => read.stream === stream)
       if (stream === null || isAbout || this.store.hasOffsets(row, stream))
-        found.push({ name: fromLatin1(name), generation: row.generation, members: row.members })
+        found.push({
+          name: fromLatin1(name),
+          generation: (this.kafka.reads.row(name) ?? row).generation,
+          members: row.members,
+        })
     }
     return found
   }
@@ -302,6 +321,8 @@ export class Groups {
   sweep(name: string, dueMs: number): number {
     const row = this.store.load(name)
     assert(row?.filedMs === dueMs, `due row at ${dueMs} does not match the schedule of its group`)
+    const kafkaRow = this.kafka.reads.row(name)
+    if (kafkaRow !== undefined) return this.kafka.sweep(name, row, kafkaRow)
     const { nowMs } = this.store
     if (row.emptySinceMs !== null) {
       const endsMs = row.emptySinceMs + limits.groupEmptyMs

@@ -2,7 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { numberKey, prefixes, readNumberKey } from '../rows/rows.ts'
 import { type Strategy, strategies } from './assignment.ts'
 
@@ -18,7 +18,8 @@ import { type Strategy, strategies } from './assignment.ts'
  *                                    holds:   count, then each: stream, partition, from, to (0 = open)
  *                                    awaits:  count, then each: stream, partition
  *  'o' 'b' name 0 member             last heartbeat ms, timeout ms (separate: most heartbeats change nothing else)
- *  'f' life(12) stream(8) partition(8)   offset, generation, committed ms
+ *  'f' life(12) stream(8) partition(8)   offset, generation, committed ms [, negative(1), metadata]  (since level 5)
+ *  'o' 'k' | 'n' | 'p' | 'a'         see kafka/rows.ts
  *  'e' filed(8) 'o' name             when the sweep checks the group
  * ```
  * Numbers without a width are varints, and lists are sorted by (stream, partition). A name has no control characters,
@@ -30,6 +31,10 @@ export const groupKeys = {
   groups: `${prefixes.group}g`,
   members: (name: string) => `${prefixes.group}m${name}\0`,
   beats: (name: string) => `${prefixes.group}b${name}\0`,
+  kafkaGroup: (name: string) => `${prefixes.group}k${name}`,
+  kafkaMembers: (name: string) => `${prefixes.group}n${name}\0`,
+  kafkaMetadata: (name: string) => `${prefixes.group}p${name}\0`,
+  kafkaAssignments: (name: string) => `${prefixes.group}a${name}\0`,
   offsets: (life: string) => prefixes.field + life,
 } as const
 
@@ -90,7 +95,10 @@ export interface Beat {
 }
 
 export interface OffsetRow {
+  /** Only Kafka clients commit a negative offset, and only they see it. It means the same as none. */
   readonly offset: number
+  /** What a Kafka client has stored with the offset. Absent if empty. */
+  readonly metadata?: string | undefined
   /** The group's generation at the time of the commit, or `startGeneration`. */
   readonly generation: number
   readonly committedMs: number
@@ -200,17 +208,24 @@ export function decodeBeat(bytes: Bytes): Beat {
   return beat
 }
 
-export function encodeOffset({ offset, generation, committedMs }: OffsetRow): Bytes {
+export function encodeOffset({ offset, generation, committedMs, metadata = '' }: OffsetRow): Bytes {
   const writer = new ByteWriter(24)
-  for (const number of [offset, generation, committedMs]) writer.varint(number)
+  for (const number of [Math.abs(offset), generation, committedMs]) writer.varint(number)
+  if (offset < 0 || metadata !== '') {
+    writer.byte(Number(offset < 0))
+    writer.sized(fromUtf8(metadata))
+  }
   return writer.finish()
 }
 
 export function decodeOffset(bytes: Bytes): OffsetRow {
   const reader = new ByteReader(bytes)
   const row = { offset: reader.varint(), generation: reader.varint(), committedMs: reader.varint() }
+  if (reader.isAtEnd) return row
+  const offset = reader.byte() === 0 ? row.offset : -row.offset
+  const metadata = toUtf8(reader.sized())
   reader.end()
-  return row
+  return metadata === '' ? { ...row, offset } : { ...row, offset, metadata }
 }
 
 /** Returns the values of a map keyed by `partitionKey`, sorted by stream and partition. */

@@ -78,7 +78,9 @@ export class GroupStore {
   drop(name: string, row: GroupRow): number {
     const { rows } = this.keys
     const going = [groupKeys.group(name), dueKey(row.filedMs, 'group', name)]
-    for (const prefix of [groupKeys.members(name), groupKeys.beats(name)])
+    if (rows.get(groupKeys.kafkaGroup(name)) !== undefined) going.push(groupKeys.kafkaGroup(name))
+    const { members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments } = groupKeys
+    for (const prefix of [members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments].map(of => of(name)))
       for (const [key] of rows.range(prefix, endOf(prefix))) going.push(key)
     for (const key of going) rows.delete(key)
     if (row.offsets > 0) rows.put(prefixes.garbage + row.life, emptyRow)
@@ -158,14 +160,14 @@ export class GroupStore {
 
   putOffset(
     row: GroupRow,
-    { offset, ...partition }: Partition & { readonly offset: number },
+    { offset, metadata, ...partition }: Partition & Pick<OffsetRow, 'offset' | 'metadata'>,
     generation = row.generation,
   ): void {
     if (this.offsetOf(row, partition) === undefined && ++row.offsets > limits.groupOffsetsMax)
       throwFull('offsets of this group', limits.groupOffsetsMax)
     this.keys.rows.put(
       groupKeys.offsets(row.life) + partitionKey(partition),
-      encodeOffset({ offset, generation, committedMs: this.nowMs }),
+      encodeOffset({ offset, metadata, generation, committedMs: this.nowMs }),
     )
   }
 

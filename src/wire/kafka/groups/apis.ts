@@ -1,4 +1,19 @@
 import type { Api } from '../api.ts'
+import { deleteGroups, describeGroups, listGroups } from './admin.ts'
+import { joinGroup } from './join-group.ts'
+import { findCoordinator, heartbeat, leaveGroup, syncGroup } from './membership.ts'
+import { offsetCommit, offsetFetch } from './offsets.ts'
 
 /** The APIs that coordinate consumer groups and store their offsets. */
-export const groupApis: readonly Api[] = []
+export const groupApis: readonly Api[] = [
+  findCoordinator,
+  joinGroup,
+  syncGroup,
+  heartbeat,
+  leaveGroup,
+  offsetCommit,
+  offsetFetch,
+  describeGroups,
+  listGroups,
+  deleteGroups,
+]

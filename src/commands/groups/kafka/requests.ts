@@ -1,0 +1,123 @@
+/** Validates the JSON requests of the GROUP.KAFKA commands. Any client can send them, so nothing in them is trusted. */
+import { RoundhouseError } from '../../../errors.ts'
+import type {
+  CommitRequest,
+  Identity,
+  InGeneration,
+  JoinRequest,
+  KafkaOffset,
+  LeaveRequest,
+  OffsetsRequest,
+  SyncRequest,
+} from '../../../keyspace/groups/kafka/messages.ts'
+import type { Subscription } from '../../../keyspace/groups/rows.ts'
+import { limits } from '../../../keyspace/limits.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../../lib/bytes.ts'
+import { fits, type Shape } from '../../../lib/shape.ts'
+
+type Check = (value: unknown) => boolean
+
+const integer =
+  (min: number, max = Number.MAX_SAFE_INTEGER): Check =>
+  value =>
+    Number.isSafeInteger(value) && (value as number) >= min && (value as number) <= max
+const list =
+  (check: Check, max: number): Check =>
+  value =>
+    Array.isArray(value) && value.length <= max && value.every(check)
+const text =
+  (bytesMax: number): Check =>
+  value =>
+    typeof value === 'string' && fromUtf8(value).length <= bytesMax
+const base64: Check = value =>
+  typeof value === 'string' && value.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(value)
+const id = integer(0)
+const name = text(limits.groupNameBytesMax)
+const int32 = integer(-(2 ** 31), 2 ** 31 - 1)
+
+/** Member IDs are part of row keys. The coordinator creates them, so they can be restricted to printable ASCII. */
+export const isMemberId: Check = value => name(value) && /^[ -~]*$/.test(value as string)
+
+export const identityShape: Shape<Identity> = {
+  member: isMemberId,
+  instance: value => value === null || name(value),
+}
+
+export const inGenerationShape: Shape<InGeneration> = { ...identityShape, generation: int32 }
+
+export const joinShape: Shape<JoinRequest> = {
+  ...identityShape,
+  member: value => isMemberId(value) && value !== '',
+  admission: value => value === 'known' || value === 'new' || value === 'reserve',
+  clientId: name,
+  host: name,
+  sessionMs: integer(limits.groupTimeoutMsMin, limits.groupTimeoutMsMax),
+  rebalanceMs: integer(limits.kafkaRebalanceMsMin, 2 ** 31 - 1),
+  delayMs: integer(0, limits.groupTimeoutMsMax),
+  protocolType: name,
+  protocols: list(fits({ name, metadata: base64 }), limits.kafkaProtocolsMax),
+  reads: list(fits<Subscription>({ stream: id, partitions: id }), limits.kafkaStreamsMax),
+  allowed: list(id, limits.kafkaStreamsMax),
+}
+
+const assignment = fits({
+  member: isMemberId,
+  bytes: base64,
+  partitions: list(
+    fits({ stream: id, partitions: list(id, limits.groupPartitionsMax) }),
+    limits.kafkaStreamsMax,
+  ),
+})
+
+/** Whether the assignments, in base64, fit into one description of the group. */
+export function areAssignmentsSmall(assignments: SyncRequest['assignments']): boolean {
+  return (assignments.reduce((sum, { bytes }) => sum + bytes.length, 0) / 4) * 3 <= limits.kafkaGroupBytesMax
+}
+
+export const syncShape: Shape<SyncRequest> = {
+  ...inGenerationShape,
+  assignments: value =>
+    list(assignment, 2 * limits.kafkaMembersMax)(value) &&
+    areAssignmentsSmall(value as SyncRequest['assignments']),
+}
+
+export const leaveShape: Shape<LeaveRequest> = { members: list(fits(identityShape), limits.kafkaMembersMax) }
+
+const offset = fits<KafkaOffset>({
+  stream: id,
+  partition: id,
+  offset: integer(Number.MIN_SAFE_INTEGER),
+  metadata: text(limits.offsetMetadataBytesMax),
+})
+
+export const commitShape: Shape<CommitRequest> = {
+  ...inGenerationShape,
+  offsets: list(offset, limits.groupOffsetsMax),
+}
+
+export const offsetsShape: Shape<OffsetsRequest> = {
+  streams: value => value === null || list(id, limits.kafkaStreamsMax)(value),
+}
+
+/** Returns the request, or a description of what is wrong with it. */
+export function readRequest<Request extends object>(shape: Shape<Request>, bytes: Bytes): Request | string {
+  let value: unknown
+  try {
+    value = JSON.parse(toUtf8(bytes))
+  } catch {
+    return 'JSON'
+  }
+  const fields = Object.entries<Check>(shape)
+  const invalid = fields.find(([field, check]) => !fits({ [field]: check })(value))
+  return invalid === undefined ? (value as Request) : `field ${invalid[0]}`
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function parseRequest<Request extends object>(shape: Shape<Request>, bytes: Bytes): Request {
+  const request = readRequest(shape, bytes)
+  if (typeof request !== 'string') return request
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: `${request} in a Kafka group request`,
+    accepted: `a JSON object with ${Object.keys(shape).join(', ')}, within the limits of groups`,
+  })
+}

@@ -1,0 +1,112 @@
+/** The requests and results of Kafka groups. Opaque bytes are in base64, and streams are named by their IDs. */
+import type { Partition, Subscription } from '../rows.ts'
+import type { Assignment, KafkaState } from './rows.ts'
+
+/** The names of Kafka's error codes. They are results and not exceptions, because some come with a change of state. */
+export type KafkaGroupError =
+  | 'ILLEGAL_GENERATION'
+  | 'INCONSISTENT_GROUP_PROTOCOL'
+  | 'UNKNOWN_MEMBER_ID'
+  | 'REBALANCE_IN_PROGRESS'
+  | 'MEMBER_ID_REQUIRED'
+  | 'GROUP_MAX_SIZE_REACHED'
+  | 'FENCED_INSTANCE_ID'
+
+export interface Rejected {
+  readonly kind: 'rejected'
+  readonly error: KafkaGroupError
+}
+
+export type Outcome = Rejected | { readonly kind: 'done' }
+
+/** The caller must poll for the result. */
+export interface Waiting {
+  readonly kind: 'waiting'
+}
+
+export const done = { kind: 'done' } as const
+export const waiting = { kind: 'waiting' } as const
+export const rejected = (error: KafkaGroupError): Rejected => ({ kind: 'rejected', error })
+
+export interface Identity {
+  readonly member: string
+  readonly instance: string | null
+}
+
+export interface InGeneration extends Identity {
+  readonly generation: number
+}
+
+export interface JoinRequest extends Identity {
+  /**
+   * `known`: the client has sent the member ID. Otherwise the coordinator has created it, and `reserve` only hands it out,
+   * so that a client that never gets the response leaves no member behind (KIP-394).
+   */
+  readonly admission: 'known' | 'new' | 'reserve'
+  readonly clientId: string
+  readonly host: string
+  readonly sessionMs: number
+  readonly rebalanceMs: number
+  /** How long an empty group waits for further members. */
+  readonly delayMs: number
+  readonly protocolType: string
+  readonly protocols: readonly { readonly name: string; readonly metadata: string }[]
+  readonly reads: readonly Subscription[]
+  /** Streams besides `reads` that the caller claims to be allowed to consume. The command's rights include them. */
+  readonly allowed: readonly number[]
+}
+
+export interface Joined {
+  readonly kind: 'joined'
+  readonly generation: number
+  readonly protocol: string
+  readonly leader: string
+  /** Only the leader gets the members. */
+  readonly members: readonly (Identity & { readonly metadata: string })[]
+}
+
+/** The group reads these streams too, so a new member must repeat its request with them in `allowed`. */
+export interface NeedsRights {
+  readonly kind: 'needs-rights'
+  readonly streams: readonly number[]
+}
+
+export type JoinResult = Joined | Waiting | Rejected
+
+export interface SyncRequest extends InGeneration {
+  readonly assignments: readonly (Assignment & { readonly member: string })[]
+}
+
+export type SyncResult = { readonly kind: 'assigned'; readonly bytes: string } | Waiting | Rejected
+
+export interface LeaveRequest {
+  /** An empty member ID removes the static member with the instance ID. */
+  readonly members: readonly Identity[]
+}
+
+export interface KafkaOffset extends Partition {
+  /** Clients also commit negative offsets, which mean "no position". */
+  readonly offset: number
+  readonly metadata: string
+}
+
+export interface CommitRequest extends InGeneration {
+  readonly offsets: readonly KafkaOffset[]
+}
+
+export interface OffsetsRequest {
+  /** Null means all. */
+  readonly streams: readonly number[] | null
+}
+
+export interface KafkaDescription {
+  readonly state: KafkaState
+  readonly protocolType: string
+  readonly protocol: string
+  readonly members: readonly (Identity & {
+    readonly clientId: string
+    readonly host: string
+    readonly metadata: string
+    readonly assignment: string
+  })[]
+}

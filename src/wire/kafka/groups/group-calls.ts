@@ -1,0 +1,150 @@
+/** Sends the commands of one request to a group's shard. The coordinator has no state that outlives a request. */
+import { Sessions } from '../../../api/sessions.ts'
+import type { Reply } from '../../../commands/command.ts'
+import { isMemberId } from '../../../commands/groups/kafka/requests.ts'
+import { checkGroup } from '../../../commands/shared/groups.ts'
+import { hasCode } from '../../../errors.ts'
+import type { Identity, Rejected, Waiting } from '../../../keyspace/groups/kafka/messages.ts'
+import { limits } from '../../../keyspace/limits.ts'
+import { assert } from '../../../lib/assert.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../../lib/bytes.ts'
+import { plainCall, type Session } from '../../../node/ports.ts'
+import type { ProtocolOptions } from '../../shared/options.ts'
+import type { RequestContext } from '../api.ts'
+import { KafkaError } from '../errors.ts'
+
+/** A waiting request polls, because a timeout or a request at another node can end its wait. */
+const pollMs = { min: 20, max: 250 } as const
+
+interface NodeState {
+  readonly sessions: Sessions
+  /** Ends the pauses of the waiting requests, by group. Each connection has at most one. */
+  readonly waiters: Map<string, Set<() => void>>
+}
+
+const nodeStates = new WeakMap<ProtocolOptions, NodeState>()
+
+export class GroupCalls {
+  private readonly context: RequestContext
+  private readonly groupId: string
+  private readonly group: Bytes
+  private readonly node: NodeState
+
+  /** Throws KafkaError. */
+  constructor(context: RequestContext, groupId: string) {
+    this.context = context
+    this.groupId = groupId
+    this.group = fromUtf8(groupId)
+    try {
+      checkGroup({ name: 'a group request' }, this.group)
+    } catch (error) {
+      throw hasCode(error) ? new KafkaError('INVALID_GROUP_ID', error.message) : error
+    }
+    this.node = nodeStates.get(context.options) ?? { sessions: new Sessions(), waiters: new Map() }
+    nodeStates.set(context.options, this.node)
+  }
+
+  /** For a read, or a write that may be repeated. */
+  async call<Result>(command: string, request?: object): Promise<Result> {
+    return jsonOf(await this.execute(command, request, null))
+  }
+
+  async write<Result>(command: string, request: object): Promise<Result> {
+    return jsonOf(await this.writeOnce(command, request))
+  }
+
+  /**
+   * A session lets the router repeat the write at a new leader, so that the client does not notice an election. It also keeps
+   * a delayed copy of a commit from replacing a later commit.
+   */
+  async writeOnce(command: string, request?: object): Promise<Reply> {
+    const { sessions } = this.node
+    if (sessions.time.isUnsure) sessions.time.set(this.context.options.node.status().timeMs)
+    const taken = sessions.take()
+    try {
+      const session = taken && { id: taken.id, sequence: taken.sequence, ackedBelow: taken.ackedBelow() }
+      return await this.execute(command, request, session)
+    } finally {
+      taken?.settle()
+    }
+  }
+
+  /** Repeats the read until it has a result. The group's deadlines limit the wait. Throws KafkaError. */
+  async waitFor<Result extends { readonly kind: string }>(
+    command: string,
+    request: object,
+  ): Promise<Exclude<Result, Waiting | Rejected>> {
+    const { closedSignal, interruptSignal } = this.context.connection
+    for (let pauseMs: number = pollMs.min; ; pauseMs = Math.min(2 * pauseMs, pollMs.max)) {
+      const result = await this.call<Result>(command, request)
+      if (result.kind !== 'waiting') {
+        // The members of a group usually share their coordinator, and their waits end together.
+        this.wakeWaiters()
+        return accepted(result) as Exclude<Result, Waiting | Rejected>
+      }
+      await this.pause(pauseMs)
+      if (closedSignal.aborted || interruptSignal.aborted)
+        throw new KafkaError('NOT_COORDINATOR', 'the connection is closing')
+    }
+  }
+
+  wakeWaiters(): void {
+    for (const wake of this.node.waiters.get(this.groupId) ?? []) wake()
+  }
+
+  private pause(ms: number): Promise<void> {
+    const { groupId } = this
+    const { waiters } = this.node
+    const ofGroup = waiters.get(groupId) ?? new Set()
+    waiters.set(groupId, ofGroup)
+    return new Promise(resolve => {
+      const wake = () => {
+        cancel()
+        ofGroup.delete(wake)
+        if (ofGroup.size === 0) waiters.delete(groupId)
+        resolve()
+      }
+      const cancel = this.context.options.clock.after(ms, wake)
+      ofGroup.add(wake)
+    })
+  }
+
+  private async execute(
+    command: string,
+    request: object | undefined,
+    session: Session | null,
+  ): Promise<Reply> {
+    const { service, options } = this.context
+    const args = request === undefined ? [this.group] : [this.group, fromUtf8(JSON.stringify(request))]
+    return (await service.execute(plainCall(command, args, options.messageTimeoutMs, session))).reply
+  }
+}
+
+function jsonOf<Result>(reply: Reply): Result {
+  assert(reply.kind === 'value', `a group command returned a ${reply.kind}`)
+  return JSON.parse(toUtf8(reply.value))
+}
+
+/** Throws KafkaError if the group has rejected the request. */
+export function accepted<Result extends { readonly kind: string }>(
+  result: Result,
+): Exclude<Result, Rejected> {
+  if (result.kind !== 'rejected') return result as Exclude<Result, Rejected>
+  throw new KafkaError((result as unknown as Rejected).error, 'the group has rejected the request')
+}
+
+export interface MemberFields {
+  readonly memberId: string
+  readonly groupInstanceId: string | null
+}
+
+/** Whether a member could have these IDs. */
+export function isValidIdentity({ memberId, groupInstanceId }: MemberFields): boolean {
+  return isMemberId(memberId) && Buffer.byteLength(groupInstanceId ?? '') <= limits.groupNameBytesMax
+}
+
+/** Throws KafkaError. */
+export function identityOf(fields: MemberFields): Identity {
+  if (!isValidIdentity(fields)) throw new KafkaError('UNKNOWN_MEMBER_ID', 'no member has such an ID')
+  return { member: fields.memberId, instance: fields.groupInstanceId }
+}

@@ -1,0 +1,119 @@
+import { randomUUID } from 'node:crypto'
+import type { Joined, JoinRequest, JoinResult, NeedsRights } from '../../../keyspace/groups/kafka/messages.ts'
+import { limits } from '../../../keyspace/limits.ts'
+import { defineApi, type RequestContext } from '../api.ts'
+import type { RequestOf } from '../codec/message.ts'
+import { errorCodes, KafkaError } from '../errors.ts'
+import { consumerProtocolType, decodeSubscription } from './consumer-protocol.ts'
+import { accepted, GroupCalls, identityOf } from './group-calls.ts'
+import { joinGroupSchema } from './schemas.ts'
+
+/** Clients of this version or later expect MEMBER_ID_REQUIRED. */
+const reservingVersion = 4
+/** How long an empty group waits for further members. */
+const groupDelayMs = 500
+/** The length of a client ID or instance ID within a member ID. */
+const prefixLengthMax = 200
+/** The group's streams can change between two attempts to prove the rights to them. */
+const attemptsMax = 4
+
+export const joinGroup = defineApi(joinGroupSchema, {
+  resource: 'group',
+  async handle(request, context) {
+    const calls = new GroupCalls(context, request.groupId)
+    const join = joinRequestOf(request, context)
+    const identity = { member: join.member, instance: join.instance }
+    const result = await send(calls, join)
+    if (result.kind === 'rejected' && result.error === 'MEMBER_ID_REQUIRED')
+      return { errorCode: errorCodes.MEMBER_ID_REQUIRED, memberId: join.member }
+    const admitted = accepted(result)
+    if (admitted.kind === 'joined') return responseOf(join.member, admitted)
+    try {
+      return responseOf(join.member, await calls.waitFor<JoinResult>('GROUP.KAFKA.JOINED', identity))
+    } catch (error) {
+      // The client never learns this ID, so the group would wait a whole session for the member. If the attempt to remove
+      // it fails, that is what happens.
+      if (join.admission === 'new' && join.instance === null)
+        await calls.write('GROUP.KAFKA.LEAVE', { members: [identity] }).catch(context.failureOf)
+      throw error
+    }
+  },
+  reject: ({ memberId }, { errorCode }) => ({ errorCode, memberId }),
+})
+
+async function send(calls: GroupCalls, request: JoinRequest): Promise<JoinResult> {
+  let allowed: readonly number[] = []
+  for (let attempt = 0; attempt < attemptsMax; attempt++) {
+    const result = await calls.write<JoinResult | NeedsRights>('GROUP.KAFKA.JOIN', { ...request, allowed })
+    if (result.kind !== 'needs-rights') return result
+    allowed = [...allowed, ...result.streams]
+  }
+  throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', 'the subscriptions of the group keep changing')
+}
+
+/** Throws KafkaError. */
+function joinRequestOf(request: RequestOf<typeof joinGroupSchema>, context: RequestContext): JoinRequest {
+  const {
+    sessionTimeoutMs: sessionMs,
+    rebalanceTimeoutMs,
+    groupInstanceId,
+    protocolType,
+    protocols,
+  } = request
+  const { groupTimeoutMsMin, groupTimeoutMsMax } = limits
+  if (sessionMs < groupTimeoutMsMin || sessionMs > groupTimeoutMsMax)
+    throw new KafkaError(
+      'INVALID_SESSION_TIMEOUT',
+      `expected ${groupTimeoutMsMin} to ${groupTimeoutMsMax} ms`,
+    )
+  if (Buffer.byteLength(groupInstanceId ?? '') > limits.groupNameBytesMax)
+    throw new KafkaError('INVALID_REQUEST', `an instance ID has at most ${limits.groupNameBytesMax} bytes`)
+  const isKnown = request.memberId !== ''
+  const memberId = isKnown
+    ? request.memberId
+    : `${printable(groupInstanceId ?? context.clientId)}-${randomUUID()}`
+  const isReserving = groupInstanceId === null && context.version >= reservingVersion
+  const topics = new Set(
+    protocolType === consumerProtocolType
+      ? protocols.flatMap(({ metadata }) => decodeSubscription(metadata))
+      : [],
+  )
+  return {
+    ...identityOf({ memberId, groupInstanceId }),
+    admission: isKnown ? 'known' : isReserving ? 'reserve' : 'new',
+    clientId:
+      Buffer.byteLength(context.clientId) <= limits.groupNameBytesMax
+        ? context.clientId
+        : printable(context.clientId),
+    host: `/${context.connection.host.replace(/^::ffff:/, '')}`,
+    sessionMs,
+    rebalanceMs:
+      rebalanceTimeoutMs < 0 ? sessionMs : Math.max(rebalanceTimeoutMs, limits.kafkaRebalanceMsMin),
+    delayMs: groupDelayMs,
+    protocolType,
+    protocols: protocols.map(({ name, metadata }) => ({ name, metadata: metadata.toString('base64') })),
+    reads: context.service.streams
+      .list()
+      .filter(({ name }) => topics.has(name))
+      .map(({ id, partitions }) => ({ stream: id, partitions })),
+    allowed: [],
+  }
+}
+
+function printable(text: string): string {
+  return text.slice(0, prefixLengthMax).replaceAll(/[^ -~]/g, '_')
+}
+
+function responseOf(memberId: string, { generation, protocol, leader, members }: Joined) {
+  return {
+    generationId: generation,
+    protocolName: protocol,
+    leader,
+    memberId,
+    members: members.map(({ member, instance, metadata }) => ({
+      memberId: member,
+      groupInstanceId: instance,
+      metadata: Buffer.from(metadata, 'base64'),
+    })),
+  }
+}

@@ -1,0 +1,254 @@
+/** The messages of the group APIs. */
+import { defineSchema } from '../codec/message.ts'
+import {
+  array,
+  boolean,
+  bytes,
+  int8,
+  int16,
+  int32,
+  int64,
+  nullableArray,
+  nullableString,
+  string,
+  struct,
+} from '../codec/schema.ts'
+
+const errorCode = int16.default(0)
+const throttleTimeSince = (version: number) => int32.since(version).default(0)
+const instanceSince = (version: number) => nullableString.since(version).default(null)
+
+export const findCoordinatorSchema = defineSchema({
+  name: 'FindCoordinator',
+  key: 10,
+  versions: [0, 4],
+  flexibleSince: 3,
+  request: struct({
+    key: string.until(3).default(''),
+    keyType: int8.since(1).default(0),
+    coordinatorKeys: array(string).since(4).default([]),
+  }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(1),
+    errorCode: errorCode.until(3),
+    errorMessage: nullableString.since(1).until(3).default(null),
+    nodeId: int32.until(3).default(-1),
+    host: string.until(3).default(''),
+    port: int32.until(3).default(-1),
+    coordinators: array(
+      struct({
+        key: string,
+        nodeId: int32.default(-1),
+        host: string.default(''),
+        port: int32.default(-1),
+        errorCode,
+        errorMessage: nullableString.default(null),
+      }),
+    ).since(4),
+  }),
+})
+
+export const joinGroupSchema = defineSchema({
+  name: 'JoinGroup',
+  key: 11,
+  versions: [0, 6],
+  flexibleSince: 6,
+  request: struct({
+    groupId: string,
+    sessionTimeoutMs: int32,
+    rebalanceTimeoutMs: int32.since(1).default(-1),
+    memberId: string,
+    groupInstanceId: instanceSince(5),
+    protocolType: string,
+    protocols: array(struct({ name: string, metadata: bytes })),
+  }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(2),
+    errorCode,
+    generationId: int32.default(-1),
+    protocolName: string.default(''),
+    leader: string.default(''),
+    memberId: string,
+    members: array(struct({ memberId: string, groupInstanceId: instanceSince(5), metadata: bytes })).default(
+      [],
+    ),
+  }),
+})
+
+export const syncGroupSchema = defineSchema({
+  name: 'SyncGroup',
+  key: 14,
+  versions: [0, 4],
+  flexibleSince: 4,
+  request: struct({
+    groupId: string,
+    generationId: int32,
+    memberId: string,
+    groupInstanceId: instanceSince(3),
+    assignments: array(struct({ memberId: string, assignment: bytes })),
+  }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(1),
+    errorCode,
+    assignment: bytes.default(Buffer.alloc(0)),
+  }),
+})
+
+export const heartbeatSchema = defineSchema({
+  name: 'Heartbeat',
+  key: 12,
+  versions: [0, 4],
+  flexibleSince: 4,
+  request: struct({
+    groupId: string,
+    generationId: int32,
+    memberId: string,
+    groupInstanceId: instanceSince(3),
+  }),
+  response: struct({ throttleTimeMs: throttleTimeSince(1), errorCode }),
+})
+
+export const leaveGroupSchema = defineSchema({
+  name: 'LeaveGroup',
+  key: 13,
+  versions: [0, 4],
+  flexibleSince: 4,
+  request: struct({
+    groupId: string,
+    memberId: string.until(2).default(''),
+    members: array(struct({ memberId: string, groupInstanceId: instanceSince(3) }))
+      .since(3)
+      .default([]),
+  }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(1),
+    errorCode,
+    members: array(struct({ memberId: string, groupInstanceId: instanceSince(3), errorCode }))
+      .since(3)
+      .default([]),
+  }),
+})
+
+export const offsetCommitSchema = defineSchema({
+  name: 'OffsetCommit',
+  key: 8,
+  versions: [2, 8],
+  flexibleSince: 8,
+  request: struct({
+    groupId: string,
+    generationId: int32.default(-1),
+    memberId: string.default(''),
+    groupInstanceId: instanceSince(7),
+    retentionTimeMs: int64.until(4).default(-1),
+    topics: array(
+      struct({
+        name: string,
+        partitions: array(
+          struct({
+            partitionIndex: int32,
+            committedOffset: int64,
+            committedLeaderEpoch: int32.since(6).default(-1),
+            committedMetadata: nullableString.default(null),
+          }),
+        ),
+      }),
+    ),
+  }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(3),
+    topics: array(struct({ name: string, partitions: array(struct({ partitionIndex: int32, errorCode })) })),
+  }),
+})
+
+const requestedTopics = nullableArray(struct({ name: string, partitionIndexes: array(int32) })).default(null)
+const fetchedTopics = array(
+  struct({
+    name: string,
+    partitions: array(
+      struct({
+        partitionIndex: int32,
+        committedOffset: int64.default(-1),
+        committedLeaderEpoch: int32.since(5).default(-1),
+        metadata: nullableString.default(''),
+        errorCode,
+      }),
+    ),
+  }),
+)
+
+export const offsetFetchSchema = defineSchema({
+  name: 'OffsetFetch',
+  key: 9,
+  versions: [1, 8],
+  flexibleSince: 6,
+  request: struct({
+    groupId: string.until(7).default(''),
+    topics: requestedTopics.until(7),
+    groups: array(struct({ groupId: string, topics: requestedTopics }))
+      .since(8)
+      .default([]),
+    requireStable: boolean.since(7).default(false),
+  }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(3),
+    topics: fetchedTopics.until(7).default([]),
+    errorCode: errorCode.since(2).until(7),
+    groups: array(struct({ groupId: string, topics: fetchedTopics, errorCode })).since(8),
+  }),
+})
+
+export const describeGroupsSchema = defineSchema({
+  name: 'DescribeGroups',
+  key: 15,
+  versions: [0, 5],
+  flexibleSince: 5,
+  request: struct({ groups: array(string), includeAuthorizedOperations: boolean.since(3).default(false) }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(1),
+    groups: array(
+      struct({
+        errorCode,
+        groupId: string,
+        groupState: string.default(''),
+        protocolType: string.default(''),
+        protocolData: string.default(''),
+        members: array(
+          struct({
+            memberId: string,
+            groupInstanceId: instanceSince(4),
+            clientId: string,
+            clientHost: string,
+            memberMetadata: bytes,
+            memberAssignment: bytes,
+          }),
+        ).default([]),
+        authorizedOperations: int32.since(3).default(-(2 ** 31)),
+      }),
+    ),
+  }),
+})
+
+export const listGroupsSchema = defineSchema({
+  name: 'ListGroups',
+  key: 16,
+  versions: [0, 4],
+  flexibleSince: 3,
+  request: struct({ statesFilter: array(string).since(4).default([]) }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(1),
+    errorCode,
+    groups: array(struct({ groupId: string, protocolType: string, groupState: string.since(4) })),
+  }),
+})
+
+export const deleteGroupsSchema = defineSchema({
+  name: 'DeleteGroups',
+  key: 42,
+  versions: [0, 2],
+  flexibleSince: 2,
+  request: struct({ groupsNames: array(string) }),
+  response: struct({
+    throttleTimeMs: throttleTimeSince(0),
+    results: array(struct({ groupId: string, errorCode })),
+  }),
+})

@@ -1,0 +1,197 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it } from 'node:test'
+import { runCli } from '../../../../src/cli/core/cli.ts'
+import { groupsSubcommand } from '../../../../src/cli/groups/groups.ts'
+import { type Client, connect } from '../../../../src/client/entry.ts'
+import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import { decodeAssignment, decodeSubscription } from '../../../../src/wire/kafka/groups/consumer-protocol.ts'
+import {
+  deleteGroupsSchema,
+  describeGroupsSchema,
+  findCoordinatorSchema,
+  listGroupsSchema,
+} from '../../../../src/wire/kafka/groups/schemas.ts'
+import { fakeShell } from '../../../cli/fake-cluster.ts'
+import { until } from '../../grpc/harness.ts'
+import { RawKafkaClient } from '../raw-client.ts'
+import { errorName, RawMember } from './raw-member.ts'
+
+const waitMs = 30_000
+
+describe('the group APIs of the Kafka protocol', () => {
+  let cluster: Cluster
+  let client: Client
+  let admin: RawKafkaClient
+  const opened: RawKafkaClient[] = []
+  before(async () => {
+    cluster = await startCluster({ nodes: 2, shardCount: 4, timeout: 90_000 })
+    client = await connect({ addresses: cluster.addresses, timeout: waitMs })
+    for (const name of ['orders', 'returns']) await client.streams.create(name, { partitions: 2 })
+    await client.produce('orders', ['a', 'b', 'c'], { partition: 0 })
+    admin = await open()
+  })
+  after(async () => {
+    for (const each of opened) each.close()
+    await client.destroy()
+    await cluster.stop()
+  })
+
+  /** Connects to the nodes in turn, because any of them can coordinate. */
+  async function open(node = opened.length % 2): Promise<RawKafkaClient> {
+    const connection = await RawKafkaClient.connect(cluster.addresses[node]!)
+    opened.push(connection)
+    return connection
+  }
+  const memberOf = async (group: string, topics = ['orders']) => new RawMember(await open(), group, topics)
+  const described = async (group: string) =>
+    (await admin.call(describeGroupsSchema, { groups: [group] })).groups[0]!
+  const hasMembers = (group: string, count: number) =>
+    until(`${count} members`, async () => (await described(group)).members.length === count, waitMs)
+  const partitionsOf = ({ assignment }: { assignment: Buffer }) => decodeAssignment(assignment)[0]?.partitions
+  async function stable(member: RawMember): Promise<RawMember> {
+    assert.equal(errorName(await member.join()), 'NONE')
+    assert.deepEqual(partitionsOf(await member.sync({ [member.memberId]: [0, 1] })), [0, 1])
+    return member
+  }
+
+  it('name a coordinator for each group, and explain that there is none for transactions', async () => {
+    for (const version of [0, 1, 2, 3, 4]) {
+      const response = await admin.call(findCoordinatorSchema, { key: 'g', coordinatorKeys: ['g'] }, version)
+      const { host, port } = response.coordinators[0] ?? response
+      assert.ok(cluster.addresses.includes(`${host}:${port}`))
+    }
+    const { coordinators } = await admin.call(findCoordinatorSchema, { keyType: 1, coordinatorKeys: ['t'] })
+    assert.match(coordinators[0]!.errorMessage!, /does not support Kafka transactions/)
+  })
+
+  it('rebalance two members through different nodes, in every version', async () => {
+    const run = async (version: number) => {
+      const group = `pair-${version}`
+      const [first, second] = [await memberOf(group, ['orders', 'returns']), await memberOf(group)]
+      first.version = second.version = version
+      await stable(first)
+      const joining = second.join()
+      await hasMembers(group, 2)
+      assert.equal(await first.heartbeat(), 'REBALANCE_IN_PROGRESS')
+      assert.equal(await first.commit(0, 1, 'note'), 'NONE NONE')
+      const { leader, members, generationId, protocolName } = await first.join()
+      assert.deepEqual([leader, generationId, protocolName], [first.memberId, 2, 'range'])
+      assert.deepEqual((await joining).members, [])
+      const subscription = members.find(({ memberId }) => memberId === second.memberId)!.metadata
+      assert.deepEqual(decodeSubscription(subscription), ['orders'])
+      const syncing = second.sync()
+      assert.deepEqual(partitionsOf(await first.sync({ [first.memberId]: [0], [second.memberId]: [1] })), [0])
+      assert.deepEqual(partitionsOf(await syncing), [1])
+      assert.equal(await second.offsets([0, 1]), 'orders/0=1:note orders/1=-1')
+      assert.equal(await second.leave(), 'NONE')
+      assert.equal(await second.heartbeat(), 'UNKNOWN_MEMBER_ID')
+      assert.equal(await first.heartbeat(), 'REBALANCE_IN_PROGRESS')
+    }
+    await Promise.all([0, 1, 2, 3, 4, 5, 6, 7, 8].map(run))
+  })
+
+  it('let a restarted static member keep its assignment, and fence the old process', async () => {
+    const [old, restarted] = [await memberOf('static'), await memberOf('static')]
+    old.groupInstanceId = restarted.groupInstanceId = 'pod-0'
+    await stable(old)
+    assert.equal((await restarted.joinOnce()).generationId, 1)
+    assert.deepEqual(partitionsOf(await restarted.sync()), [0, 1])
+    assert.deepEqual([await old.heartbeat(), await old.commit(0, 1)], Array(2).fill('FENCED_INSTANCE_ID'))
+  })
+
+  it('remove a member whose client disconnects before it learns its ID', async () => {
+    await stable(await memberOf('abandoned'))
+    const second = await memberOf('abandoned')
+    second.version = 3
+    const joining = second.join().catch(() => null)
+    await hasMembers('abandoned', 2)
+    second.client.close()
+    await joining
+    await hasMembers('abandoned', 1)
+  })
+
+  it('commit without membership, backward, and for the valid partitions of a request', async () => {
+    const simple = await memberOf('simple', ['orders', 'missing', 'in valid', ''])
+    const unknown = Array(3).fill('UNKNOWN_TOPIC_OR_PARTITION').join(' ')
+    for (const offset of [3, 1]) assert.equal(await simple.commit(0, offset), `NONE ${unknown}`)
+    assert.equal(await simple.commit(1, -2), `NONE ${unknown}`)
+    assert.equal(await simple.commit(2, 1), `UNKNOWN_TOPIC_OR_PARTITION ${unknown}`)
+    assert.equal(await simple.commit(0, 2, 'x'.repeat(4_097)), `OFFSET_METADATA_TOO_LARGE ${unknown}`)
+    assert.equal(await simple.commit(0, 2 ** 60), `OFFSET_OUT_OF_RANGE ${unknown}`)
+    assert.equal(await simple.offsets(), 'orders/0=1 orders/1=-2')
+    assert.equal(await simple.offsets([0]), 'orders/0=1 missing/0=-1 in valid/0=-1 /0=-1')
+  })
+
+  it('reject invalid names and timeouts', async () => {
+    for (const group of ['', 'g'.repeat(256), 'a\nb']) {
+      const member = await memberOf(group)
+      const codes = [errorName(await member.join()), await member.heartbeat(), await member.commit(0, 1)]
+      assert.deepEqual([...codes, await member.offsets()], Array(4).fill('INVALID_GROUP_ID'))
+    }
+    const member = await memberOf('invalid')
+    assert.equal(errorName(await member.join({ sessionTimeoutMs: 999 })), 'INVALID_SESSION_TIMEOUT')
+    assert.equal(errorName(await member.join({ protocols: [] })), 'INCONSISTENT_GROUP_PROTOCOL')
+    assert.equal(errorName(await member.join({ memberId: 'é'.repeat(9_000) })), 'UNKNOWN_MEMBER_ID')
+    assert.equal((await described('invalid')).groupState, 'Dead')
+  })
+
+  it('share offsets with our own consumers, which take turns with Kafka clients', async () => {
+    const member = await stable(await memberOf('shared'))
+    await member.commit(0, 2)
+    await assert.rejects(client.consume('orders', { group: 'shared' }).ready(), { code: 'GROUP_STRATEGY' })
+    await member.leave()
+    const outsider = await memberOf('shared')
+    for await (const { value } of client.consume('orders', { group: 'shared' })) {
+      assert.equal(value, 'c')
+      assert.equal(errorName(await outsider.join()), 'INCONSISTENT_GROUP_PROTOCOL')
+      assert.equal(await outsider.commit(0, 0), 'UNKNOWN_MEMBER_ID')
+      const { groupState, members } = await described('shared')
+      assert.deepEqual(
+        [groupState, partitionsOf({ assignment: members[0]!.memberAssignment })],
+        ['Stable', [0, 1]],
+      )
+    }
+    assert.equal(await outsider.offsets([0]), 'orders/0=3')
+  })
+
+  it('describe a group, list it at one node only, and delete it once it is empty', async () => {
+    const member = await stable(await memberOf('managed'))
+    const { groupState, protocolType, protocolData, members } = await described('managed')
+    assert.deepEqual([groupState, protocolType, protocolData], ['Stable', 'consumer', 'range'])
+    assert.deepEqual([members[0]!.clientId, members[0]!.clientHost], ['test', '/127.0.0.1'])
+    const nodes = [await open(0), await open(1)]
+    const listed = async (statesFilter: string[]) =>
+      (await Promise.all(nodes.map(each => each.call(listGroupsSchema, { statesFilter }))))
+        .flatMap(({ groups }) => groups)
+        .filter(({ groupId }) => groupId === 'managed')
+    await until('the nodes agree on the leaders', async () => (await listed(['stable'])).length === 1, waitMs)
+    assert.deepEqual(await listed(['Empty']), [])
+    const remove = async () =>
+      errorName((await admin.call(deleteGroupsSchema, { groupsNames: ['managed'] })).results[0]!)
+    assert.equal(await remove(), 'NON_EMPTY_GROUP')
+    await member.leave()
+    assert.deepEqual([await remove(), await remove()], ['NONE', 'GROUP_ID_NOT_FOUND'])
+  })
+
+  it('show a group in `stream groups` and the web UI, and let an operator reset it', async () => {
+    await client.streams.create('shown', { partitions: 2 })
+    await client.produce('shown', ['a', 'b', 'c'], { partition: 0 })
+    const member = await stable(await memberOf('shown', ['shown']))
+    await member.commit(0, 1)
+    const run = async (...args: string[]) => {
+      const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
+      await runCli(['stream', 'groups', 'shown', ...args], shell, [groupsSubcommand])
+      return shell.stdout.text() + shell.stderr.text()
+    }
+    const text = await run()
+    assert.match(text, /^shown: stable, 1 member, generation 1, Kafka range, lag 2\n/)
+    assert.ok(text.includes(member.memberId))
+    const page = await fetch(`http://${cluster.addresses[0]}/page/streams/shown`)
+    const { groups } = (await page.json()) as { groups: { parts: unknown[] }[] }
+    assert.deepEqual(groups[0]!.parts[0], { committed: 1, lag: 2, member: member.memberId })
+    assert.match(await run('--group', 'shown', '--reset', 'earliest'), /has active members/)
+    assert.equal(await member.heartbeat(), 'NONE')
+    assert.match(await run('--group', 'shown', '--reset', 'earliest', '--force'), /^shown: empty.* lag 3\n/)
+    assert.equal(await member.commit(0, 2), 'UNKNOWN_MEMBER_ID')
+  })
+})
