@@ -244,6 +244,19 @@ const definitions = {
     'precondition',
     f => `ERR stream in use: fence ${f.fence} writes to ${f.stream}; delete the fence first`,
   ),
+  PRODUCER_FENCED: define<{ producer: number; epoch: number; current: number }>(
+    'precondition',
+    f => `ERR producer ${f.producer} sent epoch ${f.epoch}, but has already used epoch ${f.current}`,
+  ),
+  PRODUCER_SEQUENCE: define<{ producer: number; sequence: number; expected: number }>(
+    'precondition',
+    f => `ERR producer ${f.producer} sent sequence ${f.sequence}, but the partition expects ${f.expected}`,
+  ),
+  PRODUCER_UNKNOWN: define<{ producer: number; sequence: number }>(
+    'precondition',
+    f =>
+      `ERR producer ${f.producer} sent sequence ${f.sequence}, but is new to the partition and must start at 0`,
+  ),
   FENCE_EXISTS: define<{ fence: string }>(
     'precondition',
     f => `ERR fence exists: ${f.fence} has a different area, stream or event list; delete it first`,

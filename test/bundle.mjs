@@ -36,10 +36,10 @@ const programs = [
 ]
 
 /**
- * Packages that cannot be bundled. koffi locates its native library relative to its own files, and prom-client is
+ * Packages that cannot be bundled. koffi and @node-rs/crc32 load native libraries, and prom-client is
  * CommonJS and would lose its named exports in a dynamic import. jsonc-parser loads its parts through a UMD wrapper.
  */
-const installed = ['koffi', 'prom-client', 'jsonc-parser']
+const installed = ['@node-rs/crc32', 'koffi', 'prom-client', 'jsonc-parser']
 /** Packages that only tests use. */
 const ofTests = ['playwright-core', 'ioredis', 'redis', 'tsx', 'typescript', 'esbuild', 'fast-check']
 /** Bundled CommonJS packages need `require` for the built-in modules. */

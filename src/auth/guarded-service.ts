@@ -297,6 +297,18 @@ function guardedStreams(
       authorizeAppend('produce', object(batch.stream))
       return streams.produce(batch)
     },
+    async produceEncoded(batch) {
+      authorizeAppend('produce', object(batch.stream))
+      return streams.produceEncoded(batch)
+    },
+    async newProducerId() {
+      guard.rights()
+      return streams.newProducerId()
+    },
+    async search(place, timestampMs) {
+      consume(place)
+      return streams.search(place, timestampMs)
+    },
     async copy(stream, ...args) {
       authorizeAppend('admin', object(stream))
       return streams.copy(stream, ...args)
@@ -319,9 +331,9 @@ function guardedStreams(
       consume(place)
       return streams.seek(place, timestampMs)
     },
-    async rangeOf(place) {
+    async rangeOf(place, timeoutMs) {
       consume(place)
-      return streams.rangeOf(place)
+      return streams.rangeOf(place, timeoutMs)
     },
     async wait(place, offset, timeoutMs, signal) {
       consume(place)

@@ -1,5 +1,6 @@
 /** The public exports of the `roundhouse` package. */
 
+export type { Partitioner } from '../api/streams/partitioner.ts'
 export type { WatchCursor } from '../api/watch-cursor.ts'
 export {
   type CallOptions,

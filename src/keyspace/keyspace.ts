@@ -11,6 +11,7 @@ import type { RowStore } from './rows/row-store.ts'
 import { decodeHeader, endOf, type Header, prefixes, type StringHeader } from './rows/rows.ts'
 import { SessionTable } from './sessions.ts'
 import { Partitions } from './streams/partitions.ts'
+import { Producers } from './streams/producers.ts'
 import { Sweeper } from './sweep.ts'
 import { Hashes } from './types/hashes.ts'
 import { Lists } from './types/lists.ts'
@@ -36,6 +37,7 @@ export class Keyspace {
   readonly sortedSets: SortedSets
   readonly groups: Groups
   readonly partitions: Partitions
+  readonly producers: Producers
   readonly fences: Fences
   readonly geoObjects: GeoObjects
   readonly database: number
@@ -58,6 +60,7 @@ export class Keyspace {
     this.sets = new Sets(this.keys)
     this.sortedSets = new SortedSets(this.keys)
     this.partitions = new Partitions(this.keys)
+    this.producers = new Producers(this.keys)
     this.groups = new Groups(this.keys)
     this.fences = new Fences(this.keys, this.partitions)
     this.geoObjects = new GeoObjects(this.keys, this.fences)

@@ -17,6 +17,7 @@ import {
   readNumberKey,
 } from './rows/rows.ts'
 import type { SessionTable } from './sessions.ts'
+import { Producers } from './streams/producers.ts'
 import type { Hashes } from './types/hashes.ts'
 
 /**
@@ -86,6 +87,9 @@ export class Sweeper {
       else if (kind === 'group') swept += this.groups.sweep(name, dueMs)
       else if (kind === 'thing') {
         this.geoObjects.sweep(name)
+        swept++
+      } else if (kind === 'producer') {
+        new Producers(keys).sweep(name, dueMs)
         swept++
       } else if (kind === 'absence') {
         keys.absences.drop(name)

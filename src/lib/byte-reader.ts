@@ -12,7 +12,7 @@ const scratch = new DataView(new ArrayBuffer(8))
  * Byte strings are returned as views of the input, or as copies if the input is so short that a view would cost more.
  */
 export class ByteReader {
-  private readonly bytes: Bytes
+  private bytes: Bytes
   private position: number
   /** Lazily caches `bytes.buffer`, because reading that property is a call into the V8 runtime. */
   private buffer: ArrayBufferLike | null = null
@@ -21,6 +21,13 @@ export class ByteReader {
   constructor(bytes: Bytes, position = 0) {
     this.bytes = bytes
     this.position = position
+  }
+
+  /** Starts over with other input, which saves an allocation per item in a loop. */
+  reset(bytes: Bytes, position = 0): void {
+    this.bytes = bytes
+    this.position = position
+    this.buffer = null
   }
 
   byte(): number {

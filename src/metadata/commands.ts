@@ -19,6 +19,7 @@ import {
   type StreamRecord,
   storeExpected,
 } from './metadata.ts'
+import { newProducerId } from './producer-ids.ts'
 import {
   type ClusterRow,
   clusterKey,
@@ -412,7 +413,7 @@ const read: Command = {
 export const metaCommands: CommandTable = new Map(
   [
     ...[found, join, setState, open, close, report, unfit, replace, pause, raiseLevel],
-    ...[...streamCommands, ...fenceCommands, ...backupCommands, read],
+    ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, read],
   ].map(command => [command.name, command]),
 )
 

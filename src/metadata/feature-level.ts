@@ -42,6 +42,15 @@ export function rejectEarlyDatabase(
     rejectLevel(metadata, `database ${database}`, databasesLevel)
 }
 
+/** Throws LEVEL_TOO_LOW if the cluster's feature level is below `needed`. `what` is the subject of the message. */
+export function requireLevel(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
+  what: string,
+  needed: number,
+): void {
+  if ((metadata?.level ?? 1) < needed) rejectLevel(metadata, what, needed)
+}
+
 function rejectLevel(
   metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
   command: string,

@@ -1,3 +1,4 @@
+import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import type { Member } from '../shard/configuration.ts'
 
@@ -134,6 +135,8 @@ export interface StreamRecord {
   readonly retentionBytes: number | null
   /** The age at which a record is removed if a later one has the same key. Absent if the stream is not compacted. */
   readonly compactAfterMs?: number
+  /** Absent if the stream uses the default. */
+  readonly partitioner?: Partitioner
   /** The creation time by the log clock of the meta shard. */
   readonly createdMs: number
   /** The nonce of the request that created the stream. */

@@ -104,4 +104,6 @@ export interface PartitionLocation {
   readonly shard: number
   /** The routing key, which determines the partition's slot. */
   readonly key: Bytes
+  /** Present if the stream is compacted. */
+  readonly isCompacted?: true
 }

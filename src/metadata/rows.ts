@@ -8,7 +8,7 @@ import type { BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from '.
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
- * The rows are `cluster` (ID, settings and counters), `nodes`, `streams`, `fences` and `shard:<group>`.
+ * The rows are `cluster` (ID, settings and counters), `nodes`, `streams`, `fences`, `producer` and `shard:<group>`.
  */
 
 export interface ClusterRow {

@@ -1,4 +1,10 @@
 import { slotCount } from '../api/slot.ts'
+import {
+  isPartitioner,
+  type Partitioner,
+  partitionerField,
+  partitioners,
+} from '../api/streams/partitioner.ts'
 import type { Command, Reply } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
@@ -59,12 +65,16 @@ export interface CreateStreamRequest {
 
 /** The first feature level at which the catalog records the slots of partitions. */
 export const placedLevel = 3
+/** The first feature level at which a stream can have a partitioner other than the default. */
+export const partitionerLevel = 5
 
 export interface PlaceStreamRequest extends CreateStreamRequest {
   /** The permanent slot of each partition. */
   readonly slots: readonly number[]
   /** Absent if the stream is not compacted. */
   readonly compactAfterMs?: number
+  /** Absent for the default. The sender must have checked that the cluster is at `partitionerLevel`. */
+  readonly partitioner?: Partitioner
   /** The lowest ID to assign, so that a restored stream never has an ID that readers of the old one still hold. */
   readonly leastId?: number
 }
@@ -114,6 +124,15 @@ export function checkCompactAfter(compactAfterMs: number | null | undefined): vo
   checkAtLeast('compaction after', compactAfterMs, streamLimits.compactAfterMsMin, 'ms')
 }
 
+/** Returns the setting to store for a requested partitioner. Throws INVALID_ARGUMENT. */
+export function checkedPartitioner(name: string | undefined): { readonly partitioner?: Partitioner } {
+  if (name === undefined || isPartitioner(name)) return partitionerField(name)
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: `partitioner ${JSON.stringify(name.slice(0, 64))}`,
+    accepted: partitioners.join(' or '),
+  })
+}
+
 function checkAtLeast(what: string, value: number | null | undefined, min: number, unit: string): void {
   if (value === null || value === undefined || (Number.isSafeInteger(value) && value >= min)) return
   throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -146,6 +165,7 @@ const place = define<PlaceStreamRequest>(
     ...createShape,
     slots: list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax),
     compactAfterMs: optional(id),
+    partitioner: optional(isPartitioner),
     leastId: optional(value => id(value) && (value as number) <= streamLimits.leastIdMax),
   },
   (keyspace, request) => {
@@ -159,6 +179,7 @@ const place = define<PlaceStreamRequest>(
     return addStream(keyspace, request, {
       slots,
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
+      ...partitionerField(request.partitioner),
     })
   },
 )
@@ -166,7 +187,7 @@ const place = define<PlaceStreamRequest>(
 function addStream(
   keyspace: Keyspace,
   request: CreateStreamRequest & Pick<PlaceStreamRequest, 'leastId'>,
-  placed: Pick<StreamRecord, 'slots' | 'compactAfterMs'>,
+  placed: Pick<StreamRecord, 'slots' | 'compactAfterMs' | 'partitioner'>,
 ): Reply {
   const cluster = loadCluster(keyspace)
   const { name, partitions, retentionMs, retentionBytes, nonce, ifMissing, leastId = 0 } = request

@@ -1,8 +1,11 @@
+import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { Reply } from '../commands/command.ts'
 import type { Operation } from '../commands/machine/envelope.ts'
 import type { DiskState, MemberRecord } from '../gossip/member.ts'
+import type { BatchSequence } from '../keyspace/streams/producers.ts'
 import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import type { Packed } from '../lib/packed.ts'
 import type { RestoreRequest } from '../metadata/backups.ts'
 import type { BackupRecord, StreamRecord } from '../metadata/metadata.ts'
 import type { PartitionLocation } from '../metadata/partition-slots.ts'
@@ -334,7 +337,7 @@ export interface RebalanceStatus {
 // --- Streams --------------------------------------------------------------------------------------------------------
 
 export interface ProducedRecord extends RecordBody {
-  /** The expected checksum of the record. Not checked if absent. */
+  /** The expected checksum of the record without its extensions. Not checked if absent. */
   readonly crc?: number
 }
 
@@ -357,6 +360,21 @@ export interface Batch {
   readonly isCanceled?: () => boolean
   /** Batches that share this object keep their order. */
   readonly order?: CallOrder
+}
+
+/** A batch that a protocol has already validated and encoded (keyspace/streams/record.ts). */
+export interface EncodedBatch extends Pick<Batch, 'stream' | 'timeoutMs' | 'signal' | 'order'> {
+  readonly partition: number
+  readonly records: Packed
+  /** Whether every record has a key. */
+  readonly hasKeys: boolean
+  /** Null unless the producer is idempotent. */
+  readonly sequence: BatchSequence | null
+}
+
+export interface FoundTime {
+  readonly offset: number
+  readonly timestampMs: number
 }
 
 export interface Produced {
@@ -399,6 +417,8 @@ export interface StreamOptions {
   readonly retentionBytes: number | null
   /** Superseded records of a key are removed at this age. Absent: the stream is not compacted. */
   readonly compactAfterMs?: number
+  /** The hash that maps keys to partitions. Absent: the default. */
+  readonly partitioner?: Partitioner
   /** The minimum ID for the new stream. By default it gets the next free one. */
   readonly leastId?: number
   /** If true, an existing stream with this name is not an error. */
@@ -455,6 +475,12 @@ export interface StreamService {
   /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
   truncate(name: string, partition: number, before: number): Promise<number>
   produce(batch: Batch): Promise<Produced>
+  /** Returns the offset of the first record, which for a duplicate is the original one, and the partition's start. */
+  produceEncoded(batch: EncodedBatch): Promise<{ readonly offset: number; readonly start: number }>
+  /** Returns an ID that no other idempotent producer has. */
+  newProducerId(): Promise<number>
+  /** Like `seek`, but a record that has a producer's timestamp is compared by that. Null if no record matches. */
+  search(place: PartitionLocation, timestampMs: number): Promise<FoundTime | null>
   /**
    * Appends records at their original offsets and returns the partition's end. `offsets` lists them for a compacted
    * source, and is null if they are consecutive. Throws OFFSET_OUT_OF_RANGE, with the current range, if the partition
@@ -479,7 +505,10 @@ export interface StreamService {
   /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. */
   seek(place: PartitionLocation, timestampMs: number): Promise<number>
   /** Returns the partition's start and end, as known to the leader. */
-  rangeOf(place: PartitionLocation): Promise<{ readonly start: number; readonly end: number }>
+  rangeOf(
+    place: PartitionLocation,
+    timeoutMs?: number,
+  ): Promise<{ readonly start: number; readonly end: number }>
   /** Resolves to true when there may be records from `offset` on, and to false on timeout or abort. */
   wait(place: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
   /** Lists the cluster's nodes and marks the partition's leader. */

@@ -1,6 +1,8 @@
 /** Connects scheduled backups (backup/dump/schedule.ts) to a node. */
+
 import { join } from 'node:path'
 import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
+import { partitionerField } from '../api/streams/partitioner.ts'
 import { BackupSchedule } from '../backup/dump/schedule.ts'
 import type { Settings } from '../config/table.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
@@ -42,10 +44,13 @@ export function scheduleBackups(
           copies.read(at, { snapshot: id, part, position, length }),
         drop: ({ node: at, id }) => copies.drop(at, id),
         streams: async () =>
-          streams.list().map(({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs }) => ({
-            ...{ name, id, partitions, retention_ms: retentionMs, retention_bytes: retentionBytes },
-            compact_after_ms: compactAfterMs ?? null,
-          })),
+          streams
+            .list()
+            .map(({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner }) => ({
+              ...{ name, id, partitions, retention_ms: retentionMs, retention_bytes: retentionBytes },
+              compact_after_ms: compactAfterMs ?? null,
+              ...partitionerField(partitioner),
+            })),
         revisionOf: async shard => {
           const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
           return (await node.execute(plainCall('GET', [key], settings.messageTimeoutMs))).revision

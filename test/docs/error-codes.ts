@@ -80,6 +80,10 @@ const descriptions: Record<ErrorCode, string> = {
   STORAGE_FAILED: 'The storage of the node failed. The other replicas decide the outcome of the write.',
   STORE_MISMATCH: 'The node ID is registered with a different data directory. Use `roundhouse replace`.',
   STREAM_EXISTS: 'A stream with this name already exists.',
+  PRODUCER_FENCED: 'An idempotent Kafka producer sent a batch with an earlier epoch than its last one.',
+  PRODUCER_SEQUENCE:
+    "A batch of an idempotent Kafka producer is neither the partition's next one nor one of its last five.",
+  PRODUCER_UNKNOWN: "An idempotent Kafka producer's first batch to a partition does not start at sequence 0.",
   STREAM_IN_USE: 'A fence writes to the stream.',
   STREAM_REMADE: 'The stream was deleted and recreated, or restored, since the client read its `stream_id`.',
   STREAM_KEY_DELETED: 'The stream key was deleted while XREADGROUP waited. Redis clients see `UNBLOCKED`.',

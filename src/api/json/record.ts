@@ -6,8 +6,11 @@ import { keepJsonText } from './fields.ts'
 export interface GivenRecord {
   readonly value: Buffer
   readonly key: Buffer | undefined
-  readonly headers: { name: string; value: Buffer }[]
+  readonly headers: { name: string; value: Buffer; isNull?: true }[]
   readonly type: number
+  readonly producerTimestampMs?: number
+  /** Whether an empty value is null. Absent if the line does not say. */
+  readonly isNull?: boolean
 }
 
 /** A record as a consumer receives it. */
@@ -19,6 +22,10 @@ export interface ReadRecord {
   readonly headers: readonly (readonly [name: string, value: Uint8Array])[]
   readonly type: number
   readonly timestampMs: number
+  readonly producerTimestampMs?: number | undefined
+  readonly isNull?: boolean | undefined
+  /** The indexes of the headers whose values are null. */
+  readonly nullHeaders?: readonly number[] | undefined
 }
 
 /** A line is not a valid record. The message says why and what is expected. */
@@ -32,7 +39,15 @@ export class NoRecord extends Error {
   }
 }
 
-export const recordFields: readonly string[] = ['value', 'key', 'headers', 'type']
+export const recordFields: readonly string[] = [
+  'value',
+  'key',
+  'headers',
+  'type',
+  'producer_timestamp_ms',
+  'null_value',
+  'null_headers',
+]
 /** `consume -o json` adds these. The stream assigns them again, so they are dropped without a warning. */
 const consumedFields = [...recordFields, 'partition', 'offset', 'timestamp']
 
@@ -46,6 +61,9 @@ const reject = (why: string): never => {
 
 const isObject = (given: unknown): given is Record<string, unknown> =>
   typeof given === 'object' && given !== null && !Array.isArray(given)
+
+const isBelow = (given: unknown, end: number): given is number =>
+  typeof given === 'number' && Number.isInteger(given) && given >= 0 && given < end
 
 /** Throws NoRecord. `onIgnored` receives the name of each field that has no effect. */
 export function recordOfJson(line: Uint8Array, onIgnored?: (name: string) => void): GivenRecord {
@@ -75,12 +93,28 @@ export function recordOf(given: unknown): GivenRecord {
   if (typeof headers !== 'object' || headers === null) return reject('its headers are not an object')
   const bytesOf = (each: unknown, what: string): Buffer =>
     bytesOfJson(each) ?? reject(`its ${what} is neither a string nor valid {"base64": "…"}`)
+  const {
+    producer_timestamp_ms: producerTimestampMs,
+    null_value: isNull = value === null ? true : undefined,
+    null_headers: nulls = [],
+  } = given
+  if (producerTimestampMs !== undefined && !isBelow(producerTimestampMs, 2 ** 52))
+    return reject('its producer_timestamp_ms is not a number of milliseconds since 1970')
+  if (isNull !== undefined && typeof isNull !== 'boolean') return reject('its null_value is not a boolean')
+  const pairs = headerPairs(headers)
+  if (!Array.isArray(nulls) || !nulls.every(index => isBelow(index, pairs.length)))
+    return reject('its null_headers is not a list of indexes of its headers')
+  const nullSet = nulls.length === 0 ? null : new Set<number>(nulls)
   return {
-    // In a compacted stream an empty value deletes its key, and other tools write that as null.
     value: bytesOf(value ?? '', 'value'),
     key: key === undefined || key === null ? undefined : bytesOf(key, 'key'),
-    headers: headerPairs(headers).map(([name, one]) => ({ name, value: bytesOf(one, `header ${name}`) })),
+    headers: pairs.map(([name, one], i) => {
+      const header = { name, value: bytesOf(one ?? '', `header ${name}`) }
+      return one === null || nullSet?.has(i) === true ? { ...header, isNull: true } : header
+    }),
     type,
+    ...(producerTimestampMs === undefined ? {} : { producerTimestampMs }),
+    ...(isNull === undefined ? {} : { isNull }),
   }
 }
 
@@ -97,8 +131,28 @@ function headerPairs(headers: object): (readonly [name: string, value: unknown])
   )
 }
 
-/** The inverse of `recordOfJson`. */
+/** Returns the headers as the client takes them. */
+export function headerInputs({ headers }: GivenRecord): (readonly [name: string, value: Buffer | null])[] {
+  return headers.map(({ name, value, isNull }) => [name, isNull && value.length === 0 ? null : value])
+}
+
+/** Converts headers as a node stores and sends them. */
+export function readHeaders(
+  headers: readonly {
+    readonly name: string
+    readonly value: Uint8Array
+    readonly isNull?: boolean | undefined
+  }[],
+): Pick<ReadRecord, 'headers' | 'nullHeaders'> {
+  return {
+    headers: headers.map(({ name, value }) => [name, value]),
+    nullHeaders: headers.flatMap(({ isNull }, i) => (isNull === true ? [i] : [])),
+  }
+}
+
+/** The inverse of `recordOfJson`. A null is an empty string and a further field, because readers expect strings. */
 export function recordJson(record: ReadRecord): Record<string, unknown> {
+  const { producerTimestampMs, isNull, nullHeaders = [] } = record
   const headers = new Map<string, JsonBytes[]>()
   for (const [name, value] of record.headers) headers.set(name, [...(headers.get(name) ?? []), jsonOf(value)])
   return {
@@ -109,7 +163,22 @@ export function recordJson(record: ReadRecord): Record<string, unknown> {
     value: jsonOf(record.value),
     ...(headers.size === 0 ? {} : { headers: Object.fromEntries([...headers].map(oneOrMany)) }),
     ...(record.type === 0 ? {} : { type: record.type }),
+    ...(producerTimestampMs === undefined ? {} : { producer_timestamp_ms: producerTimestampMs }),
+    ...(isNull === undefined ? {} : { null_value: isNull }),
+    ...(nullHeaders.length === 0 ? {} : { null_headers: writtenIndexes(record, new Set(nullHeaders)) }),
   }
+}
+
+/** Returns the positions of some headers in the JSON object, which groups them by name and puts numeric names first. */
+function writtenIndexes({ headers }: ReadRecord, chosen: ReadonlySet<number>): number[] {
+  const byName: Record<string, number[]> = Object.create(null)
+  for (const [i, [name]] of headers.entries()) {
+    byName[name] ??= []
+    byName[name].push(i)
+  }
+  return Object.values(byName)
+    .flat()
+    .flatMap((index, position) => (chosen.has(index) ? [position] : []))
 }
 
 /** A header that occurs once is written without a list. */

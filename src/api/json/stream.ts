@@ -1,9 +1,12 @@
 /** The JSON form of streams and partitions, shared by `stream list`, `stream describe` and HTTP. */
 
+import { defaultPartitioner, type Partitioner } from '../streams/partitioner.ts'
+
 export interface StreamFacts {
   readonly name: string
   readonly id: number
   readonly partitions: number
+  readonly partitioner?: Partitioner
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
   /** Null or absent if the stream is not compacted. */
@@ -32,6 +35,7 @@ export function streamJson(stream: StreamFacts): Record<string, unknown> {
     name: stream.name,
     id: stream.id,
     partitions: stream.partitions,
+    partitioner: stream.partitioner ?? defaultPartitioner,
     retention_ms: stream.retentionMs,
     retention_bytes: stream.retentionBytes,
     compact_after_ms: stream.compactAfterMs ?? null,

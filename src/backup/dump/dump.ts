@@ -1,5 +1,5 @@
 import { jsonOf } from '../../api/json/bytes.ts'
-import { recordJson } from '../../api/json/record.ts'
+import { readHeaders, recordJson } from '../../api/json/record.ts'
 import { shapeWords } from '../../keyspace/geo/fences.ts'
 import { Keys } from '../../keyspace/keys.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
@@ -35,7 +35,7 @@ export interface DumpCounts {
   records: number
   groups: number
   /** Set once a line needs this format of the manifest. */
-  format?: 3
+  format?: 3 | 4
   /** The databases other than 0 that had keys. */
   databases?: number[]
 }
@@ -88,7 +88,7 @@ export function* dump(
       const name = fromLatin1(row.slice(prefixes.header.length))
       if (!isLive(header.expiresAtMs) || !choice.hasKey(name, database)) continue
       counts.keys++
-      if (database !== 0 || header.type === 'stream') counts.format = 3
+      if (database !== 0 || header.type === 'stream') counts.format ??= 3
       yield* keyLines(own, database, name, header, nowMs)
     }
     if (database !== 0 && counts.keys > before) counts.databases = [...(counts.databases ?? []), database]
@@ -104,6 +104,7 @@ export function* dump(
   for (const partition of keyspace.partitions.all()) {
     const stream = streams.get(partition.stream)
     if (stream === undefined) continue
+    if (keyspace.partitions.producerTimes.has(partition)) counts.format = 4
     counts.records += yield* partitionLines(keyspace, stream, partition, ranges)
   }
   for (const { name, namespace, events, shape, detect } of choice.hasOthers ? keyspace.fences.all() : []) {
@@ -284,13 +285,20 @@ function* recordLines(
 }
 
 function recordLine(stream: string, partition: number, offset: number, record: StoredRecord): string {
-  const headers = record.headers.map(({ name, value }) => [name, value] as const)
-  const line: Record<string, unknown> = { stream, ...recordJson({ ...record, partition, offset, headers }) }
+  const { headers, nullHeaders = [] } = readHeaders(record.headers)
+  const line: Record<string, unknown> = {
+    stream,
+    ...recordJson({ ...record, partition, offset, headers, nullHeaders }),
+  }
   if (headers.length < 2) return JSON.stringify(line)
   // A JSON object groups headers by name and puts numeric names first. If that would change their order, a list is used.
   const names = Object.entries(line.headers as object).flatMap(([name, values]) =>
     (Array.isArray(values) ? values : [values]).map(() => name),
   )
   if (names.every((name, i) => name === headers[i]![0])) return JSON.stringify(line)
-  return JSON.stringify({ ...line, headers: headers.map(([name, value]) => [name, jsonOf(value)]) })
+  return JSON.stringify({
+    ...line,
+    headers: headers.map(([name, value]) => [name, jsonOf(value)]),
+    null_headers: nullHeaders.length === 0 ? undefined : nullHeaders,
+  })
 }

@@ -2,6 +2,7 @@ import { databaseCount, isDatabase } from '../../api/databases.ts'
 import { bytesOfJson, type JsonBytes } from '../../api/json/bytes.ts'
 import { keepJsonText, type OnIgnoredField } from '../../api/json/fields.ts'
 import { recordFields } from '../../api/json/record.ts'
+import { isPartitioner, type Partitioner, partitioners } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { parseItem } from '../../keyspace/redis-streams/items.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
@@ -48,6 +49,8 @@ export interface StreamLine {
   readonly partitions: number
   /** The age at which a record is deleted if its key has a later one. Absent if the stream is not compacted. */
   readonly compact_after_ms?: number
+  /** Absent for the default. */
+  readonly partitioner?: Partitioner
 }
 
 /** Precedes the records of a partition. */
@@ -74,6 +77,10 @@ export interface RecordLine {
   /** An object by name, or a list of [name, value] if an object would change the order. */
   readonly headers?: object
   readonly type?: number
+  /** These three need format 4. */
+  readonly producer_timestamp_ms?: number
+  readonly null_value?: boolean
+  readonly null_headers?: readonly number[]
 }
 
 /** Each offset is that of the next record to read. */
@@ -151,7 +158,12 @@ const keyForms: ReadonlyMap<unknown, Forms> = new Map([
 ])
 
 const forms = {
-  stream: { stream: name, partitions: count, compact_after_ms: optional(count) },
+  stream: {
+    stream: name,
+    partitions: count,
+    compact_after_ms: optional(count),
+    partitioner: optional([isPartitioner, partitioners.join(' or ')]),
+  },
   partition: {
     stream: name,
     stream_id: count,

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { open, readFile, rename } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 
 /**
@@ -15,8 +16,8 @@ import { RoundhouseError } from '../../errors.ts'
  * A manifest starts with the checksum of its own content.
  */
 export interface Manifest {
-  /** A backup has format 3 only if one of its shards needs it, so that earlier releases can restore all others. */
-  readonly format: 1 | 2 | 3
+  /** A backup has format 3 or 4 only if its content needs it, so that earlier releases can restore all others. */
+  readonly format: 1 | 2 | 3 | 4
   /** The version of the program that wrote the backup. Present since format 2. */
   readonly version?: string
   readonly cluster_id: string
@@ -39,6 +40,8 @@ export interface StreamEntry {
   readonly retention_ms: number | null
   readonly retention_bytes: number | null
   readonly compact_after_ms: number | null
+  /** Absent for the default. Any other needs format 4. */
+  readonly partitioner?: Partitioner
 }
 
 export interface FileEntry {
@@ -69,7 +72,7 @@ export interface ShardEntry extends FileEntry {
   readonly records: number
   readonly groups: number
   /** Present if the shard has lines that a reader of format 2 does not know. */
-  readonly format?: 3
+  readonly format?: 3 | 4
   /** The databases other than 0 that have keys in the file. Absent if there are none. */
   readonly databases?: readonly number[]
 }
@@ -88,7 +91,7 @@ export const unfinishedName = 'unfinished.json'
 
 /** The final manifest is durable and atomic. An unfinished one may be lost in a crash, and the backup then starts over. */
 export async function writeManifest(directory: string, name: string, given: Manifest): Promise<void> {
-  const manifest = given.shards.some(({ format }) => format === 3) ? { ...given, format: 3 } : given
+  const manifest = { ...given, format: formatOf(given) }
   const path = join(directory, name)
   const file = await open(`${path}.new`, 'w', 0o600)
   try {
@@ -100,6 +103,11 @@ export async function writeManifest(directory: string, name: string, given: Mani
   }
   await rename(`${path}.new`, path)
   if (manifest.finished !== null) await syncDirectory(directory)
+}
+
+function formatOf({ format, streams, shards }: Manifest): number {
+  if (streams.some(({ partitioner }) => partitioner !== undefined)) return 4
+  return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)
 }
 
 async function syncDirectory(path: string): Promise<void> {
@@ -129,10 +137,10 @@ export async function readManifest(directory: string, name: string): Promise<Man
   const backup = given?.backup
   if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
     throw corrupt('checksum mismatch')
-  if (![1, 2, 3].includes(backup.format))
+  if (![1, 2, 3, 4].includes(backup.format))
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to 3; use a newer release`,
+      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to 4; use a newer release`,
     })
   return backup
 }

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { bytesOfJson } from '../../api/json/bytes.ts'
+import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
 import { databasesOf, type Manifest, type StreamEntry } from '../format/manifest.ts'
@@ -29,6 +30,7 @@ export interface StreamToRestore {
   readonly name: string
   readonly partitions: number
   readonly compactAfterMs: number | null
+  readonly partitioner?: Partitioner | undefined
   /** The lowest acceptable ID, so that readers with positions in the old stream cannot mistake the new one for it. */
   readonly leastId: number
 }
@@ -268,12 +270,15 @@ async function makeStreams(
 ): Promise<ReadonlyMap<string, number>> {
   const there = await target.streams()
   const ids = new Map<string, number>()
-  for (const { name: old, partitions, compact_after_ms: compactAfterMs } of streams) {
+  for (const { name: old, partitions, partitioner, compact_after_ms: compactAfterMs } of streams) {
     const name = wanted.streamName(old)!
     const id = there.get(name)
     if (id !== undefined && isNew) await target.deleteStream(name)
     const isThere = id !== undefined && !isNew
-    ids.set(name, isThere ? id : await target.createStream({ name, partitions, compactAfterMs, leastId }))
+    ids.set(
+      name,
+      isThere ? id : await target.createStream({ name, partitions, partitioner, compactAfterMs, leastId }),
+    )
   }
   return ids
 }

@@ -1,8 +1,10 @@
 /** `backup` copies a running cluster's data into a directory, and `backup verify` checks such a copy. */
+
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
+import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
 import { bytesOf, finishedManifest, type Manifest, type StreamEntry } from '../../backup/format/manifest.ts'
@@ -260,12 +262,15 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
 
 export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
   const { streams } = await nodes.ask('read', StreamsClient, each => each.list, {})
-  return streams.map(({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs }) => ({
-    ...{ name, id: Number(id), partitions },
-    retention_ms: retentionMs === undefined ? null : Number(retentionMs),
-    retention_bytes: retentionBytes === undefined ? null : Number(retentionBytes),
-    compact_after_ms: compactAfterMs === undefined ? null : Number(compactAfterMs),
-  }))
+  return streams.map(
+    ({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner }) => ({
+      ...{ name, id: Number(id), partitions },
+      retention_ms: retentionMs === undefined ? null : Number(retentionMs),
+      retention_bytes: retentionBytes === undefined ? null : Number(retentionBytes),
+      compact_after_ms: compactAfterMs === undefined ? null : Number(compactAfterMs),
+      ...partitionerField(partitioner),
+    }),
+  )
 }
 
 /** Retries during elections and leadership transfers. */

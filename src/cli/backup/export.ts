@@ -1,8 +1,10 @@
 /** `export`: writes keys and records as JSON lines, for other tools and for `import`. */
+
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
 import { Puller } from '../../backup/dump/pull.ts'
 import { ExportFile } from '../../backup/format/export-file.ts'
@@ -64,10 +66,11 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
           const copy = await source.copy(shard, null)
           const streams = (await source.streams()).filter(({ name }) => isAll || names.includes(name))
           const fresh = streams.filter(({ name }) => told.size < told.add(name).size)
-          const heads = fresh.map(({ name, partitions, compact_after_ms }) =>
+          const heads = fresh.map(({ name, partitions, partitioner, compact_after_ms }) =>
             JSON.stringify({
               ...{ stream: name, partitions },
               ...(compact_after_ms === null ? {} : { compact_after_ms }),
+              ...partitionerField(partitioner),
             } satisfies StreamLine),
           )
           await write(output, heads, shell.signal)

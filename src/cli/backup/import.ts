@@ -105,7 +105,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
         accepted: 'an earlier line that defines the stream, {"stream": …, "partitions": …}',
       })
     },
-    makeStream: async ({ stream: name, partitions, compact_after_ms = null }) => {
+    makeStream: async ({ stream: name, partitions, partitioner, compact_after_ms = null }) => {
       const id = there.get(name)
       if (id !== undefined && fromLine > 1) {
         made.set(name, id)
@@ -115,7 +115,13 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
       if (there.has(name)) await target.deleteStream(name)
       made.set(
         name,
-        await target.createStream({ name, partitions, compactAfterMs: compact_after_ms, leastId: 1 }),
+        await target.createStream({
+          name,
+          partitions,
+          partitioner,
+          compactAfterMs: compact_after_ms,
+          leastId: 1,
+        }),
       )
     },
     hasGeoObjects: true,

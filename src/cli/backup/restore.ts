@@ -1,4 +1,6 @@
 /** `restore`: writes a backup into a cluster of any size. */
+import { headerInputs } from '../../api/json/record.ts'
+import { partitionerField } from '../../api/streams/partitioner.ts'
 import { verifyBackup } from '../../backup/dump/backup.ts'
 import { finishedManifest, type Manifest } from '../../backup/format/manifest.ts'
 import type { Staging } from '../../backup/restore/key-writer.ts'
@@ -182,11 +184,12 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       return Array.from(letters.toString('latin1'), letter => outcomes[letter as keyof typeof outcomes])
     },
     streams: async () => new Map((await streamsOf(nodes)).map(({ name, id }) => [name, id])),
-    createStream: async ({ name, partitions, compactAfterMs, leastId }) => {
+    createStream: async ({ name, partitions, partitioner, compactAfterMs, leastId }) => {
       // No stream has this name, unless the response to an earlier attempt was lost.
       const request = CreateStreamRequest.fromPartial({
         ...{ name, partitions, leastId: BigInt(leastId), ifMissing: true },
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
+        ...partitionerField(partitioner),
       })
       const { stream } = await nodes.ask('write', StreamsClient, streams => streams.create, request)
       return Number(stream!.id)
@@ -230,8 +233,8 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
           throw error
       }
     },
-    produce: (stream, partition, { headers, ...record }) => {
-      const pairs = headers.map(({ name, value }) => [name, value] as const)
+    produce: (stream, partition, record) => {
+      const pairs = headerInputs(record)
       return client.produce(stream, { ...record, headers: pairs }, partition === null ? {} : { partition })
     },
     truncate: async (stream, partition, before) => {
@@ -262,7 +265,11 @@ function stagingOf(client: Client<Buffer>): Staging {
   }
 }
 
-function recordOf({ timestampMs, key, ...record }: TimedRecord): Record {
-  const timed = { ...record, timestampMs: BigInt(timestampMs) }
+function recordOf({ timestampMs, producerTimestampMs, key, ...record }: TimedRecord): Record {
+  const timed = {
+    ...record,
+    timestampMs: BigInt(timestampMs),
+    ...(producerTimestampMs === undefined ? {} : { producerTimestampMs: BigInt(producerTimestampMs) }),
+  }
   return Record.fromPartial(key === undefined ? timed : { ...timed, key })
 }

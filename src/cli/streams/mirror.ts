@@ -3,6 +3,7 @@
  * mirror-partition.ts explains why each record is copied exactly once.
  */
 
+import { parsePartitioner, partitionerField } from '../../api/streams/partitioner.ts'
 import { authorizationOf } from '../../client/core/tls.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { isTransient, RemoteError, RoundhouseError } from '../../errors.ts'
@@ -193,12 +194,19 @@ class Mirror {
       ...(source.retentionMs === undefined ? {} : { retentionMs: source.retentionMs }),
       ...(source.retentionBytes === undefined ? {} : { retentionBytes: source.retentionBytes }),
       ...(source.compactAfterMs === undefined ? {} : { compactAfterMs: source.compactAfterMs }),
+      ...partitionerField(source.partitioner),
     }
     const { stream } = await this.target.ask('write', StreamsClient, streams => streams.create, request)
     if (stream !== undefined && stream.partitions !== source.partitions)
       throw new RoundhouseError('MIRROR', {
         partition: source.name,
         why: `it has ${stream.partitions} partitions here but ${source.partitions} at the source`,
+      })
+    const [here, there] = [parsePartitioner(stream?.partitioner), parsePartitioner(source.partitioner)]
+    if (stream !== undefined && stream.partitions > 1 && here !== there)
+      throw new RoundhouseError('MIRROR', {
+        partition: source.name,
+        why: `its partitioner is ${here} here but ${there} at the source`,
       })
   }
 

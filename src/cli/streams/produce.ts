@@ -4,7 +4,7 @@
  */
 import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
-import type { GivenRecord } from '../../api/json/record.ts'
+import { type GivenRecord, headerInputs } from '../../api/json/record.ts'
 import type { Client } from '../../client/client.ts'
 import { Partitions } from '../../client/streams/partitions.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
@@ -282,9 +282,7 @@ class Producing {
   }
 
   private async send(client: Client<Buffer>, partition: number, batch: Batch): Promise<void> {
-    const records = batch.records.map(({ value, key, headers, type }) => ({
-      ...{ value, key, type, headers: headers.map(each => [each.name, each.value] as const) },
-    }))
+    const records = batch.records.map(record => ({ ...record, headers: headerInputs(record) }))
     const count = records.length
     try {
       const [{ offset: first } = { offset: 0 }] = await client.produce(this.stream, records, { partition })

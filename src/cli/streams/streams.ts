@@ -1,6 +1,12 @@
 /** The `stream` subcommands: create, list, describe, change, delete and truncate. */
 
 import { partitionJson, streamJson } from '../../api/json/stream.ts'
+import {
+  defaultPartitioner,
+  isPartitioner,
+  type Partitioner,
+  partitioners,
+} from '../../api/streams/partitioner.ts'
 import type { StreamInfo, Streams } from '../../client/streams/streams.ts'
 import { formatDuration, formatSize, parseAge, parseSize } from '../../lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
@@ -37,6 +43,11 @@ const create: Subcommand = {
       describe: 'Number of partitions; cannot be changed later',
       fallback: '1',
     },
+    partitioner: {
+      kind: 'text',
+      describe: 'Hash that maps keys to partitions: xxhash64, or murmur2 as in Kafka',
+      fallback: defaultPartitioner,
+    },
     ...retentionOptions,
     compact: {
       kind: 'boolean',
@@ -65,6 +76,7 @@ const create: Subcommand = {
       const { partitions = '1', 'if-missing': ifMissing = false } = input.options
       const options = {
         partitions: integerOf(partitions, '--partitions', 1, 1024),
+        partitioner: partitionerOf(input),
         ...{ ifMissing: ifMissing === true, ...retentionOf(input), ...compactionOf(input) },
       }
       showChanged(input, shell, await streams.create(streamOf(input), options))
@@ -241,12 +253,19 @@ function compactionOf({ options }: Input): { compactAfterMs?: number } {
   throw new UsageError([`--compact-after: ${JSON.stringify(after)} is not a duration such as 10m`])
 }
 
+/** Throws UsageError. */
+function partitionerOf({ options: { partitioner = defaultPartitioner } }: Input): Partitioner {
+  if (isPartitioner(partitioner)) return partitioner
+  throw new UsageError([`--partitioner: ${JSON.stringify(partitioner)} is not ${partitioners.join(' or ')}`])
+}
+
 function describeText(stream: StreamInfo): string {
   const { id, partitions, compactAfterMs } = stream
   const [age, bytes] = columnsOf(stream)
   const limits = [age === 'ever' ? '' : `for ${age}`, bytes === 'any' ? '' : `up to ${bytes} per partition`]
+  const hashing = stream.partitioner === defaultPartitioner ? '' : ` by ${stream.partitioner}`
   const kept = limits.filter(each => each !== '').join(', ')
-  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}, kept ${kept === '' ? 'forever' : kept}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
+  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}${hashing}, kept ${kept === '' ? 'forever' : kept}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
 }
 
 function columnsOf({ retentionMs, retentionBytes, createdMs }: StreamInfo): [string, string, string] {

@@ -19,7 +19,13 @@ import { duration, integer, optionsOf } from '../core/options.ts'
 import type { Deadline } from '../core/pending-call.ts'
 import { backoffMs } from '../core/retry.ts'
 import type { Partitions } from '../streams/partitions.ts'
-import { type NewRecord, type ProduceOptions, produceOptions, wireRecord } from '../streams/record.ts'
+import {
+  type NewRecord,
+  newRecord,
+  type ProduceOptions,
+  produceOptions,
+  wireRecord,
+} from '../streams/record.ts'
 import { type AtomicAppend, type AtomicCommand, sendAtomic } from './atomic.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './method.ts'
 import { type Decode, type ReplyTypes, readReply, readValue, type Value } from './reply.ts'
@@ -277,10 +283,7 @@ class Base<Data> {
   ): void {
     const { partition, ...common } = optionsOf(options, produceOptions, 'PRODUCE')
     const all: readonly (Input | NewRecord)[] = Array.isArray(given) ? given : [given]
-    const records = all.map((record, i) => {
-      const { value, key, type, headers } = wireRecord(record, common, `PRODUCE: record ${i + 1}`)
-      return { value, key, type, headers: headers.map(({ name, value }) => [name, value] as const) }
-    })
+    const records = all.map((record, i) => newRecord(wireRecord(record, common, `PRODUCE: record ${i + 1}`)))
     if (records.length > 0) this.attempt.append({ stream, partition, records })
   }
 

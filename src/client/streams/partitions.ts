@@ -4,7 +4,7 @@
  */
 import xxhash from 'xxhash-wasm'
 import { tagOfSlot } from '../../api/slot.ts'
-import { type Partitioning, partitionOfKey } from '../../api/streams/partitioner.ts'
+import { type Partitioning, parsePartitioner, partitionOfKey } from '../../api/streams/partitioner.ts'
 import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
@@ -68,7 +68,12 @@ export class Partitions {
     const { partitions, slots } = found ?? { partitions: 1, slots: [] }
     this.hash64 ??= (await xxhash()).h64
     if (this.known.size >= knownMax) this.known.delete(this.known.keys().next().value!)
-    const known = { partitions, slots, atMs: performance.now() }
+    const known = {
+      partitions,
+      partitioner: parsePartitioner(found?.partitioner),
+      slots,
+      atMs: performance.now(),
+    }
     this.known.set(stream, known)
     return known
   }

@@ -3,9 +3,11 @@ import type { Record as WireRecord } from '../../gen/log/v1/log.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
 import { toBytes } from '../core/input.ts'
-import { any, integer, optionsOf } from '../core/options.ts'
+import { any, flag, integer, optionsOf } from '../core/options.ts'
 
-export type HeadersInput = Readonly<Record<string, Input>> | Iterable<readonly [name: string, value: Input]>
+export type HeadersInput =
+  | Readonly<Record<string, Input | null>>
+  | Iterable<readonly [name: string, value: Input | null]>
 
 export interface RecordOptions {
   /** Records with the same key go to the same partition and keep their order. */
@@ -13,10 +15,21 @@ export interface RecordOptions {
   readonly headers?: HeadersInput | undefined
   /** An application-defined number from 0 to 2^32 - 1. */
   readonly type?: number | undefined
+  /** A time of the producer's choice, in Unix milliseconds. Kafka consumers see it as the record's timestamp. */
+  readonly producerTimestampMs?: number | undefined
+  /**
+   * Whether an empty value is null. By default it is null in a compacted stream, where null deletes the key, and empty in
+   * any other.
+   */
+  readonly isNull?: boolean | undefined
 }
 
 export const recordOptions = {
-  ...{ key: any<Input>(), headers: any<HeadersInput>(), type: integer(0, 0xffff_ffff) },
+  key: any<Input>(),
+  headers: any<HeadersInput>(),
+  type: integer(0, 0xffff_ffff),
+  producerTimestampMs: integer(0, 2 ** 52 - 1),
+  isNull: flag,
 }
 
 export interface ProduceOptions extends RecordOptions {
@@ -41,6 +54,12 @@ export interface StreamRecord<Data> {
   readonly type: number
   /** Unix milliseconds on the shard's clock. It never decreases within a partition. */
   readonly timestampMs: number
+  /** The time that the producer gave the record, if any. */
+  readonly producerTimestampMs?: number
+  /** Whether an empty value is null. Absent if the value is not empty or its producer did not say. */
+  readonly isNull?: boolean
+  /** The indexes of the headers whose empty values are null. Absent if there are none. */
+  readonly nullHeaders?: readonly number[]
 }
 
 /** The approximate overhead of a record. */
@@ -52,6 +71,7 @@ export function wireRecord(given: Input | NewRecord, common: RecordOptions, wher
     typeof given === 'object' && given !== null && !(given instanceof Uint8Array) ? given : { value: given }
   const own = optionsOf(record, { value: any<Input>(), ...recordOptions }, where)
   const { value, key = common.key, headers = common.headers, type = common.type ?? 0 } = own
+  const { producerTimestampMs = common.producerTimestampMs, isNull = common.isNull } = own
   return {
     value: toBytes(value as Input, `${where}: value`),
     offset: 0n,
@@ -61,12 +81,37 @@ export function wireRecord(given: Input | NewRecord, common: RecordOptions, wher
     headers: headers === undefined ? [] : wireHeaders(headers, where),
     timestampMs: 0n,
     crc: undefined,
+    producerTimestampMs: producerTimestampMs === undefined ? undefined : BigInt(producerTimestampMs),
+    isNull,
   }
 }
 
 function wireHeaders(headers: HeadersInput, where: string): WireRecord['headers'] {
   const pairs = Symbol.iterator in headers ? [...headers] : Object.entries(headers)
-  return pairs.map(([name, value]) => ({ name, value: toBytes(value, `${where}: header ${name}`) }))
+  return pairs.map(([name, value]) =>
+    value === null
+      ? { name, value: Buffer.alloc(0), isNull: true }
+      : { name, value: toBytes(value, `${where}: header ${name}`) },
+  )
+}
+
+/** The inverse of `wireRecord`. */
+export function newRecord({
+  value,
+  key,
+  type,
+  headers,
+  producerTimestampMs,
+  isNull,
+}: WireRecord): NewRecord & { readonly key: Buffer | undefined } {
+  return {
+    value,
+    key,
+    type,
+    isNull,
+    headers: headers.map(header => [header.name, header.isNull === true ? null : header.value] as const),
+    producerTimestampMs: producerTimestampMs === undefined ? undefined : Number(producerTimestampMs),
+  }
 }
 
 /** Returns the approximate size of a record in memory and on the network. */
@@ -77,11 +122,11 @@ export function bytesOf({ value, key, headers }: WireRecord): number {
 }
 
 export function readRecord<Data>(
-  { value, offset, key, headers, type, timestampMs }: WireRecord,
+  { value, offset, key, headers, type, timestampMs, producerTimestampMs, isNull }: WireRecord,
   partition: number,
   decode: Decode<Data>,
 ): StreamRecord<Data> {
-  return {
+  const record: { -readonly [Name in keyof StreamRecord<Data>]: StreamRecord<Data>[Name] } = {
     partition,
     offset: Number(offset),
     value: decode(value),
@@ -90,4 +135,9 @@ export function readRecord<Data>(
     type,
     timestampMs: Number(timestampMs),
   }
+  if (producerTimestampMs !== undefined) record.producerTimestampMs = Number(producerTimestampMs)
+  if (isNull !== undefined) record.isNull = isNull
+  if (headers.some(header => header.isNull))
+    record.nullHeaders = headers.flatMap((header, i) => (header.isNull === true ? [i] : []))
+  return record
 }

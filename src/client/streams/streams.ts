@@ -1,5 +1,11 @@
 /** `client.streams`: manages the catalog of streams. */
 import {
+  type Partitioner,
+  parsePartitioner,
+  partitionerField,
+  partitioners,
+} from '../../api/streams/partitioner.ts'
+import {
   StreamsClient,
   type StreamPartition as WirePartition,
   type Stream as WireStream,
@@ -7,7 +13,7 @@ import {
 import type { Duration } from '../commands/table.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
-import { duration, flag, integer, type Options, optionsOf, orNull, size } from '../core/options.ts'
+import { duration, flag, integer, type Options, oneOf, optionsOf, orNull, size } from '../core/options.ts'
 import { ask, type Deadline, unary } from '../core/pending-call.ts'
 import type { UnaryMethod } from '../core/wire.ts'
 import type { Partitions } from './partitions.ts'
@@ -22,6 +28,8 @@ export interface Retention {
 export interface CreateOptions extends Retention {
   /** The default is 1. */
   readonly partitions?: number | undefined
+  /** The hash that maps keys to partitions. The default is `xxhash64`; Kafka's Java client uses `murmur2`. */
+  readonly partitioner?: Partitioner | undefined
   /** Succeed if a stream with this name already exists. */
   readonly ifMissing?: boolean | undefined
   /**
@@ -36,6 +44,7 @@ export interface StreamInfo {
   /** An ID is never reused, even if the name is. */
   readonly id: number
   readonly partitions: number
+  readonly partitioner: Partitioner
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
   /** null if the stream is not compacted. */
@@ -83,11 +92,24 @@ export class Streams {
 
   async create(name: string, options?: CreateOptions): Promise<StreamInfo> {
     const compactAfter = { ...orNull(duration(1, 0)), alias: 'compactAfter' }
-    const known = { partitions: integer(0), ifMissing: flag, compactAfterMs: compactAfter, ...retention }
-    const { partitions = 1, ifMissing = false, compactAfterMs, ...kept } = optionsOf(options, known, create)
+    const known = {
+      partitions: integer(0),
+      partitioner: oneOf(...partitioners),
+      ifMissing: flag,
+      compactAfterMs: compactAfter,
+      ...retention,
+    }
+    const {
+      partitions = 1,
+      ifMissing = false,
+      compactAfterMs,
+      partitioner,
+      ...kept
+    } = optionsOf(options, known, create)
     const request = {
       ...{ name, partitions, ifMissing, ...wireRetention(kept, undefined) },
       ...(compactAfterMs == null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
+      ...partitionerField(partitioner),
     }
     // A retry would find the stream that the first attempt created, and report that it already exists.
     const { stream } = await this.write(create, each => each.create, request, ifMissing)
@@ -177,6 +199,7 @@ function infoOf(stream: WireStream | undefined): StreamInfo {
   const { name, id, partitions, retentionMs, retentionBytes, compactAfterMs, createdMs } = stream
   return {
     ...{ name, partitions, id: Number(id), createdMs: Number(createdMs) },
+    partitioner: parsePartitioner(stream.partitioner),
     retentionMs: retentionMs === undefined ? null : Number(retentionMs),
     retentionBytes: retentionBytes === undefined ? null : Number(retentionBytes),
     compactAfterMs: compactAfterMs === undefined ? null : Number(compactAfterMs),

@@ -1,6 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { PartitionId } from '../../keyspace/streams/partitions.ts'
 import { validateRecord } from '../../keyspace/streams/record.ts'
+import { extensionsLevel, hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
 import { type Bytes, fromLatin1, quote } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { parseSafeInteger } from './integer.ts'
@@ -44,6 +45,12 @@ export function checkRecord(record: Bytes): void {
       accepted: 'a record with its checksum',
     })
   }
+}
+
+/** Returns the feature level that records need. The arguments at `from`, `from + step` and so on are the records. */
+export function levelOfRecords(args: readonly Bytes[], from: number, step: number): number {
+  for (let i = from; i < args.length; i += step) if (hasExtensionsAt(args[i]!, 0)) return extensionsLevel
+  return 1
 }
 
 export function texts(...values: readonly (number | string)[]): Reply {

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
+import { extensionsLevel, hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { asPacked, type Packed, PackedWalk } from '../../lib/packed.ts'
@@ -15,50 +16,54 @@ export const streamBatch = write({
   usage: `${partitionUsage} records [records …]`,
   rights: produces,
   since: 2,
+  sinceOf: args => (args.some((arg, i) => i >= 3 && hasExtensions(arg)) ? extensionsLevel : 1),
   mayBeAtomic: false,
   isPacked: true,
   check(args) {
     partitionOf(args)
     let records = 0
     for (const packed of args.slice(3)) {
-      records += checkPacked(packed, limits.firstArgumentsMax - records)
+      records += checkPacked(packed, limits.firstArgumentsMax, records)
     }
   },
   run: (keyspace, args) =>
     count(keyspace.partitions.append(partitionOf(args), args[0]!, args.slice(3).map(packedOf))),
 })
 
+function hasExtensions(packed: Bytes): boolean {
+  for (const walk = new PackedWalk(packed); walk.next(); ) if (hasExtensionsAt(packed, walk.from)) return true
+  return false
+}
+
 /**
  * Returns the number of records. It creates no objects for them, because there may be millions. Throws
  * INVALID_ARGUMENT, TOO_LARGE.
  */
-function checkPacked(packed: Bytes, recordsMax: number): number {
-  const { valueBytesMax, firstArgumentsMax } = limits
+export function checkPacked(packed: Bytes, recordsMax: number, earlier = 0): number {
+  const { valueBytesMax } = limits
+  const notPacked = (why: string) =>
+    new RoundhouseError('INVALID_ARGUMENT', {
+      what: `records of ${packed.length} bytes: ${why}`,
+      accepted: `1 to ${recordsMax} records, each prefixed with its length`,
+    })
   let records = 0
   try {
     for (const walk = new PackedWalk(packed); walk.next(); ) {
-      if (++records > recordsMax) throw notPacked(packed, `more than ${firstArgumentsMax} in a call`)
+      if (earlier + ++records > recordsMax) throw notPacked(`more than ${recordsMax} in a call`)
       const bytes = walk.to - walk.from
       if (bytes > valueBytesMax)
         throw new RoundhouseError('TOO_LARGE', { what: 'record', bytes, max: valueBytesMax })
       checkRecord(packed.subarray(walk.from, walk.to))
     }
   } catch (error) {
-    throw error instanceof Malformed ? notPacked(packed, error.message) : error
+    throw error instanceof Malformed ? notPacked(error.message) : error
   }
-  if (records === 0) throw notPacked(packed, 'none')
+  if (records === 0) throw notPacked('none')
   return records
 }
 
-function notPacked({ length }: Bytes, why: string): RoundhouseError {
-  return new RoundhouseError('INVALID_ARGUMENT', {
-    what: `records of ${length} bytes: ${why}`,
-    accepted: `1 to ${limits.firstArgumentsMax} records, each prefixed with its length`,
-  })
-}
-
 /** Reads an argument of an entry, which was validated before the entry was created. */
-function packedOf(bytes: Bytes): Packed {
+export function packedOf(bytes: Bytes): Packed {
   try {
     return asPacked(bytes)
   } catch (error) {

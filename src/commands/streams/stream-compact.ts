@@ -1,11 +1,13 @@
 import { RoundhouseError } from '../../errors.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
+import { extensionsLevel, RecordPositions } from '../../keyspace/streams/record-positions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
 const usage = `${partitionUsage} from to milliseconds [offset record …]`
+const positions = new RecordPositions()
 
 /**
  * The entry contains the records to retain, as the leader read them. A replica does not read its log to apply the
@@ -17,6 +19,8 @@ export const streamCompact = write({
     'Deletes the records in a range of offsets except those given, and tombstones older than a time; returns where compaction continues',
   usage,
   since: 3,
+  sinceOf: args =>
+    args.some((arg, i) => i > 6 && i % 2 === 1 && positions.of(arg).hasExtensions) ? extensionsLevel : 1,
   mayBeAtomic: false,
   check(args) {
     if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.COMPACT', usage })

@@ -2,7 +2,13 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
-import { amountOf, checkRecord, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
+import {
+  amountOf,
+  checkRecord,
+  levelOfRecords,
+  partitionOf,
+  partitionUsage,
+} from '../shared/stream-arguments.ts'
 
 const usage = `${partitionUsage} offset time record [time record …]`
 
@@ -13,6 +19,7 @@ export const streamCopy = write({
     'Appends records of another partition with their offsets and timestamps, and returns the end offset',
   usage,
   rights: { kind: 'stream', action: 'admin', isAppend: true },
+  sinceOf: args => levelOfRecords(args, 5, 2),
   mayBeAtomic: false,
   check(args) {
     if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.COPY', usage })

@@ -10,6 +10,7 @@ import { count } from '../shared/replies.ts'
 import {
   amountOf,
   checkRecord,
+  levelOfRecords,
   optionalAmountOf,
   partitionOf,
   partitionUsage,
@@ -19,12 +20,14 @@ import { streamBatch } from './stream-batch.ts'
 import { streamCompact } from './stream-compact.ts'
 import { streamCopy } from './stream-copy.ts'
 import { streamPlace } from './stream-place.ts'
+import { streamProduce, streamProduceOnce } from './stream-produce.ts'
 
 const streamAppend = write({
   name: 'STREAM.APPEND',
   summary: 'Appends records to a partition and returns the offset of the first',
   usage: `${partitionUsage} record [record …]`,
   rights: produces,
+  sinceOf: args => levelOfRecords(args, 3, 1),
   check(args) {
     partitionOf(args)
     args.slice(3).forEach(checkRecord)
@@ -76,6 +79,23 @@ const streamSeek = read({
     amountOf(args[3]!, 'time')
   },
   run: (keyspace, args) => count(keyspace.partitions.seek(partitionOf(args), amountOf(args[3]!, 'time'))),
+})
+
+/** The reply is the offset and the time of the record, or only the offset at which to continue, or empty. */
+const streamSearch = read({
+  name: 'STREAM.SEARCH',
+  summary: "Searches from an offset for the first record whose producer's timestamp is at or after a time",
+  usage: `${partitionUsage} milliseconds offset`,
+  since: 5,
+  isInternal: true,
+  isRouted: true,
+  mayBeAtomic: false,
+  run({ partitions }, args) {
+    const [timestampMs, from] = [amountOf(args[3]!, 'time'), amountOf(args[4]!, 'offset')]
+    const step = partitions.producerTimes.search(partitions, partitionOf(args), timestampMs, from)
+    if (step.kind === 'none') return texts()
+    return step.kind === 'more' ? texts(step.offset) : texts(step.offset, step.timestampMs)
+  },
 })
 
 const streamInfo = read({
@@ -204,4 +224,7 @@ export const streamCommands = [
   streamPlace,
   streamCompact,
   streamCompactable,
+  streamProduce,
+  streamProduceOnce,
+  streamSearch,
 ]

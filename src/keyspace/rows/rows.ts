@@ -20,6 +20,7 @@ import type { RowStore } from './row-store.ts'
  *  'c' streams                     deleted streams, see streams/partitions.ts
  *  'd' database(1) …               the rows of a database other than 0, see database-rows.ts
  *  'e' due(8) 'f' key              –   the hash's earliest field expiry, or earlier
+ *  'e' due(8) 'j' producer         –   see streams/producers.ts
  *  'e' due(8) 'k' key              –   the key's expiry
  *  'e' due(8) 'o' group            –   see groups/rows.ts
  *  'e' due(8) 's' session(16)      –   see sessions.ts
@@ -34,6 +35,7 @@ import type { RowStore } from './row-store.ts'
  *                                  key: a trimmed stream: sweep only its hidden entries
  *  'g' generation(12) part(8)      –   a deleted part of a stream
  *  'h' …                           fences, see fences.ts
+ *  'j' …                           idempotent producers, see streams/producers.ts
  *  'k' key                         header: type(1) flags(1) revision(8) [expiry ms(8)], then by type
  *                                    string: the value
  *                                    hash:   generation(12) fields(4) expiring fields(4) fields due ms(8)
@@ -45,6 +47,7 @@ import type { RowStore } from './row-store.ts'
  *  'l' generation(12) position(8)  an element of a list
  *  'm' …                           cluster metadata, in the meta shard
  *  'n' generation(12) node(8)      a node of a sorted set's tree, see counted-tree.ts
+ *                                  partition: see streams/producer-times.ts
  *  'o' …                           consumer groups, see groups/rows.ts
  *  'p' stream(8) partition(8)      start(8) end(8) timestamp ms(8) …, see partitions.ts
  *  'r' …                           receipts of single-use writes, see receipts.ts
@@ -80,6 +83,7 @@ export const prefixes = {
   meta: 'm',
   node: 'n',
   partition: 'p',
+  producer: 'j',
   things: 'q',
   receipt: 'r',
   session: 's',
@@ -187,7 +191,15 @@ export function writeCount(rows: RowStore, key: string, count: number): void {
 
 // --- Keys -------------------------------------------------------------------------------------------------------------
 
-const dueChars = { absence: 'w', fields: 'f', group: 'o', key: 'k', session: 's', thing: 't' } as const
+const dueChars = {
+  absence: 'w',
+  fields: 'f',
+  group: 'o',
+  key: 'k',
+  producer: 'j',
+  session: 's',
+  thing: 't',
+} as const
 export type DueKind = keyof typeof dueChars
 const dueKinds = new Map(Object.entries(dueChars).map(([kind, char]) => [char as string, kind as DueKind]))
 

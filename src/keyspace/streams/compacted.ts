@@ -3,7 +3,8 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { rowNameOfBytes } from '../rows/element-names.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { emptyRow, endOf, numberKey, prefixes, readNumber, readNumberKey, writeNumber } from '../rows/rows.ts'
-import { RecordPositions, timestampOf } from './record.ts'
+import { timestampOf } from './record.ts'
+import { RecordPositions } from './record-positions.ts'
 
 /**
  * The compacted prefix of a partition: the latest record of each key, stored in rows. The partition's log starts after
@@ -12,7 +13,7 @@ import { RecordPositions, timestampOf } from './record.ts'
  * ```
  *  'l' generation(12) offset(8)              a stored record
  *  'f' generation(12) key                    offset(8) of the key's record; long keys as in rows/element-names.ts
- *  'x' generation(12) timestamp(8) offset(8) –   a tombstone (a record without a value), removed after a delay
+ *  'x' generation(12) timestamp(8) offset(8) –   a tombstone (a record with a null value), removed after a delay
  * ```
  *
  * Invariant: a keyed record is stored only while an 'f' row points to it. A record without a key is never superseded.
@@ -60,7 +61,7 @@ export class CompactedRows {
       const place = new Uint8Array(8)
       writeNumber(place, 0, offset)
       rows.put(row, place)
-      if (at.value === at.valueEnd)
+      if (at.isTombstone)
         rows.put(prefixes.fieldDue + generation + numberKey(at.timestampMs) + numberKey(offset), emptyRow)
     }
     rows.put(this.recordRow(offset), stored)

@@ -17,6 +17,7 @@ import {
   writeUint32,
 } from '../rows/rows.ts'
 import { type CompactedPart, CompactedRows, lastOfKeys } from './compacted.ts'
+import { ProducerTimes } from './producer-times.ts'
 import { keepRecord, recordStamp } from './record.ts'
 
 /**
@@ -115,9 +116,11 @@ const copyOffsetMax = 2 ** 52
 
 export class Partitions {
   private readonly keys: Keys
+  readonly producerTimes: ProducerTimes
 
   constructor(keys: Keys) {
     this.keys = keys
+    this.producerTimes = new ProducerTimes(keys.rows)
   }
 
   /** Returns null if nothing has been appended to the partition in this shard. */
@@ -133,6 +136,11 @@ export class Partitions {
     const found = this.find(id) ?? this.create(id, key)
     const stamp = recordStamp(logNowMs, term)
     this.keys.rows.records.append(partitionLog(id, found.birth), found.end, records, stamp)
+    let first = found.end
+    for (const packed of records) {
+      this.producerTimes.add(id, first, packed)
+      first += packed.count
+    }
     this.store(id, {
       ...found,
       end: records.reduce((end, { count }) => end + count, found.end),
@@ -171,6 +179,7 @@ export class Partitions {
       // Timestamps must not decrease or pass the log clock, which stamps the next ordinary append.
       timestampMs = Math.max(timestampMs, Math.min(timesMs[i]!, logNowMs))
       rows.records.append(log, at + i, [packed[i]!], recordStamp(timestampMs, term))
+      this.producerTimes.add(id, at + i, packed[i]!)
     }
     const end = at + records.length
     this.store(id, { ...found, end, timestampMs, chain: chained(found.chain, packed) })
@@ -235,6 +244,7 @@ export class Partitions {
     if (start <= found.start) return found.start
     const { rows } = this.keys
     if (start > logStart(found)) rows.records.trim(partitionLog(id, found.birth), start)
+    this.producerTimes.trim(id, start)
     let { compacted } = found
     if (compacted !== null && start >= compacted.to) {
       this.dropCompacted(found)
@@ -325,10 +335,9 @@ export class Partitions {
     const end = records.at(-1)!.offset + 1
     // A log cannot have gaps, so start a new one at the new end.
     rows.records.drop(partitionLog(id, found.birth))
-    const chain = chained(
-      found.chain,
-      records.map(({ record }) => pack([record])),
-    )
+    const packed = records.map(({ record }) => pack([record]))
+    for (const [i, { offset }] of records.entries()) this.producerTimes.add(id, offset, packed[i]!)
+    const chain = chained(found.chain, packed)
     this.store(id, { ...found, end, timestampMs, chain, birth: revision, compacted: kept.partTo(end) })
     return end
   }
@@ -351,6 +360,7 @@ export class Partitions {
     for (const each of dropped) {
       this.keys.rows.records.drop(partitionLog(each, each.birth))
       this.dropCompacted(each)
+      this.producerTimes.drop(each)
       this.keys.rows.delete(rowOf(each))
     }
     return dropped.length

@@ -4,6 +4,7 @@ import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
 import { varintBytes, writeVarint } from '../../lib/varint.ts'
+import { RecordPositions, recordFlags, sumBytes } from './record-positions.ts'
 
 /**
  * The encoding of a stream record. The node that receives a record from the producer encodes it once. The entry, the
@@ -11,7 +12,9 @@ import { varintBytes, writeVarint } from '../../lib/varint.ts'
  *
  * ```
  *  record  CRC-32 of the rest (4, little-endian)
- *          varint type · flags 1 byte (bit 0: a key follows) · [varint length, key]
+ *          varint type · flags 1 byte (`recordFlags`)
+ *          [varint producer's timestamp, ms since 1970] · [varint length, one bit per header: its value is null]
+ *          [varint length, key]
  *          varint number of headers, each: varint length, name in UTF-8, varint length, value
  *          value: the rest
  *  stamp   varint timestamp, ms since 1970 · varint term
@@ -20,6 +23,9 @@ import { varintBytes, writeVarint } from '../../lib/varint.ts'
  *
  * `stored` is the stored form, which the segment log holds and reads return. The offset is implied by the position in the
  * log.
+ *
+ * Every flag but `key` is an *extension*, which needs feature level 5. A null is stored as an empty string, so a record
+ * without its extensions is what a reader of an earlier release sees.
  */
 export interface RecordBody {
   readonly value: Bytes
@@ -27,11 +33,17 @@ export interface RecordBody {
   readonly headers: readonly RecordHeader[]
   /** An application-defined type, 0 by default. */
   readonly type: number
+  /** The time that the producer gave the record, in ms since 1970. */
+  readonly producerTimestampMs?: number | undefined
+  /** Whether an empty value is null. If absent, it is null in a compacted stream. */
+  readonly isNull?: boolean | undefined
 }
 
 export interface RecordHeader {
   readonly name: string
   readonly value: Bytes
+  /** Whether an empty value is null. */
+  readonly isNull?: boolean | undefined
 }
 
 export interface StoredRecord extends RecordBody {
@@ -41,9 +53,8 @@ export interface StoredRecord extends RecordBody {
   readonly term: number
 }
 
-const flagKey = 1
-/** Size of the checksum at the start of a record. */
-export const sumBytes = 4
+/** Shared, because records are parsed one at a time. */
+const positions = new RecordPositions()
 
 export function encodeRecord(record: RecordBody): Bytes {
   return unpack(encodeRecords([record]).bytes)[0]!
@@ -75,8 +86,30 @@ export function encodeRecords(records: readonly RecordBody[]): Packed {
 const none: readonly Bytes[] = []
 const namesOf = ({ name }: RecordHeader) => fromUtf8(name)
 
-function recordBytes({ value, key, headers, type }: RecordBody, names: readonly Bytes[]): number {
+const isNullHeader = ({ isNull, value }: RecordHeader) => isNull === true && value.length === 0
+
+function flagsOf({ value, key, headers, producerTimestampMs, isNull }: RecordBody): number {
+  let flags = key === null ? 0 : recordFlags.key
+  if (producerTimestampMs !== undefined) flags |= recordFlags.producerTimestamp
+  if (isNull !== undefined && value.length === 0)
+    flags |= isNull ? recordFlags.nullValue : recordFlags.emptyValue
+  return headers.some(isNullHeader) ? flags | recordFlags.nullHeaders : flags
+}
+
+/** Whether the record needs `extensionsLevel`. */
+export const hasExtensions = (record: RecordBody): boolean => flagsOf(record) > recordFlags.key
+
+function nullBitsOf(headers: readonly RecordHeader[]): Bytes {
+  const bits = new Uint8Array(Math.ceil(headers.length / 8))
+  for (const [i, header] of headers.entries()) if (isNullHeader(header)) bits[i >> 3]! |= 1 << (i & 7)
+  return bits
+}
+
+function recordBytes(record: RecordBody, names: readonly Bytes[]): number {
+  const { value, key, headers, type, producerTimestampMs } = record
   let bytes = sumBytes + varintBytes(type) + 1 + varintBytes(headers.length) + value.length
+  if (producerTimestampMs !== undefined) bytes += varintBytes(producerTimestampMs)
+  if (headers.some(isNullHeader)) bytes += sizedBytes(nullBitsOf(headers))
   if (key !== null) bytes += sizedBytes(key)
   for (let i = 0; i < headers.length; i++) bytes += sizedBytes(names[i]!) + sizedBytes(headers[i]!.value)
   return bytes
@@ -84,9 +117,12 @@ function recordBytes({ value, key, headers, type }: RecordBody, names: readonly 
 
 /** Writes the record at `at`, leaving space for the checksum, and returns the end offset. */
 function writeRecord(out: Uint8Array, at: number, record: RecordBody, names: readonly Bytes[]): number {
-  const { value, key, headers, type } = record
+  const { value, key, headers, type, producerTimestampMs } = record
+  const flags = flagsOf(record)
   let next = writeVarint(out, at + sumBytes, type)
-  out[next++] = key === null ? 0 : flagKey
+  out[next++] = flags
+  if (producerTimestampMs !== undefined) next = writeVarint(out, next, producerTimestampMs)
+  if ((flags & recordFlags.nullHeaders) !== 0) next = writeSized(out, next, nullBitsOf(headers))
   if (key !== null) next = writeSized(out, next, key)
   next = writeVarint(out, next, headers.length)
   for (let i = 0; i < headers.length; i++)
@@ -106,20 +142,28 @@ function writeSized(out: Uint8Array, at: number, bytes: Bytes): number {
 /** Byte strings in the result are views. Throws CORRUPT if the bytes are not a valid record. */
 export function decodeRecord(bytes: Bytes): RecordBody {
   checkRecord(bytes)
-  return parsed(bytes.subarray(sumBytes), readBody)
+  const at = positions.ofRecord(bytes)
+  const reader = new ByteReader(bytes, at.headers)
+  const headers: RecordHeader[] = []
+  for (let i = 0; i < at.headerCount; i++) {
+    const header = { name: toUtf8(reader.sized()), value: reader.sized() }
+    headers.push(at.isNullHeader(bytes, i) ? { ...header, isNull: true } : header)
+  }
+  const key = at.key < 0 ? null : new ByteReader(bytes, at.key).raw(at.keyEnd - at.key)
+  const record = { type: at.type, key, headers, value: reader.raw(reader.remaining) }
+  if (!at.hasExtensions) return record
+  const { producerTimestampMs, isNull } = at
+  return {
+    ...record,
+    ...(producerTimestampMs < 0 ? {} : { producerTimestampMs }),
+    ...(isNull === undefined ? {} : { isNull }),
+  }
 }
 
 /** Performs the checks of `decodeRecord` without building a result. Throws CORRUPT. */
 export function validateRecord(bytes: Bytes): void {
   checkRecord(bytes)
-  parsed(bytes, reader => {
-    reader.skip(sumBytes)
-    reader.varint()
-    const flags = reader.byte()
-    if ((flags & ~flagKey) !== 0) throw new Malformed(`flags ${flags}`)
-    if ((flags & flagKey) !== 0) reader.skip(reader.varint())
-    for (let left = 2 * reader.varint(); left > 0; left--) reader.skip(reader.varint())
-  })
+  positions.ofRecord(bytes)
 }
 
 /** Throws CORRUPT on a checksum mismatch. */
@@ -152,47 +196,6 @@ export function decodeStored(bytes: Bytes): StoredRecord {
   })
 }
 
-/**
- * Byte offsets of the parts of a stored record, for forwarding many records without decoding them. The checksum is not
- * verified.
- */
-export class RecordPositions {
-  timestampMs = 0
-  term = 0
-  type = 0
-  /** Offsets within the record. `key` is -1 if there is no key. */
-  crc = 0
-  key = -1
-  keyEnd = 0
-  headerCount = 0
-  headers = 0
-  value = 0
-  valueEnd = 0
-
-  /** Parses a stored record. The result is valid until the next call. Throws CORRUPT. */
-  of(stored: Bytes): this {
-    return parsed(stored, reader => {
-      this.timestampMs = reader.varint()
-      this.term = reader.varint()
-      this.crc = reader.at
-      reader.skip(sumBytes)
-      this.type = reader.varint()
-      const flags = reader.byte()
-      if ((flags & ~flagKey) !== 0) throw new Malformed(`flags ${flags}`)
-      const keyBytes = (flags & flagKey) === 0 ? 0 : reader.varint()
-      this.key = (flags & flagKey) === 0 ? -1 : reader.at
-      reader.skip(keyBytes)
-      this.keyEnd = reader.at
-      this.headerCount = reader.varint()
-      this.headers = reader.at
-      for (let left = 2 * this.headerCount; left > 0; left--) reader.skip(reader.varint())
-      this.value = reader.at
-      this.valueEnd = stored.length
-      return this
-    })
-  }
-}
-
 /** Reads only the timestamp of a stored record. */
 export function timestampOf(stored: Bytes): number {
   return parsed(stored, reader => reader.varint())
@@ -201,17 +204,6 @@ export function timestampOf(stored: Bytes): number {
 /** Reads the checksum of the record that starts at `at`. */
 export function sumAt(bytes: Bytes, at: number): number {
   return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
-}
-
-function readBody(reader: ByteReader): RecordBody {
-  const type = reader.varint()
-  const flags = reader.byte()
-  if ((flags & ~flagKey) !== 0) throw new Malformed(`flags ${flags}`)
-  const key = (flags & flagKey) === 0 ? null : reader.sized()
-  const headers: RecordHeader[] = []
-  for (let left = reader.varint(); left > 0; left--)
-    headers.push({ name: toUtf8(reader.sized()), value: reader.sized() })
-  return { type, key, headers, value: reader.raw(reader.remaining) }
 }
 
 function parsed<T>(bytes: Bytes, read: (reader: ByteReader) => T): T {

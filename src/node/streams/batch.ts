@@ -1,7 +1,13 @@
 import { partitionOfKey } from '../../api/streams/partitioner.ts'
+import { producedRecordsMax } from '../../commands/streams/stream-produce.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { encodeRecords, sumAt } from '../../keyspace/streams/record.ts'
+import {
+  hasExtensionsAt,
+  producerTimestampMsMax,
+  RecordPositions,
+} from '../../keyspace/streams/record-positions.ts'
 import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
 import { type Packed, PackedWalk, unpack } from '../../lib/packed.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
@@ -12,8 +18,7 @@ import type { ProducedRecord } from '../ports.ts'
 export const produceLimits = {
   /** Per batch. */
   recordsMax: 10_000,
-  /** Per batch of a copy, in which each record also has a timestamp argument. */
-  copiedRecordsMax: 5_000,
+  keyBytesMax: limits.keyBytesMax,
   /** Includes the length prefixes of the records, because the batch is one argument of a call. */
   batchBytesMax: limits.callBytesMax - 4096,
   /** A record with its key and headers, as it is stored. */
@@ -22,26 +27,37 @@ export const produceLimits = {
   headerNameBytesMax: 255,
 } as const
 
+export type BatchLimits = Readonly<Record<keyof typeof produceLimits, number>>
+
+/** Kafka limits only the size of a whole record, so its producers may have larger keys and more headers. */
+export const kafkaLimits: BatchLimits = {
+  ...produceLimits,
+  recordsMax: producedRecordsMax,
+  keyBytesMax: produceLimits.recordBytesMax,
+  headersMax: 10_000,
+  headerNameBytesMax: produceLimits.recordBytesMax,
+}
+
+/** A copy accepts every record that a stream can have. Each of its records also takes a timestamp argument. */
+export const copyLimits: BatchLimits = { ...kafkaLimits, recordsMax: 5_000 }
+
 /** Encodes each record in its stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function encodeBatch(
   records: readonly ProducedRecord[],
-  recordsMax: number = produceLimits.recordsMax,
+  allowed: BatchLimits = produceLimits,
 ): Bytes[] {
-  return unpack(packBatch(records, recordsMax).bytes)
+  return unpack(packBatch(records, allowed).bytes)
 }
 
 /** Validates the records and packs them in their stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
-export function packBatch(
-  records: readonly ProducedRecord[],
-  recordsMax: number = produceLimits.recordsMax,
-): Packed {
-  const { batchBytesMax } = produceLimits
+export function packBatch(records: readonly ProducedRecord[], allowed: BatchLimits = produceLimits): Packed {
+  const { batchBytesMax, recordsMax } = allowed
   if (records.length < 1 || records.length > recordsMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `batch of ${records.length} records`,
       accepted: `1 to ${recordsMax}`,
     })
-  for (const record of records) checkRecord(record)
+  for (const record of records) checkRecord(record, allowed)
   const packed = encodeRecords(records)
   const walk = new PackedWalk(packed.bytes)
   for (const record of records) {
@@ -53,25 +69,46 @@ export function packBatch(
   return packed
 }
 
-function checkRecord({ key, headers }: ProducedRecord): void {
-  const { headersMax, headerNameBytesMax } = produceLimits
-  if (key !== null && key.length > limits.keyBytesMax) tooLarge('key', key.length, limits.keyBytesMax)
+function checkRecord(
+  record: ProducedRecord,
+  { keyBytesMax, headersMax, headerNameBytesMax }: BatchLimits,
+): void {
+  const { key, headers, producerTimestampMs = 0 } = record
+  if (key !== null && key.length > keyBytesMax) tooLarge('key', key.length, keyBytesMax)
+  if (producerTimestampMs > producerTimestampMsMax)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `producer timestamp ${producerTimestampMs}`,
+      accepted: `milliseconds since 1970, at most ${producerTimestampMsMax}`,
+    })
+  checkNull(record, 'value')
   if (headers.length > headersMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${headers.length} headers of a record`,
       accepted: `at most ${headersMax}`,
     })
-  for (const { name } of headers) {
-    const bytes = fromUtf8(name).length
+  for (const header of headers) {
+    checkNull(header, 'header value')
+    const bytes = fromUtf8(header.name).length
     if (bytes > headerNameBytesMax) tooLarge('header name', bytes, headerNameBytesMax)
   }
 }
+
+function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, what: string): void {
+  if (isNull === true && value.length > 0)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `null ${what} of ${value.length} bytes`,
+      accepted: 'no bytes',
+    })
+}
+
+const positions = new RecordPositions()
 
 function checkEncoded({ crc }: ProducedRecord, bytes: Bytes, from: number, to: number): void {
   const { recordBytesMax } = produceLimits
   if (to - from > recordBytesMax) tooLarge('record', to - from, recordBytesMax)
   if (crc === undefined) return
-  const seen = sumAt(bytes, from)
+  const record = bytes.subarray(from, to)
+  const seen = hasExtensionsAt(record, 0) ? positions.ofRecord(record).baseChecksum(record) : sumAt(record, 0)
   if (crc !== seen)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `record crc ${crc}`,
@@ -106,9 +143,12 @@ export function partitionOfKeys(
   return found
 }
 
+export const hasKeys = (records: readonly ProducedRecord[]): boolean =>
+  records.every(({ key }) => key !== null)
+
 /** Throws INVALID_ARGUMENT for a record without a key in a compacted stream, which would retain it forever. */
-export function checkKeys({ name, compactAfterMs }: StreamRecord, records: readonly ProducedRecord[]): void {
-  if (compactAfterMs === undefined || records.every(({ key }) => key !== null)) return
+export function checkKeys({ name, compactAfterMs }: StreamRecord, hasKeys: boolean): void {
+  if (compactAfterMs === undefined || hasKeys) return
   throw new RoundhouseError('INVALID_ARGUMENT', {
     what: `record for ${name}`,
     accepted: 'a record with a key, because the stream is compacted',

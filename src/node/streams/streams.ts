@@ -1,11 +1,16 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
+import { partitionerField } from '../../api/streams/partitioner.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { streamBatch } from '../../commands/streams/stream-batch.ts'
+import { streamProduce, streamProduceOnce } from '../../commands/streams/stream-produce.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
+import { hasExtensions } from '../../keyspace/streams/record.ts'
+import { extensionsLevel } from '../../keyspace/streams/record-positions.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
 import { rejectWhileRestoring } from '../../metadata/backups.ts'
+import { requireLevel } from '../../metadata/feature-level.ts'
 import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../metadata/metadata.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import {
@@ -16,6 +21,7 @@ import {
   slotsByName,
   slotsInAllShards,
 } from '../../metadata/partition-slots.ts'
+import { newProducerId } from '../../metadata/producer-ids.ts'
 import {
   type ChangeStreamRequest,
   type CreateStreamRequest,
@@ -26,6 +32,7 @@ import {
   type DeleteStreamRequest,
   type ExtendStreamRequest,
   type PlaceStreamRequest,
+  partitionerLevel,
   placedLevel,
 } from '../../metadata/streams.ts'
 import type { Replica } from '../../shard/replica.ts'
@@ -35,6 +42,8 @@ import {
   type Call,
   type CallResult,
   type CopiedRecord,
+  type EncodedBatch,
+  type FoundTime,
   type LogServer,
   type PartitionStatus,
   type Produced,
@@ -50,7 +59,7 @@ import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
 import { AppendQueue } from './append-queue.ts'
-import { checkKeys, encodeBatch, packBatch, partitionOfKeys, produceLimits } from './batch.ts'
+import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { goneOf, keeperLimits, StreamKeeper } from './keeper.ts'
 import { named, StreamNames } from './names.ts'
@@ -158,12 +167,17 @@ export class Streams implements StreamService {
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
     const create = async () => this.names.note(await this.options.meta('META.STREAM.CREATE', request))
     const slots = this.slotsFor(name, partitions)
-    const hasMore = compactAfterMs !== undefined || leastId !== undefined
+    const hashing = partitionerField(options.partitioner)
+    // A metadata leader of an earlier release would ignore the setting instead of rejecting it.
+    if ('partitioner' in hashing)
+      requireLevel(requireJoined(this.options.metadata()), 'a partitioner', partitionerLevel)
+    const hasMore = compactAfterMs !== undefined || leastId !== undefined || 'partitioner' in hashing
     if (slots === null && !hasMore) return create()
     const placed: PlaceStreamRequest = {
       ...{ ...request, slots: slots ?? slotsByName(name, partitions) },
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...(leastId === undefined ? {} : { leastId }),
+      ...hashing,
     }
     try {
       return this.names.note(await this.options.meta('META.STREAM.PLACE', placed))
@@ -314,7 +328,8 @@ export class Streams implements StreamService {
     if (!Number.isInteger(partition) || partition < 0 || partition >= partitions)
       throw new RoundhouseError('NO_SUCH_PARTITION', { stream: name, partition, partitions })
     const key = partitionKey(stream, partition)
-    return { stream: name, id, partition, shard: this.shardOf(key), key }
+    const place = { stream: name, id, partition, shard: this.shardOf(key), key }
+    return stream.compactAfterMs === undefined ? place : { ...place, isCompacted: true }
   }
 
   private shardOf(key: Bytes): number {
@@ -326,10 +341,10 @@ export class Streams implements StreamService {
   async produce(batch: Batch): Promise<Produced> {
     const { session, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
-    const packed = packBatch(batch.records)
+    const packed = packBatch(this.storable(batch.records))
     const found = this.names.find(batch.stream)
     const stream = found instanceof Promise ? await found : found
-    checkKeys(stream, batch.records)
+    checkKeys(stream, hasKeys(batch.records))
     const place = this.placeOf(stream, batch.partition ?? this.partitionOf(batch, stream))
     let offset: number
     try {
@@ -356,6 +371,47 @@ export class Streams implements StreamService {
     return { partition: place.partition, offset, count: packed.count }
   }
 
+  async produceEncoded(batch: EncodedBatch): Promise<{ readonly offset: number; readonly start: number }> {
+    const { records, sequence, timeoutMs, signal, order } = batch
+    rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
+    const found = this.names.find(batch.stream)
+    const stream = found instanceof Promise ? await found : found
+    checkKeys(stream, batch.hasKeys)
+    const args = [...argsOf(this.placeOf(stream, batch.partition)), records.bytes]
+    if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
+    const result = await this.options.router.execute({
+      ...plainCall((sequence === null ? streamProduce : streamProduceOnce).name, args, timeoutMs),
+      isChecked: true,
+      ...(signal === undefined ? {} : { signal }),
+      ...(order === undefined ? {} : { order }),
+    })
+    this.counters.batches++
+    this.counters.records += records.count
+    const [offset = 0, start = 0] = numbersOf(result)
+    return { offset, start }
+  }
+
+  newProducerId(): Promise<number> {
+    return this.options.meta(newProducerId.name, {})
+  }
+
+  /**
+   * Earlier releases stored a null value as an empty one. That continues until the cluster can tell them apart, because
+   * programs that send null must keep working during an upgrade.
+   */
+  private storable(records: readonly ProducedRecord[]): readonly ProducedRecord[] {
+    const metadata = this.options.metadata()
+    if ((metadata?.level ?? 1) >= extensionsLevel) return records
+    const plain = records.map(each => (each.isNull === true ? { ...each, isNull: undefined } : each))
+    if (plain.some(hasExtensions))
+      requireLevel(
+        metadata,
+        "a record with a producer's timestamp, an empty value or a null header",
+        extensionsLevel,
+      )
+    return plain
+  }
+
   /** Sends the records one by one until every node can read packed records. */
   private appendCall(place: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
     const bytes = batches.map(batch => batch.bytes)
@@ -372,7 +428,7 @@ export class Streams implements StreamService {
     records: readonly CopiedRecord[],
     offsets: readonly number[] | null,
   ): Promise<number> {
-    const encoded = encodeBatch(records, produceLimits.copiedRecordsMax)
+    const encoded = encodeBatch(this.storable(records), copyLimits)
     const place = await this.find(name, partition)
     const parts = encoded.flatMap((record, i) => {
       const timed = [text(records[i]!.timestampMs), record]
@@ -391,8 +447,8 @@ export class Streams implements StreamService {
   }
 
   async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
-    const encoded = encodeBatch(records)
-    checkKeys(await this.names.find(name), records)
+    const encoded = encodeBatch(this.storable(records))
+    checkKeys(await this.names.find(name), hasKeys(records))
     return { command: 'STREAM.APPEND', args: [...argsOf(await this.find(name, partition)), ...encoded] }
   }
 
@@ -442,9 +498,24 @@ export class Streams implements StreamService {
     return this.count('STREAM.SEEK', place, [String(timestampMs)])
   }
 
-  async rangeOf(place: PartitionLocation): Promise<{ readonly start: number; readonly end: number }> {
+  async search(place: PartitionLocation, timestampMs: number): Promise<FoundTime | null> {
+    for (let from = 0; ; ) {
+      this.checkPlace(place)
+      const args = [...argsOf(place), text(timestampMs), text(from)]
+      const call = plainCall('STREAM.SEARCH', args, this.options.timeoutMsMax)
+      const [offset, foundMs] = numbersOf(await this.options.router.execute({ ...call, isChecked: true }))
+      if (offset === undefined) return null
+      if (foundMs !== undefined) return { offset, timestampMs: foundMs }
+      from = offset
+    }
+  }
+
+  async rangeOf(
+    place: PartitionLocation,
+    timeoutMs?: number,
+  ): Promise<{ readonly start: number; readonly end: number }> {
     this.checkPlace(place)
-    const { start, end } = await this.info(place)
+    const { start, end } = await this.info(place, timeoutMs)
     return { start, end }
   }
 
@@ -465,10 +536,13 @@ export class Streams implements StreamService {
     throw new RoundhouseError('NO_SUCH_STREAM', { stream })
   }
 
-  private async info(place: PartitionLocation): Promise<typeof nothing> {
-    const call = plainCall('STREAM.INFO', argsOf(place), this.options.timeoutMsMax)
-    const { reply } = await this.options.router.execute(call)
-    const values = reply.kind === 'list' ? reply.items.map(item => Number(toUtf8(item.value!))) : []
+  private async info(
+    place: PartitionLocation,
+    timeoutMs = this.options.timeoutMsMax,
+  ): Promise<typeof nothing> {
+    const values = numbersOf(
+      await this.options.router.execute(plainCall('STREAM.INFO', argsOf(place), timeoutMs)),
+    )
     // A node of an earlier release does not count records.
     const [start = 0, end = 0, timestampMs = 0, bytes = 0, records = end - start] = values
     return { start, end, timestampMs, bytes, records }
@@ -496,6 +570,10 @@ const text = (value: number | string) => fromUtf8(String(value))
 
 function range(from: number, to: number): number[] {
   return Array.from({ length: to - from }, (_, i) => from + i)
+}
+
+function numbersOf({ reply }: CallResult): number[] {
+  return reply.kind === 'list' ? reply.items.map(item => Number(toUtf8(item.value!))) : []
 }
 
 function countOf({ reply }: CallResult): number {

@@ -11,6 +11,7 @@ import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import type { CallResult, Service, Session } from '../../node/ports.ts'
 import { readRequest, readSession, writeResponse } from '../../peer/call-codec.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
+import { producedRecordOf } from './log-codec.ts'
 
 /**
  * A clusterpb.ClusterNode/Atomic request, with its commands and appends converted to the arguments of one ATOMIC call.
@@ -87,10 +88,7 @@ export async function readAtomic(
 async function appendOf(append: WireAppend, { streams }: Service): Promise<Operation[]> {
   const { partition, byKey } = append
   const stream = append.stream === '' ? 'default' : append.stream
-  const records = append.records.map(({ value, key, headers, type, crc }) => ({
-    ...{ value, key: key ?? null, headers, type },
-    ...(crc === undefined ? {} : { crc }),
-  }))
+  const records = append.records.map(producedRecordOf)
   if (byKey !== true || records.length === 0) return [await streams.operationOf(stream, partition, records)]
   const { ofKey } = await partitionerOf(streams, stream)
   const groups = groupByPartition(records, ({ key }) => (key === null ? partition : ofKey(key)))

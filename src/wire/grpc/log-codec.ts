@@ -4,12 +4,13 @@
  * first and then written into a buffer of the exact size.
  */
 import type { BinaryReader } from '@bufbuild/protobuf/wire'
-import type { ProduceRequest } from '../../gen/log/v1/log.ts'
-import { type RecordHeader, RecordPositions } from '../../keyspace/streams/record.ts'
+import type { ProduceRequest, Record } from '../../gen/log/v1/log.ts'
+import type { RecordHeader } from '../../keyspace/streams/record.ts'
+import { RecordPositions } from '../../keyspace/streams/record-positions.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { varintBytes } from '../../lib/varint.ts'
-import type { Decoder } from '../../net/grpc/proto-io.ts'
+import { type Decoder, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { Produced, ProducedRecord } from '../../node/ports.ts'
 import { produceLimits } from '../../node/streams/batch.ts'
 
@@ -32,6 +33,9 @@ const tag = {
   headers: (17 << 3) | 2,
   timestamp: (18 << 3) | 0,
   crc: (19 << 3) | 5,
+  producerTimestamp: (20 << 3) | 0,
+  isNull: (21 << 3) | 0,
+  headerIsNull: (16 << 3) | 0,
   headerName: (1 << 3) | 2,
   headerValue: (2 << 3) | 2,
 } as const
@@ -70,6 +74,8 @@ function readRecord(reader: BinaryReader, end: number): ProducedRecord {
   let key: Bytes | null = null
   let type = 0
   let crc: number | undefined
+  let producerTimestampMs: number | undefined
+  let isNull: boolean | undefined
   const headers: RecordHeader[] = []
   while (reader.pos < end) {
     const next = reader.uint32()
@@ -81,23 +87,53 @@ function readRecord(reader: BinaryReader, end: number): ProducedRecord {
       if (headers.length > produceLimits.headersMax) skipTo(reader, headerEnd)
       else headers.push(readHeader(reader, headerEnd))
     } else if (next === tag.crc) crc = reader.fixed32()
+    else if (next === tag.producerTimestamp) producerTimestampMs = Number(reader.uint64())
+    else if (next === tag.isNull) isNull = reader.bool()
     else skip(reader, next)
   }
   if (reader.pos !== end) throw new RangeError('a record ends in the middle of a field')
-  return crc === undefined ? { value, key, headers, type } : { value, key, headers, type, crc }
+  const record = crc === undefined ? { value, key, headers, type } : { value, key, headers, type, crc }
+  return producerTimestampMs === undefined && isNull === undefined
+    ? record
+    : { ...record, producerTimestampMs, isNull }
+}
+
+/** Converts a record that the generated code has decoded. Throws INVALID_ARGUMENT. */
+export function producedRecordOf({
+  value,
+  key,
+  headers,
+  type,
+  crc,
+  producerTimestampMs,
+  isNull,
+}: Record): ProducedRecord {
+  return {
+    value,
+    key: key ?? null,
+    headers,
+    type,
+    ...(crc === undefined ? {} : { crc }),
+    ...(isNull === undefined ? {} : { isNull }),
+    ...(producerTimestampMs === undefined
+      ? {}
+      : { producerTimestampMs: toSafeInteger(producerTimestampMs, 'producer_timestamp_ms') }),
+  }
 }
 
 function readHeader(reader: BinaryReader, end: number): RecordHeader {
   let name = ''
+  let isNull = false
   let value: Bytes = nothing
   while (reader.pos < end) {
     const next = reader.uint32()
     if (next === tag.headerName) name = reader.string()
     else if (next === tag.headerValue) value = reader.bytes()
+    else if (next === tag.headerIsNull) isNull = reader.bool()
     else skip(reader, next)
   }
   if (reader.pos !== end) throw new RangeError('a header ends in the middle of a field')
-  return { name, value }
+  return isNull ? { name, value, isNull } : { name, value }
 }
 
 function skip(reader: BinaryReader, next: number): void {
@@ -186,9 +222,12 @@ function recordLength(at: RecordPositions, stored: Bytes, offset: number): numbe
     4
   if (at.valueEnd > at.value) bytes += sizedField(tag.value, at.valueEnd - at.value)
   if (at.key >= 0) bytes += sizedField(tag.key, at.keyEnd - at.key)
-  eachHeader(at, stored, (name, value, valueEnd) => {
-    bytes += sizedField(tag.headers, headerBytes(name.length, valueEnd - value))
+  eachHeader(at, stored, (name, value, valueEnd, isNull) => {
+    bytes += sizedField(tag.headers, headerBytes(name.length, valueEnd - value, isNull))
   })
+  if (at.producerTimestampMs >= 0)
+    bytes += varintBytes(tag.producerTimestamp) + varintBytes(at.producerTimestampMs)
+  if (at.isNull !== undefined) bytes += varintBytes(tag.isNull) + 1
   return bytes
 }
 
@@ -198,18 +237,22 @@ function writeRecord(out: Cursor, at: RecordPositions, stored: Bytes, offset: nu
   out.field(tag.term, at.term)
   out.field(tag.type, at.type)
   if (at.key >= 0) out.part(tag.key, stored, at.key, at.keyEnd)
-  eachHeader(at, stored, (name, value, valueEnd) => {
+  eachHeader(at, stored, (name, value, valueEnd, isNull) => {
     out.varint(tag.headers)
-    out.varint(headerBytes(name.length, valueEnd - value))
+    out.varint(headerBytes(name.length, valueEnd - value, isNull))
     out.part(tag.headerName, name, 0, name.length)
     out.part(tag.headerValue, stored, value, valueEnd)
+    out.field(tag.headerIsNull, Number(isNull))
   })
   out.field(tag.timestamp, at.timestampMs)
   out.varint(tag.crc)
-  out.raw(stored, at.crc, at.crc + 4)
+  if (at.hasExtensions) out.fixed32(at.baseChecksum(stored))
+  else out.raw(stored, at.crc, at.crc + 4)
+  if (at.producerTimestampMs >= 0) out.optional(tag.producerTimestamp, at.producerTimestampMs)
+  if (at.isNull !== undefined) out.optional(tag.isNull, Number(at.isNull))
 }
 
-type VisitHeader = (name: Bytes, value: number, valueEnd: number) => void
+type VisitHeader = (name: Bytes, value: number, valueEnd: number, isNull: boolean) => void
 
 /** Reused, because records are read one at a time. */
 const places = new RecordPositions()
@@ -217,18 +260,22 @@ const places = new RecordPositions()
 function eachHeader(at: RecordPositions, stored: Bytes, visit: VisitHeader): void {
   if (at.headerCount === 0) return
   const reader = new ByteReader(stored, at.headers)
-  for (let left = at.headerCount; left > 0; left--) {
+  for (let i = 0; i < at.headerCount; i++) {
     // Invalid UTF-8 is replaced, because protobuf readers would reject the whole message.
     const name = fromUtf8(toUtf8(reader.sized()))
     const valueBytes = reader.varint()
     const value = reader.at
     reader.skip(valueBytes)
-    visit(name, value, value + valueBytes)
+    visit(name, value, value + valueBytes, at.isNullHeader(stored, i))
   }
 }
 
-function headerBytes(name: number, value: number): number {
-  return sizedField(tag.headerName, name) + sizedField(tag.headerValue, value)
+function headerBytes(name: number, value: number, isNull: boolean): number {
+  return (
+    sizedField(tag.headerName, name) +
+    sizedField(tag.headerValue, value) +
+    varintField(tag.headerIsNull, Number(isNull))
+  )
 }
 
 function sizedField(fieldTag: number, length: number): number {
@@ -258,9 +305,17 @@ class Cursor {
   }
 
   field(fieldTag: number, value: number): void {
-    if (value === 0) return
+    if (value !== 0) this.optional(fieldTag, value)
+  }
+
+  /** Writes a field whose zero differs from its absence. */
+  optional(fieldTag: number, value: number): void {
     this.varint(fieldTag)
     this.varint(value)
+  }
+
+  fixed32(value: number): void {
+    this.at = this.buffer.writeUInt32LE(value, this.at)
   }
 
   /** Writes `source[from, to)` as a field. */

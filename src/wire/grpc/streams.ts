@@ -1,5 +1,6 @@
 /** roundhouse.v1.Streams: creates, lists, changes and deletes streams. */
 
+import { partitionerField } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import {
   ChangeStreamRequest,
@@ -19,10 +20,12 @@ import {
   TruncateStreamResponse,
   type Stream as WireStream,
 } from '../../gen/roundhouse/v1/streams.ts'
+import { checkedPartitioner } from '../../metadata/streams.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { PartitionStatus, StreamService } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
+import { producedRecordOf } from './log-codec.ts'
 import { rawMethod, unaryOf } from './method.ts'
 
 type StreamRecord = ReturnType<StreamService['list']>[number]
@@ -42,7 +45,10 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
 
   return {
     create: unary<CreateStreamRequest>(
-      async ({ name, partitions, ifMissing, compactAfterMs, leastId, ...retention }, { streams }) => {
+      async (
+        { name, partitions, ifMissing, compactAfterMs, leastId, partitioner, ...retention },
+        { streams },
+      ) => {
         const stream = await streams.create({
           name,
           partitions: partitions || 1,
@@ -52,6 +58,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
             ? {}
             : { compactAfterMs: toSafeInteger(compactAfterMs, 'compact_after_ms') }),
           ...(leastId === undefined ? {} : { leastId: toSafeInteger(leastId, 'least_id') }),
+          ...checkedPartitioner(partitioner),
           ifMissing,
         })
         return encodeMessage(CreateStreamResponse, { stream: writeStream(stream) })
@@ -85,10 +92,9 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
       return encodeMessage(TruncateStreamResponse, { startOffset: BigInt(start) })
     }),
     copy: unary<CopyStreamRequest>(async ({ name, partition, offset, records, offsets }, { streams }) => {
-      const copied = records.map(({ value, key, headers, type, crc, timestampMs }) => ({
-        ...{ value, key: key ?? null, headers, type },
-        ...(crc === undefined ? {} : { crc }),
-        timestampMs: toSafeInteger(timestampMs, 'timestamp_ms'),
+      const copied = records.map(record => ({
+        ...producedRecordOf(record),
+        timestampMs: toSafeInteger(record.timestampMs, 'timestamp_ms'),
       }))
       if (offsets.length > 0 && offsets.length !== records.length)
         throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -114,6 +120,7 @@ function writeStream({
   partitions,
   createdMs,
   slots = [],
+  partitioner,
   ...retention
 }: StreamRecord): WireStream {
   const { retentionMs, retentionBytes, compactAfterMs } = retention
@@ -123,6 +130,7 @@ function writeStream({
     partitions,
     createdMs: BigInt(Math.round(createdMs)),
     slots: [...slots],
+    ...partitionerField(partitioner),
     ...(retentionMs === null ? {} : { retentionMs: BigInt(retentionMs) }),
     ...(retentionBytes === null ? {} : { retentionBytes: BigInt(retentionBytes) }),
     ...(compactAfterMs === undefined ? {} : { compactAfterMs: BigInt(compactAfterMs) }),

@@ -4,7 +4,7 @@
  * `?partition=` is given. The cursor, used in links and event IDs, lists the next offset of each partition: `0:12,1:9`.
  */
 import { setMaxListeners } from 'node:events'
-import { recordJson } from '../../api/json/record.ts'
+import { readHeaders, recordJson } from '../../api/json/record.ts'
 import { parseStartPosition } from '../../api/streams/start-position.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -131,10 +131,7 @@ export function jsonOfStored(
   stored: Bytes,
 ): Record<string, unknown> {
   const { headers, ...record } = decodeStored(stored)
-  return recordJson({
-    ...{ ...record, partition, offset },
-    headers: headers.map(({ name, value }) => [name, value] as const),
-  })
+  return recordJson({ ...record, partition, offset, ...readHeaders(headers) })
 }
 
 async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: string): Promise<Start[]> {

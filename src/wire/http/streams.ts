@@ -4,6 +4,7 @@ import { partitionJson, streamJson } from '../../api/json/stream.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { parseAge, parseSize } from '../../lib/units.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
+import { checkedPartitioner } from '../../metadata/streams.ts'
 import type { StreamOptions } from '../../node/ports.ts'
 import { type HttpRequest, json } from './exchange.ts'
 import { failedCondition, preconditionFailed, preconditionsOf } from './preconditions.ts'
@@ -42,6 +43,7 @@ export function streamRoutes(): readonly Route[] {
       summary: 'Creates a stream if it does not exist',
       query: {
         partitions: 'Number of partitions, 1 by default; cannot be changed later',
+        partitioner: 'Hash that maps keys to partitions: xxhash64 (the default) or murmur2',
         retention: 'How long records are retained, such as 7d; unlimited by default',
         retention_bytes: 'Size limit per partition, such as 1GiB; unlimited by default',
         compact_after:
@@ -59,6 +61,7 @@ export function streamRoutes(): readonly Route[] {
         const compactAfterMs = amountOf(query, 'compact_after', parseAge, 'a duration such as 1m')
         const stream = await createIf(request, {
           ...(compactAfterMs === null ? {} : { compactAfterMs }),
+          ...checkedPartitioner(query.get('partitioner') ?? undefined),
           name: nameOf(part!),
           partitions: integerOf(query, 'partitions', 1, 1, 1024),
           retentionMs: amountOf(query, 'retention', parseAge, 'a duration such as 36h or 7d'),

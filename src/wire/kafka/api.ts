@@ -18,6 +18,8 @@ export interface ClientConnection {
   readonly closedSignal: AbortSignal
   /** Aborts when the client has ended its input or the node is stopping. A request that waits must then respond. */
   readonly interruptSignal: AbortSignal
+  /** Counts memory toward the connection's limit. A negative amount releases it. */
+  charge(bytes: number): void
   /** Responds to the requests that have started, and closes. `why` is logged. */
   close(why: string): void
   /** Logs in with SASL/PLAIN. */

@@ -89,6 +89,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     })
   }
 
+  charge(bytes: number): void {
+    this.pipeline.charge(bytes)
+  }
+
   close(why: string): void {
     this.connection.reportDenied('connection', why)
     this.pipeline.drain()

@@ -149,6 +149,11 @@ export class Pipeline<Request> implements Session {
     this.memory.add(bytes)
   }
 
+  /** Counts memory that a running request has allocated or, if `bytes` is negative, released. */
+  charge(bytes: number): void {
+    if (this.state !== 'closed') this.memory.add(bytes)
+  }
+
   /** Queues a message that no request asked for, behind the responses of all started requests that are not blocked. */
   push(message: Buffer): void {
     if (this.state !== 'open') return

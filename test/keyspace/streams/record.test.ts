@@ -8,11 +8,11 @@ import {
   encodeRecord,
   encodeRecords,
   keepRecord,
-  RecordPositions,
   recordStamp,
   timestampOf,
   validateRecord,
 } from '../../../src/keyspace/streams/record.ts'
+import { RecordPositions } from '../../../src/keyspace/streams/record-positions.ts'
 import { pack } from '../../../src/lib/packed.ts'
 
 const bytes = fc.uint8Array({ maxLength: 30 })

@@ -24,6 +24,8 @@ interface FakeStream {
   readonly partitions: { start: number; stored: Bytes[] }[]
 }
 
+const kafkaOnly = () => Promise.reject(new Error('only the Kafka protocol uses this method'))
+
 export class FakeStreams implements StreamService {
   readonly batches: Batch[] = []
   readonly reads: { readonly from: number; readonly options: ReadOptions }[] = []
@@ -60,6 +62,10 @@ export class FakeStreams implements StreamService {
     stream.record = { ...stream.record, ...retention }
     return stream.record
   }
+
+  produceEncoded = kafkaOnly
+  newProducerId = kafkaOnly
+  search = kafkaOnly
 
   async delete(name: string): Promise<void> {
     this.of(name)

@@ -61,6 +61,8 @@ export namespace From {
 export interface Header {
   name: string;
   value: Buffer;
+  /** True if the value is null rather than empty, as in Kafka. `value` must then be empty. */
+  isNull?: boolean | undefined;
 }
 
 export interface Record {
@@ -81,7 +83,21 @@ export interface Record {
    * CRC-32 of the record's content, as specified in docs/guides/grpc.md. It is computed when the record is produced and
    * never changes. If a producer sets it, the server verifies it.
    */
-  crc?: number | undefined;
+  crc?:
+    | number
+    | undefined;
+  /**
+   * A time that the producer chose, in milliseconds since the Unix epoch. Kafka consumers see it as the record's
+   * timestamp. Retention and compaction use `timestamp_ms`.
+   */
+  producerTimestampMs?:
+    | bigint
+    | undefined;
+  /**
+   * Tells a null value from an empty one. If absent, an empty value is null in a compacted stream and empty in any other.
+   * A null value deletes its key in a compacted stream.
+   */
+  isNull?: boolean | undefined;
 }
 
 export interface ProduceRequest {
@@ -173,7 +189,7 @@ export interface Server {
 }
 
 function createBaseHeader(): Header {
-  return { name: "", value: Buffer.alloc(0) };
+  return { name: "", value: Buffer.alloc(0), isNull: undefined };
 }
 
 export const Header: MessageFns<Header> = {
@@ -183,6 +199,9 @@ export const Header: MessageFns<Header> = {
     }
     if (message.value.length !== 0) {
       writer.uint32(18).bytes(message.value);
+    }
+    if (message.isNull !== undefined) {
+      writer.uint32(128).bool(message.isNull);
     }
     return writer;
   },
@@ -216,6 +235,14 @@ export const Header: MessageFns<Header> = {
             message.value = Buffer.from(reader.bytes());
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.isNull = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -235,6 +262,7 @@ export const Header: MessageFns<Header> = {
     const message = createBaseHeader();
     message.name = object.name ?? "";
     message.value = object.value ?? Buffer.alloc(0);
+    message.isNull = object.isNull ?? undefined;
     return message;
   },
 };
@@ -249,6 +277,8 @@ function createBaseRecord(): Record {
     headers: [],
     timestampMs: 0n,
     crc: undefined,
+    producerTimestampMs: undefined,
+    isNull: undefined,
   };
 }
 
@@ -286,6 +316,15 @@ export const Record: MessageFns<Record> = {
     }
     if (message.crc !== undefined) {
       writer.uint32(157).fixed32(message.crc);
+    }
+    if (message.producerTimestampMs !== undefined) {
+      if (BigInt.asUintN(64, message.producerTimestampMs) !== message.producerTimestampMs) {
+        throw new globalThis.Error("value provided for field message.producerTimestampMs of type uint64 too large");
+      }
+      writer.uint32(160).uint64(message.producerTimestampMs);
+    }
+    if (message.isNull !== undefined) {
+      writer.uint32(168).bool(message.isNull);
     }
     return writer;
   },
@@ -367,6 +406,22 @@ export const Record: MessageFns<Record> = {
             message.crc = reader.fixed32();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.producerTimestampMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.isNull = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -394,6 +449,10 @@ export const Record: MessageFns<Record> = {
       ? BigInt(object.timestampMs)
       : 0n;
     message.crc = object.crc ?? undefined;
+    message.producerTimestampMs = (object.producerTimestampMs !== undefined && object.producerTimestampMs !== null)
+      ? BigInt(object.producerTimestampMs)
+      : undefined;
+    message.isNull = object.isNull ?? undefined;
     return message;
   },
 };

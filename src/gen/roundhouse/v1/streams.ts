@@ -38,7 +38,11 @@ export interface Stream {
    */
   slots: number[];
   /** Compaction keeps the latest record per key and deletes superseded records at this age. If absent, it is disabled. */
-  compactAfterMs?: bigint | undefined;
+  compactAfterMs?:
+    | bigint
+    | undefined;
+  /** The hash that maps keys to partitions. If absent, it is `xxhash64`. */
+  partitioner?: string | undefined;
 }
 
 export interface StreamPartition {
@@ -80,7 +84,11 @@ export interface CreateStreamRequest {
    * The minimum ID of the new stream. A restore sets it so that consumers of the old streams cannot mistake the new
    * ones for them.
    */
-  leastId?: bigint | undefined;
+  leastId?:
+    | bigint
+    | undefined;
+  /** The hash that maps keys to partitions: `xxhash64` (the default) or `murmur2`, which Kafka's Java client uses. */
+  partitioner?: string | undefined;
 }
 
 export interface CreateStreamResponse {
@@ -161,6 +169,7 @@ function createBaseStream(): Stream {
     createdMs: 0n,
     slots: [],
     compactAfterMs: undefined,
+    partitioner: undefined,
   };
 }
 
@@ -208,6 +217,9 @@ export const Stream: MessageFns<Stream> = {
         throw new globalThis.Error("value provided for field message.compactAfterMs of type uint64 too large");
       }
       writer.uint32(64).uint64(message.compactAfterMs);
+    }
+    if (message.partitioner !== undefined) {
+      writer.uint32(74).string(message.partitioner);
     }
     return writer;
   },
@@ -299,6 +311,14 @@ export const Stream: MessageFns<Stream> = {
             message.compactAfterMs = reader.uint64() as bigint;
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.partitioner = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -330,6 +350,7 @@ export const Stream: MessageFns<Stream> = {
     message.compactAfterMs = (object.compactAfterMs !== undefined && object.compactAfterMs !== null)
       ? BigInt(object.compactAfterMs)
       : undefined;
+    message.partitioner = object.partitioner ?? undefined;
     return message;
   },
 };
@@ -536,6 +557,7 @@ function createBaseCreateStreamRequest(): CreateStreamRequest {
     ifMissing: false,
     compactAfterMs: undefined,
     leastId: undefined,
+    partitioner: undefined,
   };
 }
 
@@ -573,6 +595,9 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
         throw new globalThis.Error("value provided for field message.leastId of type uint64 too large");
       }
       writer.uint32(56).uint64(message.leastId);
+    }
+    if (message.partitioner !== undefined) {
+      writer.uint32(66).string(message.partitioner);
     }
     return writer;
   },
@@ -646,6 +671,14 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
             message.leastId = reader.uint64() as bigint;
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.partitioner = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -676,6 +709,7 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
       ? BigInt(object.compactAfterMs)
       : undefined;
     message.leastId = (object.leastId !== undefined && object.leastId !== null) ? BigInt(object.leastId) : undefined;
+    message.partitioner = object.partitioner ?? undefined;
     return message;
   },
 };

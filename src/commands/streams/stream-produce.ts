@@ -1,0 +1,62 @@
+/** The appends of Kafka producers. Both commands return the offset of the first record and the partition's start. */
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { BatchSequence } from '../../keyspace/streams/producers.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { type Reply, write } from '../command.ts'
+import { amountOf, partitionOf, partitionUsage, texts } from '../shared/stream-arguments.ts'
+import { checkPacked, packedOf } from './stream-batch.ts'
+
+/** A producer's batch cannot be divided. This is more than fits in the 1 MiB that Kafka allows by default. */
+export const producedRecordsMax = 200_000
+
+const shared = { since: 5, isInternal: true, isRouted: true, mayBeAtomic: false, isPacked: true } as const
+
+export const streamProduce = write({
+  name: 'STREAM.PRODUCE',
+  summary: 'Appends one batch of packed records to a partition',
+  usage: `${partitionUsage} records`,
+  ...shared,
+  check,
+  run: (keyspace, args) => produce(keyspace, args, null),
+})
+
+export const streamProduceOnce = write({
+  name: 'STREAM.PRODUCE.ONCE',
+  summary: 'Appends the next batch of an idempotent producer, unless it is a duplicate',
+  usage: `${partitionUsage} records producer epoch sequence`,
+  ...shared,
+  isIdempotent: true,
+  check(args) {
+    check(args)
+    sequenceOf(args)
+  },
+  run: (keyspace, args) => produce(keyspace, args, sequenceOf(args)),
+})
+
+function check(args: readonly Bytes[]): void {
+  partitionOf(args)
+  checkPacked(args[3]!, producedRecordsMax)
+}
+
+function sequenceOf(args: readonly Bytes[]): BatchSequence {
+  return {
+    producer: amountOf(args[4]!, 'producer'),
+    epoch: amountOf(args[5]!, 'epoch'),
+    sequence: amountOf(args[6]!, 'sequence'),
+  }
+}
+
+function produce(
+  { partitions, producers }: Keyspace,
+  args: readonly Bytes[],
+  batch: BatchSequence | null,
+): Reply {
+  const id = partitionOf(args)
+  const records = packedOf(args[3]!)
+  const append = () => partitions.append(id, args[0]!, [records])
+  // The rows of a deleted stream's producers stay until they expire, but its partitions go at once. `append` then fails.
+  const isDeleted = partitions.find(id) === null && partitions.isGone(id.stream)
+  const offset =
+    batch === null || isDeleted ? append() : producers.appendOnce(id, batch, records.count, append)
+  return texts(offset, partitions.find(id)!.start)
+}

@@ -1,0 +1,98 @@
+/** The batches that one connection produces. They start in the order of their requests, and then run concurrently. */
+import { setImmediate } from 'node:timers/promises'
+import { hasCode, isTransient } from '../../../errors.ts'
+import { producerCreatedMs } from '../../../keyspace/streams/producers.ts'
+import { type Deferred, deferred } from '../../../lib/deferred.ts'
+import type { EncodedBatch, StreamService } from '../../../node/ports.ts'
+import type { ClientConnection } from '../api.ts'
+import { KafkaError } from '../errors.ts'
+import { loadCodec } from './compression.ts'
+import { compressionOf, decodeBatch } from './decode-batch.ts'
+
+export const appendLineLimits = {
+  /** The size of the converted batches in flight. Beyond it the next one waits, because a small request can expand a lot. */
+  bytesMax: 32 * 1024 * 1024,
+  /** The partitions whose last failure is remembered. */
+  failedMax: 10_000,
+} as const
+
+type Target = Pick<EncodedBatch, 'stream' | 'partition' | 'timeoutMs' | 'signal'>
+type Appended = Awaited<ReturnType<StreamService['produceEncoded']>>
+
+export class AppendLine {
+  private readonly connection: ClientConnection
+  /** Resolves when every earlier batch has started or failed. */
+  private started: Promise<void> = Promise.resolve()
+  private bytes = 0
+  private released: Deferred<void> | null = null
+  /** The partitions where a batch has failed in a way that the client retries, and none has succeeded since. */
+  private readonly failed = new Set<string>()
+
+  constructor(connection: ClientConnection) {
+    this.connection = connection
+  }
+
+  append(streams: StreamService, target: Target, batch: Buffer): Promise<Appended> {
+    return new Promise((resolve, reject) => {
+      const start = async () => {
+        await this.ready(batch)
+        // The client sends the batch again on another connection.
+        if (target.signal?.aborted === true)
+          throw new KafkaError('REQUEST_TIMED_OUT', 'the connection is closed')
+        this.run(streams, { ...target, ...decodeBatch(batch), order: this.connection.order }).then(
+          resolve,
+          reject,
+        )
+      }
+      this.started = this.started.then(start).catch(reject)
+    })
+  }
+
+  private async ready(batch: Buffer): Promise<void> {
+    while (this.bytes > appendLineLimits.bytesMax) {
+      this.released = deferred<void>()
+      await this.released.promise
+    }
+    const compression = compressionOf(batch)
+    if (compression === 0) return
+    await loadCodec(compression)
+    // One socket read can hold hundreds of batches that each take milliseconds to decompress.
+    await setImmediate()
+  }
+
+  private async run(streams: StreamService, batch: EncodedBatch): Promise<Appended> {
+    const name = `${batch.partition}/${batch.stream}`
+    const { length } = batch.records.bytes
+    this.charge(length)
+    try {
+      const appended = await streams.produceEncoded(batch)
+      this.failed.delete(name)
+      return appended
+    } catch (error) {
+      const isRetried = isTransient(error) || hasCode(error, 'NO_SUCH_STREAM', 'DISK_FULL')
+      if (isRetried && this.failed.size < appendLineLimits.failedMax) this.failed.add(name)
+      if (hasCode(error, 'PRODUCER_UNKNOWN') && !this.failed.has(name) && isOlderThanStream(streams, batch))
+        throw new KafkaError('UNKNOWN_PRODUCER_ID', error.message)
+      if (hasCode(error, 'INVALID_ARGUMENT')) throw new KafkaError('INVALID_RECORD', error.message)
+      throw error
+    } finally {
+      this.charge(-length)
+      this.released?.resolve()
+    }
+  }
+
+  private charge(bytes: number): void {
+    this.bytes += bytes
+    this.connection.charge(bytes)
+  }
+}
+
+/**
+ * Such a producer may have sent its earlier batches to a stream that was since re-created or restored. UNKNOWN_PRODUCER_ID
+ * makes it start again at sequence 0. If one of its batches has failed instead, it must get OUT_OF_ORDER_SEQUENCE_NUMBER,
+ * after which it repeats them in order.
+ */
+function isOlderThanStream(streams: StreamService, { stream, sequence }: EncodedBatch): boolean {
+  const createdMs = streams.list().find(({ name }) => name === stream)?.createdMs ?? 0
+  return sequence !== null && producerCreatedMs(sequence.producer) <= createdMs
+}

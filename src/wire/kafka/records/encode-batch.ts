@@ -1,0 +1,129 @@
+/** Converts stored records to one uncompressed record batch (batch-format.ts), without decoding them to objects. */
+import { crc32c } from '@node-rs/crc32'
+import { RecordPositions } from '../../../keyspace/streams/record-positions.ts'
+import { ByteReader } from '../../../lib/byte-reader.ts'
+import type { Bytes } from '../../../lib/bytes.ts'
+import { varintBytes, writeVarint } from '../../../lib/varint.ts'
+import { offsetAt, type ReadRecords } from '../../../node/ports.ts'
+import { batchAt, batchMagic, copyBytes, plainBytes } from './batch-format.ts'
+
+export interface FetchedBatch {
+  readonly bytes: Buffer
+  /** The offset after its last record. */
+  readonly next: number
+}
+
+/** The most by which a record grows, not counting the lengths of its headers. */
+const growthBytesMax = 24
+const offsetDeltaMax = 2 ** 31 - 1
+
+/** Shared, because records are converted one at a time. */
+const positions = new RecordPositions()
+const noBytes = new Uint8Array(0)
+const headerReader = new ByteReader(noBytes)
+
+/**
+ * `found` must have a record. The batch ends early at a gap that is too large for an offset delta. The records' checksums
+ * are not computed again, because the log has just verified them. Throws CORRUPT.
+ */
+export function encodeBatch(
+  found: Pick<ReadRecords, 'stored' | 'offsets'>,
+  from: number,
+  isCompacted: boolean,
+): FetchedBatch {
+  const { stored } = found
+  let storedBytes = 0
+  for (let i = 0; i < stored.length; i++) storedBytes += stored[i]!.length
+  // The sign bit can add a byte to a length, but only to one of 64 or more.
+  const buffer = Buffer.allocUnsafe(
+    batchAt.records + storedBytes + (storedBytes >> 6) + stored.length * growthBytesMax,
+  )
+  const out = plainBytes(buffer)
+  const baseOffset = offsetAt(found, from, 0)
+  const baseMs = timeOf(positions.of(stored[0]!))
+  let maxMs = baseMs
+  let end: number = batchAt.records
+  let count = 0
+  for (; count < stored.length; count++) {
+    const offsetDelta = offsetAt(found, from, count) - baseOffset
+    if (offsetDelta > offsetDeltaMax) break
+    const at = positions.of(stored[count]!)
+    maxMs = Math.max(maxMs, timeOf(at))
+    end = writeRecord(
+      out,
+      end,
+      stored[count]!,
+      timeOf(at) - baseMs,
+      offsetDelta,
+      at.isNull ?? (isCompacted && at.isTombstone),
+    )
+  }
+  headerReader.reset(noBytes)
+  const last = offsetAt(found, from, count - 1)
+  const bytes = buffer.subarray(0, end)
+  bytes.writeBigInt64BE(BigInt(baseOffset), batchAt.baseOffset)
+  bytes.writeInt32BE(end - batchAt.leaderEpoch, batchAt.length)
+  bytes.writeInt32BE(-1, batchAt.leaderEpoch)
+  bytes[batchAt.magic] = batchMagic
+  bytes.writeInt16BE(0, batchAt.attributes)
+  bytes.writeInt32BE(last - baseOffset, batchAt.lastOffsetDelta)
+  bytes.writeBigInt64BE(BigInt(baseMs), batchAt.baseTimestamp)
+  bytes.writeBigInt64BE(BigInt(maxMs), batchAt.maxTimestamp)
+  // The producer, the epoch and the sequence are all -1.
+  bytes.fill(0xff, batchAt.producer, batchAt.count)
+  bytes.writeInt32BE(count, batchAt.count)
+  bytes.writeUInt32BE(crc32c(bytes.subarray(batchAt.attributes)), batchAt.crc)
+  return { bytes, next: last + 1 }
+}
+
+function timeOf({ producerTimestampMs, timestampMs }: RecordPositions): number {
+  return producerTimestampMs < 0 ? timestampMs : producerTimestampMs
+}
+
+/** Writes the record that `positions` has parsed, and returns the position after it. */
+function writeRecord(
+  out: Uint8Array,
+  from: number,
+  stored: Bytes,
+  timeDelta: number,
+  offsetDelta: number,
+  isNull: boolean,
+): number {
+  const { key, keyEnd, value, valueEnd, headerCount, headers } = positions
+  let size = 1 + signedBytes(timeDelta) + signedBytes(offsetDelta) + signedBytes(headerCount)
+  size += sizedBytes(key < 0 ? 0 : keyEnd - key) + sizedBytes(valueEnd - value)
+  headerReader.reset(stored, headers)
+  for (let left = 2 * headerCount; left > 0; left--) {
+    const length = headerReader.varint()
+    headerReader.skip(length)
+    size += sizedBytes(length)
+  }
+
+  let next = writeSigned(out, from, size)
+  out[next++] = 0
+  next = writeSigned(out, writeSigned(out, next, timeDelta), offsetDelta)
+  next = key < 0 ? writeSigned(out, next, -1) : writeSized(out, next, stored, key, keyEnd)
+  next = isNull ? writeSigned(out, next, -1) : writeSized(out, next, stored, value, valueEnd)
+  next = writeSigned(out, next, headerCount)
+  headerReader.reset(stored, headers)
+  for (let i = 0; i < 2 * headerCount; i++) {
+    const length = headerReader.varint()
+    headerReader.skip(length)
+    const isNullValue = i % 2 === 1 && positions.isNullHeader(stored, i >> 1)
+    next = isNullValue
+      ? writeSigned(out, next, -1)
+      : writeSized(out, next, stored, headerReader.at - length, headerReader.at)
+  }
+  return next
+}
+
+const zigzag = (value: number) => (value < 0 ? -2 * value - 1 : 2 * value)
+const signedBytes = (value: number) => varintBytes(zigzag(value))
+const writeSigned = (out: Uint8Array, at: number, value: number) => writeVarint(out, at, zigzag(value))
+
+/** Null takes one byte, like an empty string. */
+const sizedBytes = (length: number) => signedBytes(length) + length
+
+function writeSized(out: Uint8Array, at: number, source: Bytes, from: number, to: number): number {
+  return copyBytes(source, from, to, out, writeSigned(out, at, to - from))
+}

@@ -1,0 +1,111 @@
+/** Produce. A batch is acknowledged once it is durable on a majority, whatever `acks` asks for. */
+import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
+import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
+import { array, int16, int32, int64, nullableBytes, nullableString, string, struct } from '../codec/schema.ts'
+import { type Failure, KafkaError } from '../errors.ts'
+import { AppendLine } from './append-line.ts'
+import { noTransactions } from './init-producer-id.ts'
+import { allPartitions, mapPartitions, streamName } from './partitions.ts'
+
+export const produceSchema = defineSchema({
+  name: 'Produce',
+  key: 0,
+  // librdkafka 2.0 compresses only if version 0 is advertised.
+  versions: [0, 7],
+  request: struct({
+    transactionalId: nullableString.since(3).default(null),
+    acks: int16.default(-1),
+    timeoutMs: int32.default(30_000),
+    topics: array(
+      struct({ name: string, partitions: array(struct({ partition: int32, records: nullableBytes })) }),
+    ),
+  }),
+  response: struct({
+    topics: array(
+      struct({
+        name: string,
+        partitions: array(
+          struct({
+            partition: int32,
+            errorCode: int16.default(0),
+            baseOffset: int64.default(-1),
+            logAppendTimeMs: int64.since(2).default(-1),
+            logStartOffset: int64.since(5).default(0),
+          }),
+        ),
+      }),
+    ),
+    throttleTimeMs: int32.since(1).default(0),
+  }),
+})
+
+type Request = RequestOf<typeof produceSchema>
+type Response = ResponseOf<typeof produceSchema>
+
+/** The first version whose batches have the current message format. */
+const versionMin = 3
+/** A request's timeout is raised to this. Some clients send 0 unless they wait for all replicas. */
+const timeoutMsMin = 1_000
+const noBatch = Buffer.alloc(0)
+
+const lines = new WeakMap<ClientConnection, AppendLine>()
+
+export const produce = defineApi(produceSchema, {
+  resource: 'topic',
+  lane: { group: 'produce', returnsData: false },
+  async handle(request, context) {
+    check(request, context)
+    const { connection, options } = context
+    const { streams } = context.service
+    const line = lines.get(connection) ?? new AppendLine(connection)
+    lines.set(connection, line)
+    const timeoutMs = Math.min(Math.max(request.timeoutMs, timeoutMsMin), options.messageTimeoutMs)
+    // A client that wants no response may close the connection as soon as it has sent its records.
+    const limits = request.acks === 0 ? { timeoutMs } : { timeoutMs, signal: connection.closedSignal }
+    let failure = null as Failure | null
+    const topics = await allPartitions(
+      mapPartitions(request.topics, async (topic, { partition, records }) => {
+        try {
+          const target = { stream: streamName(topic), partition, ...limits }
+          const { offset, start } = await line.append(streams, target, records ?? noBatch)
+          return { partition, baseOffset: offset, logStartOffset: start }
+        } catch (error) {
+          failure = context.failureOf(error)
+          return { partition, errorCode: failure.errorCode }
+        }
+      }),
+    )
+    return respond(request, { topics }, failure, context)
+  },
+  reject(request, failure, context) {
+    const topics = mapPartitions(request.topics, (_, { partition }) => ({
+      partition,
+      errorCode: failure.errorCode,
+    }))
+    return respond(request, { topics }, failure, context)
+  },
+})
+
+function check({ transactionalId, acks }: Request, { version }: RequestContext): void {
+  if (version < versionMin)
+    throw new KafkaError(
+      'UNSUPPORTED_VERSION',
+      `Produce version ${version} has an old message format: expected ${versionMin} or later`,
+    )
+  if (transactionalId !== null && transactionalId !== '') throw noTransactions()
+  if (acks < -1 || acks > 1)
+    throw new KafkaError('INVALID_REQUIRED_ACKS', `acks ${acks}: expected -1, 0 or 1`)
+}
+
+/** With `acks` 0, closing the connection is the only way to report a failure. */
+function respond(
+  { acks }: Request,
+  response: Response,
+  failure: Failure | null,
+  { connection }: RequestContext,
+): Response | null {
+  if (acks !== 0) return response
+  if (failure !== null)
+    connection.close(`a Produce request without acknowledgment failed: ${failure.errorMessage}`)
+  return null
+}
