@@ -1,3 +1,4 @@
+import { rollbackMutations } from './rollback-mutations.ts'
 import { transactionMutations } from './transaction-mutations.ts'
 
 /**
@@ -17,6 +18,7 @@ export interface Mutation {
 
 export const mutations: readonly Mutation[] = [
   ...transactionMutations,
+  ...rollbackMutations,
   // --- Geo objects ------------------------------------------------------------------------------------------------------
   {
     name: 'moved-thing-stays-behind',

@@ -18,6 +18,10 @@ const isolatedMs = 3_000
 /** With a larger table, evicting a receipt takes too many writes. */
 const receiptsMax = 4
 
+/** More than a small limit on a leader's uncommitted entries. */
+const largeBytes = 1_200
+const expiryMs = 50
+
 interface Scene {
   readonly cluster: SimCluster
   readonly key: string
@@ -28,8 +32,11 @@ interface Scene {
 
 export async function checkRetries(cluster: SimCluster, random: Prng): Promise<string | null> {
   const { world, network, machines, settings } = cluster
+  const isLogSmall = (settings.raftLimits.maxUncommittedEntriesSize ?? largeBytes) < largeBytes
   const play =
-    limits.receiptsMax <= receiptsMax ? evictReceipt : [loseResponses, deposeLeader][random.below(10)]
+    limits.receiptsMax <= receiptsMax
+      ? evictReceipt
+      : ([loseResponses, deposeLeader][random.below(10)] ?? (isLogSmall ? overfillLeader : undefined))
   if (play === undefined) return null
   await world.run(network.clearAtMs + 100)
   const group = random.below(settings.shardCount)
@@ -62,11 +69,8 @@ async function loseResponses(scene: Scene): Promise<string | null> {
 
 /** A leader accepts a pipeline and is replaced before it commits any of it. The retries must keep their order. */
 async function deposeLeader(scene: Scene): Promise<string | null> {
-  const { cluster, leader, newId } = scene
-  for (const { address } of cluster.machines) {
-    cluster.network.clog(leader.address, address, isolatedMs)
-    cluster.network.clog(address, leader.address, isolatedMs)
-  }
+  const { leader, newId } = scene
+  isolateLeader(scene)
   const [id, order] = [newId(), new CallOrder()]
   const sent = [0, 1, 2, 3].map(i => append(scene, leader, i, { id, sequence: i + 1, ackedBelow: 1 }, order))
   await settle(scene.cluster, sent)
@@ -74,6 +78,30 @@ async function deposeLeader(scene: Scene): Promise<string | null> {
   return done === [...new Set(done)].sort().join('')
     ? null
     : `${scene.key} has the writes in the order ${done}`
+}
+
+/**
+ * A leader without a quorum accepts one write that exceeds its limit on uncommitted entries, and then wants to sweep. Only
+ * Raft's own limit holds the sweep back, which bounds.ts checks.
+ */
+async function overfillLeader(scene: Scene): Promise<null> {
+  const { cluster, leader, key } = scene
+  await settle(cluster, [send(leader, callOf('SET', key, 'soon gone', 'PX', String(expiryMs)))])
+  isolateLeader(scene)
+  const sent = send(leader, callOf('SET', `${key}-large`, 'x'.repeat(largeBytes)))
+  await cluster.world.run(cluster.world.nowMs + 2 * expiryMs)
+  leader.node?.host.sweep()
+  await cluster.world.run(cluster.world.nowMs + expiryMs)
+  cluster.census()
+  await settle(cluster, [sent])
+  return null
+}
+
+function isolateLeader({ cluster: { machines, network }, leader }: Scene): void {
+  for (const { address } of machines) {
+    network.clog(leader.address, address, isolatedMs)
+    network.clog(address, leader.address, isolatedMs)
+  }
 }
 
 /** A session's first write loses its receipt, the session continues, and then a duplicate of that write arrives. */

@@ -18,6 +18,7 @@ import { Journal, type OpenedJournal } from '../../src/storage/journal/journal.t
 import { SimDisk } from '../lib/sim-disk.ts'
 import { defaultRaftSettings } from '../shard/raft-settings.ts'
 import { type MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
+import { Caches } from './caches.ts'
 import { ClockSteps } from './clock-steps.ts'
 import { Invariants } from './invariants.ts'
 import { MachineLog } from './machine-log.ts'
@@ -518,6 +519,7 @@ export class SimCluster {
   readonly network: SimNetwork
   readonly settings: SimSettings
   readonly machines: SimMachine[] = []
+  private readonly caches = new Caches(text => this.violations.push(text))
   /** The violations that the cluster's own checks found. */
   readonly violations: string[] = []
   readonly sightings = new Sightings()
@@ -702,6 +704,7 @@ export class SimCluster {
         if (replica.halted !== null || replica.isInstalling) continue
         const place = `group ${replica.group} at ${replica.appliedIndex}`
         replica.prepareCheckpoint()
+        machine.look(() => this.caches.check(replica))
         const rows = machine.look(() => [...replica.state.range('', '\u00ff'.repeat(8))])
         const text = rows.map(([key, value]) => `${key}=${Buffer.from(value).toString('latin1')}`).join('\n')
         const other = seen.get(place)
@@ -748,7 +751,10 @@ export class SimCluster {
       if (node.host.checkpointer.count > 0) sightings.see('checkpoint')
       if (Math.abs(machine.wallOffsetMs) > 5_000 && [...node.host.all()].some(each => each.isLeader))
         sightings.see('clockHandOver')
-      for (const replica of node.host.all()) this.censusOf(replica)
+      for (const replica of node.host.all()) {
+        this.censusOf(replica)
+        this.caches.watch(replica, read => machine.look(read))
+      }
       invariants.bounds.lookAtMemtables(node, machine.isHealthy)
     }
     if (this.network.counters.dropped > 0) sightings.see('queueFull')

@@ -88,7 +88,10 @@ export class StateMachine {
   private markedIndex = 0
   private clockMs = 0
   private isInBatch = false
-  /** A database that is known to be marked as used in the rows, or 0. */
+  /**
+   * A database that is known to be marked as used in the rows, or 0. It stays valid when a snapshot replaces them, because
+   * a snapshot is a later state and no mark is ever removed.
+   */
   private usedDatabase = 0
   /** Cache for `nextExpiry`. Undefined after a write to one of `expiryCodes`. */
   private knownExpiry: number | null | undefined
@@ -122,7 +125,6 @@ export class StateMachine {
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
     this.raised = readCount(this.rows, systemRows.raised)
     this.knownExpiry = undefined
-    this.usedDatabase = 0
     this.keyspace.geoObjects.reload()
     this.participant.reload(this.revision)
     this.changes?.reset(this.revision)

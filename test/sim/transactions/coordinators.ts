@@ -6,6 +6,7 @@ import { isRejectedEarly } from '../../../src/node/routing/failed-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import type { Sometimes } from '../sometimes.ts'
 import type { Trouble } from '../trouble.ts'
+import { repeatEarlierSteps } from './late-steps.ts'
 
 const sightingsByStep = {
   locked: 'coordinatorLostAfterLock',
@@ -16,6 +17,7 @@ const sightingsByStep = {
 
 const downMsMax = 2_000
 const duplicateMsMax = 1_000
+const repeatRate = 0.7
 
 export class CoordinatorFaults {
   private readonly cluster: SimCluster
@@ -43,6 +45,7 @@ export class CoordinatorFaults {
     if (node === null) return
     const { coordinator, steps } = node.router.transactions
     coordinator.onStage = step => this.strike(machine, step)
+    repeatEarlierSteps(steps, () => this.duplicationRate > 0 && this.random.next() < repeatRate)
     // A step that is sent again leaves a copy in the network, which may arrive after its transaction has ended.
     const send = steps.send.bind(steps)
     steps.send = (shard, command, args, deadline, session) => {

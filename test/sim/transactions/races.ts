@@ -1,33 +1,21 @@
 /** Races between a transaction and other work on its keys that random faults rarely produce. They run on a healed cluster. */
-import { repliesOf } from '../../../src/commands/server/atomic.ts'
 import { textOf } from '../client.ts'
-import { keyIn } from '../fork.ts'
-import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
-import type { SimCluster, SimMachine } from '../sim-cluster.ts'
+import { callOf, send, settle } from '../scripted-calls.ts'
+import type { SimCluster } from '../sim-cluster.ts'
+import { failAfterWriting } from './failed-commands.ts'
+import { overtakeReads } from './overtaken-reads.ts'
+import { repliesIn, type Scene, sceneOn } from './scene.ts'
 
 const expiryMs = 100
 
-interface Scene {
-  readonly cluster: SimCluster
-  /** The leader of shard 0. Transactions have their home in a higher shard, so it holds a prepared piece. */
-  readonly leader: SimMachine
-  readonly key: (shard: number, name: string) => string
-  readonly run: (command: string, ...args: readonly string[]) => Promise<Sent>
-}
-
 /** Returns what went wrong, or null. */
 export async function checkRaces(cluster: SimCluster): Promise<string | null> {
-  const { shardCount } = cluster.settings
-  const leader = cluster.machines.find(each => each.node?.host.group(0)?.isLeader === true)
-  if (leader === undefined || shardCount < 2) return null
-  const key = (shard: number, name: string) => `{${keyIn(shard, shardCount)}}race-${name}`
-  const run = async (command: string, ...args: readonly string[]) => {
-    const sent = send(leader, callOf(command, ...args))
-    await settle(cluster, [sent])
-    return sent
+  for (const play of [pushDuringTrial, sweepWhilePrepared, overtakeReads, failAfterWriting]) {
+    const scene = sceneOn(cluster)
+    const wrong = scene === null ? null : await play(scene)
+    if (wrong !== null) return wrong
   }
-  const scene = { cluster, leader, key, run }
-  return (await pushDuringTrial(scene)) ?? (await sweepWhilePrepared(scene))
+  return null
 }
 
 /** The source of a move changes between the trial and PREPARE. */
@@ -58,7 +46,7 @@ async function sweepWhilePrepared({ cluster, leader, key, run }: Scene): Promise
   await settle(cluster, [sent])
   coordinator.onStage = onStage
   // If the key had expired before PREPARE, the transaction started it again from 0.
-  const [incremented] = sent.reply === null ? [] : repliesOf(sent.reply)
+  const [incremented] = repliesIn(sent)
   if (incremented === undefined || textOf(incremented) !== '6') return null
   return (await run('GET', counter)).text === '1' ? `${counter} was incremented from 5 to 1` : null
 }

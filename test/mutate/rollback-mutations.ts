@@ -1,0 +1,61 @@
+/** Mutations of the code that undoes a failed command, and of the caches that a snapshot invalidates. */
+import type { Mutation } from './mutations.ts'
+
+const machine = 'src/commands/machine/machine.ts'
+const overlay = 'src/keyspace/rows/overlay.ts'
+
+export const rollbackMutations: readonly Mutation[] = [
+  {
+    name: 'failed-command-stays-in-exec',
+    why: 'A command that fails inside MULTI keeps what it wrote before it failed.',
+    file: machine,
+    find: 'this.rows.rollBack(savepoint)',
+    replace: '',
+    needsTransactions: true,
+  },
+  {
+    name: 'failed-command-stays-in-piece',
+    why: 'A command that fails in a transaction across shards keeps what it wrote before it failed.',
+    file: 'src/commands/transactions/piece.ts',
+    find: 'this.rows.rollBack(savepoint)',
+    replace: '',
+    needsTransactions: true,
+  },
+  {
+    name: 'failed-command-stays-in-script',
+    why: 'A command that fails under redis.pcall keeps what it wrote before it failed.',
+    file: 'src/commands/machine/inner-calls.ts',
+    find: 'if (savepoint !== null) rows.rollBack(savepoint)',
+    replace: '',
+    needsTransactions: true,
+  },
+  {
+    name: 'rollback-keeps-overwrites',
+    why: 'A rollback drops new rows, but keeps changes to the rows of earlier commands in the transaction.',
+    file: overlay,
+    find: 'this.undo?.push({ at, value: this.values[at]! })',
+    replace: '',
+    needsTransactions: true,
+  },
+  {
+    name: 'install-keeps-next-expiry',
+    why: 'A replica plans its sweeps by the rows that a snapshot has replaced.',
+    file: machine,
+    find: 'this.knownExpiry = undefined\n    this.keyspace.geoObjects',
+    replace: 'this.keyspace.geoObjects',
+  },
+  {
+    name: 'install-keeps-gaps',
+    why: 'A sweep skips the rows that a snapshot has put into a range that was empty.',
+    file: machine,
+    find: 'this.rows.forgetGaps()',
+    replace: '',
+  },
+  {
+    name: 'second-database-unmarked',
+    why: 'Only the first database that a shard writes is swept.',
+    file: machine,
+    find: 'database !== this.usedDatabase',
+    replace: 'this.usedDatabase === 0',
+  },
+]
