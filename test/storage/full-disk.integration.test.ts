@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync, writeFileSync } from 'node:fs'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
@@ -75,6 +75,26 @@ describe('a checkpoint on a full disk', () => {
     assert.equal(again.open(1).checkpointed?.index, 3)
     assert.equal(again.open(1).get(key(4))?.[1], 2)
     await again.close()
+  })
+
+  it('keeps its data through many writes that fail at their first byte', { skip }, async () => {
+    const directory = join(disk!.path, 'repeated')
+    const store = new LmdbStateStore({ directory })
+    const state = store.open(1)
+    for (let round = 1; round <= 20; round++) {
+      // Every round needs more pages than the file has free.
+      for (let row = 0; row < 20 * round; row++) state.put(key(row), value(round))
+      disk!.fill()
+      await assert.rejects(state.checkpoint(meta(round)), { code: 'NO_SPACE' })
+      disk!.empty()
+      await state.checkpoint(meta(round))
+    }
+    await store.close()
+    assert.deepEqual(await scrubState({ directory, replicas: [1] }), [{ replica: 1, trouble: null }])
+    const again = new LmdbStateStore({ directory })
+    assertRows(again.open(1), new Array(400).fill(20))
+    await again.close()
+    rmSync(directory, { recursive: true })
   })
 
   it('fails in the same way in the in-memory store', async () => {
