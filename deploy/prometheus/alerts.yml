@@ -112,6 +112,14 @@ groups:
           summary: 'A TLS certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left'
           action: 'Replace the file that the log of the node names. The node reloads it without a restart.'
 
+      - alert: RoundhouseSweepBacklog
+        expr: roundhouse_sweep_backlog_seconds > 900
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: 'Expired data has been waiting for {{ $value | humanizeDuration }} to be removed from {{ $labels.instance }}'
+          action: 'Watch its free disk space. If the backlog keeps growing, add nodes or spread the expiry times.'
+
       - alert: RoundhouseConsumerLag
         expr: >-
           roundhouse_cluster_consumer_lag_records > 10000

@@ -514,6 +514,7 @@ export class Node implements Service, PeerService {
       checkpoints: this.host.checkpointer.count,
       entries_applied: this.host.applier.count,
       keys_expired: this.host.applier.expiredKeys,
+      sweep_backlog_ms: this.host.sweepBacklogMs(),
       proposals: this.router.shards.proposals.count,
       calls: this.router.counters.calls,
       calls_under_way: this.router.callsInFlight,

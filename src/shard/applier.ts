@@ -28,8 +28,6 @@ export class Applier {
   /** Replicas whose committed entries wait until a checkpoint has freed memory. */
   private readonly held = new Set<Replica>()
   private areLeadersFirst = true
-  /** The time spent on entries other than background work, since the host last reset it. */
-  foregroundMs = 0
   /** The number of entries applied since startup. */
   count = 0
   /** The expired keys that were removed from shards while this node led them, so each counts on one node. */
@@ -146,9 +144,7 @@ export class Applier {
     const beganMs = clock.now()
     const isThrough = replica.applyCommitted(untilMs, budget)
     if (replica.appliedIndex > before) {
-      const elapsedMs = clock.now() - beganMs
-      this.durations.observe('', elapsedMs)
-      if (budget === null) this.foregroundMs += elapsedMs
+      this.durations.observe('', clock.now() - beganMs)
       this.count += replica.appliedIndex - before
       if (replica.isLeader) this.expiredKeys += replica.changes.expiredKeys - expiredBefore
       this.onProgress(replica)

@@ -286,6 +286,13 @@ export class Host implements Loop {
     for (const replica of this.all()) if (replica.isLeader) this.sweeps.request(replica)
   }
 
+  /** The longest time that a row has been waiting for a sweep, in the shards that this node leads. */
+  sweepBacklogMs(): number {
+    let longestMs = 0
+    for (const replica of this.all()) longestMs = Math.max(longestMs, replica.sweepBacklogMs() ?? 0)
+    return longestMs
+  }
+
   /** Fails all pending requests. Resolves when no write is in flight, after which the ports may be closed. */
   async stop(): Promise<void> {
     this.isStopped = true
@@ -360,8 +367,6 @@ export class Host implements Loop {
     this.ready.sendFrames(isHeartbeat)
     this.journal.write()
     this.applier.run(dirty, replica => isTick && this.isTickOf(replica), this.checkpointer.holdsUpApply)
-    this.sweeps.noteForeground(this.applier.foregroundMs)
-    this.applier.foregroundMs = 0
     this.sweeps.collect()
     for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
     this.checkpointer.startNext(isHeartbeat, dirty)

@@ -40,6 +40,7 @@ import type { CheckpointMeta, Journal, ReplicaState, RowsDigest } from './ports.
 import type { Read, Settled, Write } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 import { Reads } from './reads.ts'
+import { SweepDebt } from './sweep-debt.ts'
 import { type UncommittedBudget, Writes } from './writes.ts'
 
 /**
@@ -150,6 +151,7 @@ export class Replica {
 
   private readonly options: ReplicaOptions
   private readonly machine: StateMachine
+  private readonly sweepDebt: SweepDebt
   private sweepEntryIndex: number | null = null
   /** The result of the last sweep that this replica proposed and applied. */
   lastSweep = { rows: 0, elapsedMs: 0 }
@@ -192,6 +194,7 @@ export class Replica {
     this.appliedTerm = options.applied.term
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
+    this.sweepDebt = new SweepDebt(this.machine)
     const { table, random, isNearlyFull } = options
     this.writes = new Writes(this, { table, random, isNearlyFull, stampMs: () => this.stampMs() })
     this.reads = new Reads(this, {
@@ -429,7 +432,20 @@ export class Replica {
    * Proposed bytes are subtracted from `budget`, the node's remaining budget for uncommitted data.
    */
   proposeQueued(budget: UncommittedBudget): void {
+    if (this.hasQueuedWrites && this.sweepDebt.isOwed) this.proposeOwedSweeps(budget)
     this.writes.propose(budget)
+  }
+
+  private proposeOwedSweeps(budget: UncommittedBudget): void {
+    this.withSweepTime(stampMs =>
+      this.sweepDebt.pay(stampMs, rows => {
+        const bytesBefore = this.raft.uncommittedBytes
+        if (budget.bytesLeft <= 0 || this.writes.proposeOwn(sweepEnvelope(stampMs, rows)) === null)
+          return false
+        budget.bytesLeft -= this.raft.uncommittedBytes - bytesBefore
+        return true
+      }),
+    )
   }
 
   clockUnknown(): RoundhouseError {
@@ -461,19 +477,27 @@ export class Replica {
 
   /** Proposes a sweep of up to `rows` rows if this replica leads and something is due. Returns whether it did. */
   proposeSweep(rows: number): boolean {
-    const stampMs = this.isLeader && !this.isSweeping ? this.stampMs() : null
-    if (stampMs === null) return false
+    if (this.isSweeping || this.sweepBacklogMs() === null) return false
+    this.lastSweep = { rows: 0, elapsedMs: 0 }
+    this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(this.stampMs()!, rows))
+    return this.isSweeping
+  }
+
+  /** How long the oldest row has been waiting for a sweep. Null if none is due, or if this replica does not lead. */
+  sweepBacklogMs(): number | null {
+    return this.withSweepTime(stampMs => this.sweepDebt.backlogMs(stampMs))
+  }
+
+  /** Runs `work`, which reads the rows that are due, if this replica leads and knows the time. */
+  private withSweepTime<Result>(work: (stampMs: number) => Result): Result | null {
+    const stampMs = this.isLeader && !this.isInstalling ? this.stampMs() : null
     try {
-      const due = this.machine.nextExpiry()
-      if (due === null || due > stampMs) return false
+      return stampMs === null ? null : work(stampMs)
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       this.halt(error.message)
-      return false
+      return null
     }
-    this.lastSweep = { rows: 0, elapsedMs: 0 }
-    this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(stampMs, rows))
-    return this.isSweeping
   }
 
   sessionUsage(level: number): SessionUsage {
@@ -599,6 +623,8 @@ export class Replica {
     const isOwnSweep = entry.index === this.sweepEntryIndex
     const elapsedMs = budget.spend(() => this.applyEntry(entry))
     if (isOwnSweep) this.lastSweep.elapsedMs = elapsedMs
+    // The backlog may be gone now. The next write could start a new one, which must not inherit its age.
+    this.sweepBacklogMs()
   }
 
   private applyEntry(entry: Entry): void {
@@ -662,6 +688,7 @@ export class Replica {
     this.wasLeader = this.isLeader
     // A sweep that was proposed in an earlier term may have been lost.
     this.sweepEntryIndex = null
+    this.sweepDebt.reset()
     if (!this.isLeader) {
       this.writes.rejectQueued(this.notLeader())
       this.reads.failAll()

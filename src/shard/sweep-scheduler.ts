@@ -6,7 +6,7 @@
  * sizes every sweep by the time that its previous one took. The size travels in the entry, so all replicas use the same.
  *
  * Expired keys are already invisible, so sweeping is not urgent. The node rests between its sweeps, which leaves the processor
- * and the disk to clients. Client writes shorten the rests, so that sweeps follow the rate at which keys are created.
+ * and the disk to clients. A shard that is written faster than it is swept gets further sweeps (sweep-debt.ts).
  */
 import { limits } from '../keyspace/limits.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -18,10 +18,8 @@ import type { Replica } from './replica.ts'
 const inFlightMsMax = 2 * backgroundMsPerTurn
 /** The time that one sweep should take. */
 const targetMs = backgroundMsPerTurn / 2
-/** The share of a node's time that sweeps take if it has no other work. */
+/** The share of a node's time that these sweeps take. */
 const idleShare = 1 / 6
-/** The time for sweeps that each millisecond of applying other entries earns. Removing a key can cost more than writing it. */
-const earnedPerMs = 3
 /** Limits both a burst after a quiet period, and the rest after a stall of the process during a sweep. */
 const owedMsMax = 2 * inFlightMsMax
 /** A sweep is never estimated lower, which limits how many are in flight. */
@@ -88,11 +86,6 @@ export class SweepScheduler {
       inFlightMs += plan.estimateMs
       this.charge(replica, plan.estimateMs)
     }
-  }
-
-  /** Reports time that this node spent applying entries other than background work. */
-  noteForeground(elapsedMs: number): void {
-    this.pay(earnedPerMs * elapsedMs)
   }
 
   /** Every replica repeats a sweep. In turn, this node repeats about as many sweeps of other leaders. */

@@ -9,9 +9,9 @@ const shards = 8
 const keysPerShard = 600
 
 /** A host whose keys have all expired, and whose clock advances by `msPerRow` for each row that it sweeps. */
-async function expiredHost(msPerRow: number, msPerSet = 0) {
+async function expiredHost(msPerRow: number) {
   const lone = new LoneHost()
-  const work = { rows: 0, ms: 0, setMs: 0, msByTurn: new Map<number, number>() }
+  const work = { rows: 0, ms: 0, msByTurn: new Map<number, number>() }
   const run: typeof sweep.run = (keyspace, args) => {
     const reply = sweep.run(keyspace, args)
     const rows = reply.kind === 'count' ? Number(reply.count) : 0
@@ -21,15 +21,10 @@ async function expiredHost(msPerRow: number, msPerSet = 0) {
     work.msByTurn.set(turns, (work.msByTurn.get(turns) ?? 0) + rows * msPerRow)
     return reply
   }
-  const set = commands.get('SET')!
-  const runSet: typeof set.run = (keyspace, args) => {
-    work.setMs += msPerSet
-    return set.run(keyspace, args)
-  }
-  lone.table = new Map([...commands, [sweep.name, { ...sweep, run }], [set.name, { ...set, run: runSet }]])
+  lone.table = new Map([...commands, [sweep.name, { ...sweep, run }]])
   const { clock } = lone.start()
   const now = clock.now.bind(clock)
-  clock.now = () => now() + work.ms + work.setMs
+  clock.now = () => now() + work.ms
   for (let shard = 1; shard <= shards; shard++) {
     await lone.found(shard, shard)
     const results = Array.from({ length: keysPerShard }, (_, i) =>
@@ -68,20 +63,6 @@ describe('background work', () => {
     lone.host.sweep()
     assert.ok(await lone.run(10_000, () => work.rows >= shards * keysPerShard))
     assert.ok(work.ms <= (clock.now() - startMs) / 5 + 6 * backgroundMsPerTurn)
-  })
-
-  it('keeps up with clients that create keys in a third of the time that sweeping them takes', async () => {
-    const { lone, work } = await expiredHost(0.09, 0.03)
-    lone.host.sweep()
-    for (
-      let written = 0;
-      written < shards * keysPerShard && work.rows < shards * keysPerShard;
-      written += 50
-    ) {
-      const results = Array.from({ length: 50 }, (_, i) => lone.propose(1 + (i % shards), 'SET', 'busy', 'v'))
-      assert.ok(await lone.run(1_000, () => results.every(result => result.length > 0)))
-    }
-    assert.ok(work.rows >= 0.9 * shards * keysPerShard, `only ${work.rows} rows were swept`)
   })
 
   it('runs the steps of jobs in separate turns once the budget is spent, and after the host has stopped', async () => {

@@ -95,6 +95,8 @@ export class StateMachine {
   private usedDatabase = 0
   /** Cache for `nextExpiry`. Undefined after a write to one of `expiryCodes`. */
   private knownExpiry: number | null | undefined
+  /** An upper bound on the sweeping that the writes applied so far can cause, in rows (shard/sweep-debt.ts). */
+  rowsWritten = 0
   private readonly beforeCommit = (row: string, value: Bytes | null) => this.noteWrite(row, value)
 
   constructor(
@@ -193,7 +195,10 @@ export class StateMachine {
         : this.applyEnvelope(index, revision, envelope, nowMs)
     this.changes?.begin(revision, nowMs, isSweep, this.events)
     this.movements?.begin(revision, nowMs, isSweep)
+    const { rowsWritten } = this
     this.rows.commit(this.beforeCommit)
+    // Otherwise sweeps would cause further sweeps.
+    if (isSweep) this.rowsWritten = rowsWritten
     this.clockMs = nowMs
     return applied
   }
@@ -338,6 +343,8 @@ export class StateMachine {
       markDatabaseUsed(this.base, database)
       this.usedDatabase = database
     }
+    // A large row counts as several, because a sweep also stops at `sweepBytesMax`.
+    if (value !== null) this.rowsWritten += 1 + (value.length >> 12)
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
     this.participant.noteWrite(row, value)

@@ -160,6 +160,11 @@ export const families: readonly Family[] = [
   gauge('journal_used_bytes', 'Size of the journal.', 'journal_used_bytes'),
   counter('entries_applied_total', 'Raft log entries applied.', 'entries_applied'),
   counter('keys_expired_total', 'Expired keys removed from the shards that this node led.', 'keys_expired'),
+  gauge(
+    'sweep_backlog_seconds',
+    'How long the oldest expired or deleted data has been waiting for removal, in the shards that this node leads.',
+    ({ stats }) => (stats.sweep_backlog_ms === undefined ? null : stats.sweep_backlog_ms / 1_000),
+  ),
   timed(
     'apply_duration_seconds',
     'Time taken to apply a batch of committed entries.',
