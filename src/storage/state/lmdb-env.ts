@@ -3,6 +3,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { latin1Of, tailOf, toLatin1, writeLatin1 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
+import { chooseMapBytes } from './map-size.ts'
 import { keyBytesMax, rowChecksum } from './row-codec.ts'
 
 /**
@@ -27,12 +28,6 @@ const databaseOptions = { encoding: 'binary', keyEncoder: latin1Keys, cache: fal
 /** Extra database slots for the directory and for second generations during snapshot installs. */
 const spareDatabases = 72
 
-/**
- * The map reserves address space, not disk. LMDB cannot grow it while other threads read, so this is also the maximum
- * size of the state.
- */
-const mapBytes = 2 ** 40
-
 export const directoryName = 'directory'
 
 /** `isTemporary` disables syncing, for state that is never read after its process exits. */
@@ -41,6 +36,7 @@ export function openEnvironment(
   replicasMax: number,
   readOnly = false,
   isTemporary = false,
+  mapBytes = chooseMapBytes(path),
 ): Root {
   return open<Bytes, string>({
     path,

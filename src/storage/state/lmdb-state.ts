@@ -35,6 +35,7 @@ import {
   rowSalt,
   rowsName,
 } from './lmdb-env.ts'
+import { chooseMapBytes } from './map-size.ts'
 import type { Memtable } from './memtable.ts'
 import { ReadMarks, reading, readMarks } from './read-marks.ts'
 import { keyBytesMax, packedBytes, packRow } from './row-codec.ts'
@@ -155,17 +156,18 @@ class LmdbBase implements StateBase {
     this.lost = new Set(options.lost)
     this.broken = new Set(options.lost)
     mkdirSync(path, { recursive: true })
+    const mapBytes = chooseMapBytes(path)
     this.hasSweepDied = readMarks(path).hasSweepDied
     this.marks = new ReadMarks(path, this.hasSweepDied)
     this.marks.set(reading.shared)
     const onFatal = (why: string) => this.fail(why)
-    const place = { path, replicasMax, isTemporary }
+    const place = { path, replicasMax, isTemporary, mapBytes }
     this.isTemporary = isTemporary
     this.writer = new StateWorker(place, false, onFatal)
     this.bulk = new StateWorker(place, true, onFatal)
     // A temporary store needs no throttle, because its caller paces the downloads.
     if (isTemporary) this.bulk.stopThrottling()
-    this.root = openEnvironment(path, replicasMax, false, isTemporary)
+    this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
     this.directory = openRows(this.root, directoryName)
     const leftovers = this.openAll()
     this.marks.set(reading.nothing)

@@ -67,6 +67,7 @@ structuredClone(first, { transfer: [first] })
 export class StateWorker {
   private readonly path: string
   private readonly replicasMax: number
+  private readonly mapBytes: number
   private readonly isTemporary: boolean
   /** A bulk worker throttles itself (throttle.ts) until the store closes. */
   private readonly isBulk: boolean
@@ -79,12 +80,13 @@ export class StateWorker {
 
   /** `onFatal` marks the state as failed and returns the error for all pending and later requests. */
   constructor(
-    { path, replicasMax, isTemporary }: Pick<WorkerData, 'path' | 'replicasMax' | 'isTemporary'>,
+    { path, replicasMax, mapBytes, isTemporary }: Omit<WorkerData, 'isBulk' | 'hurry'>,
     isBulk: boolean,
     onFatal: (why: string) => Error,
   ) {
     this.path = path
     this.replicasMax = replicasMax
+    this.mapBytes = mapBytes
     this.isTemporary = isTemporary
     this.isBulk = isBulk
     this.onFatal = onFatal
@@ -119,8 +121,8 @@ export class StateWorker {
   }
 
   private start(): Worker {
-    const { path, replicasMax, isTemporary, isBulk, hurry } = this
-    const worker = startThread({ path, replicasMax, isTemporary, isBulk, hurry })
+    const { path, replicasMax, mapBytes, isTemporary, isBulk, hurry } = this
+    const worker = startThread({ path, replicasMax, mapBytes, isTemporary, isBulk, hurry })
     worker.unref()
     worker.on('message', (reply: WorkerReply) => this.settle(reply))
     worker.on('error', error => this.died(error.message))
@@ -152,6 +154,8 @@ export class StateWorker {
 export interface WorkerData {
   readonly path: string
   readonly replicasMax: number
+  /** The main thread chooses it. A worker's probe would take addresses that other threads need at that moment. */
+  readonly mapBytes: number
   /** Disables syncing. */
   readonly isTemporary: boolean
   readonly isBulk: boolean

@@ -74,9 +74,9 @@ class Writer {
   private readonly directory: Rows
   private readonly rests: Throttle
 
-  constructor({ path, replicasMax, isTemporary }: WorkerData, rests: Throttle) {
+  constructor({ path, replicasMax, isTemporary, mapBytes }: WorkerData, rests: Throttle) {
     this.rests = rests
-    this.root = openEnvironment(path, replicasMax, false, isTemporary)
+    this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
     this.directory = openRows(this.root, directoryName)
     this.space = new StateSpace(this.root, this.directory, path)
     this.repacker = new StateRepacker(this.root, this.directory, this.space)

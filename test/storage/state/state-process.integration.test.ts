@@ -30,12 +30,16 @@ interface Child {
   readonly ended: Promise<number | NodeJS.Signals | null>
 }
 
-function start(args: readonly string[], env: NodeJS.ProcessEnv = {}): Child {
+function start(args: readonly string[], env: NodeJS.ProcessEnv = {}, limit = ':'): Child {
   const entry = join(import.meta.dirname, 'state-child.ts')
-  const child = spawn(process.execPath, [...programArguments(entry), ...args], {
-    stdio: ['ignore', 'pipe', 'ignore'],
-    env: { ...process.env, ...env },
-  })
+  const child = spawn(
+    'sh',
+    ['-c', `${limit} && exec "$@"`, 'sh', process.execPath, ...programArguments(entry), ...args],
+    {
+      stdio: ['ignore', 'pipe', 'ignore'],
+      env: { ...process.env, ...env },
+    },
+  )
   const lines: unknown[] = []
   let wake = () => {}
   let over = false
@@ -96,6 +100,17 @@ describe('LMDB state in a process that dies', () => {
         { replica: 1, trouble: null },
       ])
     }
+  })
+
+  it('reopens its file in a process with only 128 GiB of address space', {
+    skip: process.platform !== 'linux',
+  }, async () => {
+    const directory = join(root, 'small-address-space')
+    await new LmdbStateStore({ directory, replicasMax: 64 }).close()
+    const child = start(['write', directory], {}, `ulimit -v ${128 * 2 ** 20}`)
+    const acknowledged = await child.line(1)
+    child.process.kill('SIGKILL')
+    assert.deepEqual([acknowledged, await child.ended], [2, 'SIGKILL'])
   })
 
   it('has the old or the new rows after a kill during a snapshot install, and no leftovers', async () => {
