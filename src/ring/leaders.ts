@@ -2,8 +2,12 @@
  * The second pass of `place` chooses each shard's leader. The current leader stays if its node is within the leader
  * bounds. Imbalances are fixed with the fewest transfers, along shortest paths as in the replica table. A leader must
  * be a voter, so a learner that is chosen swaps places with the last voter.
+ *
+ * The shards of databases 1 to 15 can each be far busier than any other, so their leaders are also spread among
+ * themselves, as far as the bounds allow.
  */
-import { boundsFor } from './bounds.ts'
+import { shardOfDatabase, singleShardDatabases } from '../api/databases.ts'
+import { type Bounds, boundsFor } from './bounds.ts'
 
 export interface LeadersInput {
   /** One entry per node. */
@@ -34,6 +38,9 @@ class LeaderTable {
   /** The shards that each node leads. */
   private readonly led: Set<number>[]
   private readonly candidateCount: number
+  private readonly databaseShards: ReadonlySet<number>
+  private readonly hasDatabase = (shard: number) => this.databaseShards.has(shard)
+  private readonly hasNoDatabase = (shard: number) => !this.databaseShards.has(shard)
 
   constructor(input: LeadersInput) {
     this.input = input
@@ -42,12 +49,16 @@ class LeaderTable {
     this.load = new Int32Array(this.nodeCount)
     this.led = input.weights.map(() => new Set())
     this.candidateCount = input.keepsVoters ? input.voterCount : Number.POSITIVE_INFINITY
+    this.databaseShards = new Set(
+      singleShardDatabases.map(each => shardOfDatabase(each, input.replicas.length)),
+    )
   }
 
   choose(): LedShard[] {
     const { weights, replicas, voterCount } = this.input
     const shardCount = replicas.length
-    const { mean, share, lower, upper } = boundsFor(weights, shardCount, shardCount)
+    const bounds = boundsFor(weights, shardCount, shardCount)
+    const { mean, share, lower, upper } = bounds
     const excess = (node: number) => this.load[node]! / mean[node]!
 
     const orphans: number[] = []
@@ -88,21 +99,56 @@ class LeaderTable {
         if (!this.handOn(donors, [node])) break
       }
     }
+    while (nodes.some(node => this.shedDatabase(node, bounds)));
     return replicas.map((each, shard) => ({
       replicas: withVoter(each, this.leader[shard]!, voterCount),
       leader: this.leader[shard]!,
     }))
   }
 
-  /** Moves one leadership from one of `givers` to one of `takers` along a shortest path. False if there is none. */
+  /**
+   * Moves the leadership of one database shard from `giver` to a node that leads at least two fewer. If that breaks the
+   * bounds, another shard moves the opposite way. Each success lowers the sum of the squared counts, so repeating it ends.
+   */
+  private shedDatabase(giver: number, { lower, upper }: Bounds): boolean {
+    const { weights } = this.input
+    const counts = new Int32Array(this.nodeCount)
+    for (const shard of this.databaseShards) counts[this.leader[shard]!]! += 1
+    const gain = (2 * counts[giver]! - 1) / weights[giver]!
+    if (gain < 0) return false
+    const takers = [...counts.keys()]
+      .filter(node => (2 * counts[node]! + 1) / weights[node]! < gain)
+      .sort((a, b) => counts[a]! - counts[b]! || a - b)
+    const before = this.leader.slice()
+    for (const taker of takers) {
+      if (!this.handOnAmong([giver], [taker], this.hasDatabase)) continue
+      const isWithinBounds = this.load[giver]! >= lower[giver]! && this.load[taker]! <= upper[taker]!
+      if (isWithinBounds || this.handOnAmong([taker], [giver], this.hasNoDatabase)) return true
+      for (const shard of this.databaseShards) this.appoint(shard, before[shard]!)
+    }
+    return false
+  }
+
+  /** Transfers take several rounds. Moving other shards first keeps a later round from undoing `shedDatabase`. */
   private handOn(givers: readonly number[], takers: readonly number[]): boolean {
+    return (
+      this.handOnAmong(givers, takers, this.hasNoDatabase) || this.handOnAmong(givers, takers, () => true)
+    )
+  }
+
+  /** Moves one leadership from one of `givers` to one of `takers` along a shortest path. False if there is none. */
+  private handOnAmong(
+    givers: readonly number[],
+    takers: readonly number[],
+    mayMove: (shard: number) => boolean,
+  ): boolean {
     const cameBy = new Int32Array(this.nodeCount).fill(-1)
     const isSource = new Uint8Array(this.nodeCount)
     for (const node of givers) isSource[node] = 1
     const queue = [...givers]
     for (let at = 0; at < queue.length; at++) {
       const from = queue[at]!
-      const offers = this.offersOf(from)
+      const offers = this.offersOf(from, mayMove)
       const taker = takers.find(node => offers[node] !== -1)
       for (const to of taker === undefined ? offers.keys() : [taker]) {
         if (offers[to] === -1 || isSource[to] || cameBy[to] !== -1) continue
@@ -122,10 +168,11 @@ class LeaderTable {
   }
 
   /** For each node, the best shard for it to take over from `from`, or -1. */
-  private offersOf(from: number): Int32Array {
+  private offersOf(from: number, mayMove: (shard: number) => boolean): Int32Array {
     const offers = new Int32Array(this.nodeCount).fill(-1)
     const costs = new Int32Array(this.nodeCount)
     for (const shard of this.led[from]!) {
+      if (!mayMove(shard)) continue
       for (const [position, to] of this.candidatesOf(shard).entries()) {
         if (to === from) continue
         const cost = this.transferCost(shard, from, to) * 2 + (position < this.input.voterCount ? 0 : 1)

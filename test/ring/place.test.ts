@@ -278,7 +278,7 @@ describe('place', () => {
     // ⌊1.1 × 21.33⌋ may stay.
     assert.deepEqual(
       ['node1', 'node2', 'node3'].map(id => leadersOn(three.shards, id)),
-      [23, 21, 20],
+      [20, 23, 21],
     )
   })
 
