@@ -70,8 +70,8 @@ export function planMemory(limitBytes: number): MemoryPlan {
 }
 
 /**
- * The limit in effect: the setting, else the container's limit, else none. `containerBytes` is what Node.js reports, which
- * is undefined, 0 or a huge number if the process has no limit.
+ * The limit in effect: the setting, else the container's limit, else none. `containerBytes` is the cgroup's limit, which
+ * is undefined or a huge number if the process has no limit.
  */
 export function memoryLimitOf(
   settingBytes: number,

@@ -44,6 +44,7 @@ import { allocatedBytes } from '../storage/state/state-space.ts'
 import { createServer } from '../wire/server.ts'
 import { connectionLimits } from '../wire/shared/options.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
+import { cgroupMemoryBytes } from './cgroup.ts'
 import { MemoryGovernor } from './memory-governor.ts'
 import { type MemoryPlan, memoryLimitOf, planMemory } from './memory-plan.ts'
 import { processMemory } from './process-memory.ts'
@@ -73,7 +74,7 @@ let ownMemory: Memory | null = null
 /** Starts the only node of this process, which may therefore control the process's memory. */
 export function startNodeProcess(settings: Settings, log: Logger): Promise<RunningNode> {
   if (ownMemory === null) {
-    const limitBytes = memoryLimitOf(settings.memoryBytes, process.constrainedMemory(), totalmem())
+    const limitBytes = memoryLimitOf(settings.memoryBytes, cgroupMemoryBytes(), totalmem())
     log.info('memory limit', { bytes: Number.isFinite(limitBytes) ? limitBytes : 'none' })
     const plan = planMemory(limitBytes)
     const measured = processMemory(limitBytes)
