@@ -10,7 +10,7 @@ x-tls-node: &tls-node
     certs:
       condition: service_completed_successfully
 x-tls: &tls
-  # The health check uses these too.
+  # The CLI in the container uses these too.
   TLS_CERT_PATH: /certs/node.crt
   TLS_KEY_PATH: /certs/node.key
   TLS_CA_PATH: /certs/ca.crt

@@ -78,6 +78,7 @@ const allowedImports: Record<string, readonly string[]> = {
     ...base,
   ],
   'testing.ts': ['server', 'cli', 'client', 'api', 'net', 'config.ts', 'gen', ...base],
+  'health-check.ts': [],
   'main.ts': ['server', 'cli', 'bench', 'storage', ...base],
 }
 const pure = ['raft/', 'ring/', 'gossip/', 'commands/', 'keyspace/', 'geometry/', 'metadata/', 'auth/rules/']

@@ -11,6 +11,7 @@ import { setSubcommand } from '../../src/cli/keys/set.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
 import { eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
+import { runHealthCheck } from '../lib/health-check.ts'
 import { CertificateDirectory } from '../tls/certificates.ts'
 
 interface Said {
@@ -83,7 +84,8 @@ describe('three nodes with TLS', () => {
     const { cert, key, ca } = home.of('root')
     const flags = ['--tls-cert-path', cert, '--tls-key-path', key, '--tls-ca-path', ca]
     assert.equal((await roundhouse({}, 'get', 'a', ...flags)).out, 'value 0\n')
-    // A container's health check uses the node's own certificate.
+    assert.deepEqual(await runHealthCheck(nodes[0]!.address), { code: 0, out: 'SERVING\n' })
+    // The CLI in a container uses the node's own certificate.
     assert.equal((await roundhouse(variables('node1'), 'health', '--node', nodes[0]!.address)).code, 0)
   })
 
