@@ -23,6 +23,7 @@ const threads = ['src/storage/state/state-worker.ts', 'src/storage/state/state-s
 
 /** Programs that tests start, and modules that those programs import (lib/program.ts). */
 const programs = [
+  'src/health-check.ts',
   'src/client/entry.ts',
   'src/testing.ts',
   'test/linearizability/main.ts',
@@ -30,6 +31,7 @@ const programs = [
   'test/cli/fake-node-program.ts',
   'test/client/locks/holder-program.ts',
   'test/lib/logging-child.ts',
+  'test/server/collection-child.ts',
   'test/storage/data-directory-child.ts',
   'test/storage/journal/journal-child.ts',
   'test/storage/state/state-child.ts',

@@ -1,6 +1,9 @@
 /**
  * Keeps garbage within the memory limit, and returns the memory of a burst when the node is idle. memory-plan.ts bounds the
  * live data, but V8 and the C allocator size themselves by the machine and keep what they have been given.
+ *
+ * A forced collection makes V8 discard the optimized code of the hottest functions, because their short-lived objects have
+ * no instance between two turns. `collectNow` and `purge` are therefore last resorts.
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
@@ -13,10 +16,16 @@ export interface ProcessMemory {
   youngGenerationBytes(): number
   cpuMs(): number
   allowYoungGenerationGrowth(isAllowed: boolean): void
-  /** Runs a full collection and returns free pages to the system. */
-  collect(): void
-  /** Does the same and also shrinks the heap, which takes several times as long. */
-  shrink(): void
+  /** Runs a full collection in small steps and returns free pages to the system. It keeps optimized code. */
+  collect(): Promise<void>
+  /** Does the same and also shrinks the young generation. */
+  shrink(): Promise<void>
+  /** Like `collect`, but it blocks and discards optimized code. */
+  collectNow(): void
+  /** Returns every free page of the heap. It discards optimized code, and takes several times as long as a collection. */
+  purge(): void
+  /** From Node.js 22, V8 keeps the heap's free pages for reuse, and only `purge` returns them. */
+  readonly holdsFreedPages: boolean
 }
 
 export const governorLimits = {
@@ -35,6 +44,9 @@ export const governorLimits = {
   /** An idle node shrinks if it is this much larger than at rest. The interval doubles with each attempt. */
   burstBytes: 32 * 1024 * 1024,
   shrinkIntervalMs: 20_000,
+  /** Pages that V8 holds are purged after this long without load, or this long above `collectAbove`. */
+  idlePurgeMs: 120_000,
+  limitedPurgeMs: 30_000,
   warningIntervalMs: 60_000,
 } as const
 
@@ -46,6 +58,12 @@ export class MemoryGovernor {
   private readonly clock: Clock
   private readonly log: Logger
   private nextCollectionMs = 0
+  /** Infinity while an incremental collection runs. It never delays a blocking one. */
+  private nextIncrementalMs = 0
+  /** The last time that memory was below `collectAbove`, or was purged. */
+  private relievedMs: number
+  /** The last time that the node was not idle. Infinity once it has been purged since. */
+  private busyMs: number
   private nextWarningMs = 0
   private scriptGarbageBytes = 0
   /** The private memory at the start, and then the lowest that was seen. */
@@ -60,6 +78,7 @@ export class MemoryGovernor {
     this.clock = clock
     this.log = log
     this.restingBytes = memory.privateBytes()
+    this.relievedMs = this.busyMs = clock.now()
     this.lastIdleCheck = { atMs: clock.now(), cpuMs: memory.cpuMs() }
     this.check()
   }
@@ -72,7 +91,7 @@ export class MemoryGovernor {
     this.scriptGarbageBytes += bytes
     if (this.scriptGarbageBytes <= governorLimits.scriptGarbageAbove * this.plan.limitBytes) return
     this.scriptGarbageBytes = 0
-    this.memory.collect()
+    this.memory.collectNow()
   }
 
   private check(): void {
@@ -85,17 +104,13 @@ export class MemoryGovernor {
 
   private enforceLimit(): void {
     const { memory, clock, plan } = this
-    const { collectAbove, throttleAbove, collectingShare, warningIntervalMs } = governorLimits
+    const { collectAbove, throttleAbove, warningIntervalMs } = governorLimits
     const youngBytes = memory.youngGenerationBytes()
     // It grows by doubling.
     memory.allowYoungGenerationGrowth(2 * youngBytes <= plan.youngGenerationBytes)
     const startMs = clock.now()
-    if (startMs >= this.nextCollectionMs && memory.privateBytes() > collectAbove * plan.limitBytes) {
-      // The young generation can outgrow its size between two checks.
-      if (youngBytes > plan.youngGenerationBytes) memory.shrink()
-      else memory.collect()
-      this.nextCollectionMs = startMs + (clock.now() - startMs) / collectingShare
-    }
+    if (memory.privateBytes() <= collectAbove * plan.limitBytes) this.relievedMs = startMs
+    else if (startMs >= this.nextCollectionMs) this.collect(youngBytes)
     const bytes = memory.privateBytes()
     this.isUnderPressure = bytes > throttleAbove * plan.limitBytes
     if (!this.isUnderPressure || startMs < this.nextWarningMs) return
@@ -104,6 +119,27 @@ export class MemoryGovernor {
       private_bytes: bytes,
       limit_bytes: plan.limitBytes,
     })
+  }
+
+  private collect(youngBytes: number): void {
+    const { memory, clock, plan } = this
+    const { throttleAbove, collectingShare, limitedPurgeMs } = governorLimits
+    const startMs = clock.now()
+    const nextMs = () => startMs + (clock.now() - startMs) / collectingShare
+    const isHeld = memory.holdsFreedPages && startMs - this.relievedMs >= limitedPurgeMs
+    // The young generation can outgrow its size between two checks.
+    if (isHeld || youngBytes > plan.youngGenerationBytes) {
+      this.relievedMs = startMs
+      memory.purge()
+    } else if (memory.privateBytes() > throttleAbove * plan.limitBytes) {
+      memory.collectNow()
+      this.nextCollectionMs = nextMs()
+    } else if (startMs >= this.nextIncrementalMs) {
+      this.nextIncrementalMs = Number.POSITIVE_INFINITY
+      void memory.collect().then(() => {
+        this.nextIncrementalMs = nextMs()
+      })
+    }
   }
 
   private shrinkIfIdle(): void {
@@ -116,10 +152,15 @@ export class MemoryGovernor {
     if (!isIdle) {
       this.shrinks = 0
       this.nextShrinkMs = 0
+      this.busyMs = now.atMs
     }
-    if (!isIdle || now.atMs < this.nextShrinkMs || bytes < this.restingBytes + governorLimits.burstBytes)
-      return
-    memory.shrink()
+    if (!isIdle || bytes < this.restingBytes + governorLimits.burstBytes) return
+    if (memory.holdsFreedPages && now.atMs - this.busyMs >= governorLimits.idlePurgeMs) {
+      this.busyMs = Number.POSITIVE_INFINITY
+      memory.purge()
+    }
+    if (now.atMs < this.nextShrinkMs) return
+    void memory.shrink()
     // Checkpoints free more during the first half minute. After that, what is left is live, so attempts become rare.
     this.nextShrinkMs = now.atMs + governorLimits.shrinkIntervalMs * 2 ** this.shrinks++
   }

@@ -2,18 +2,23 @@
 import { openSync, readSync } from 'node:fs'
 import { Session } from 'node:inspector'
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
+import { measureMemory, runInNewContext } from 'node:vm'
 import { trimAllocator } from '../log/libc.ts'
 import type { ProcessMemory } from './memory-governor.ts'
 
 /** Below this limit, the heap grows in small steps. Above it, fewer collections are worth the garbage between them. */
 const roomyBytes = 2 * 1024 ** 3
 
+/** V8 derives the allocation rate from the intervals between its last ten collections. */
+const allocationSamples = 10
+
 export function processMemory(limitBytes: number): ProcessMemory {
   if (limitBytes < roomyBytes) setFlagsFromString('--heap-growing-percent=50')
   setFlagsFromString('--expose-gc')
-  const collectGarbage = runInNewContext('gc') as () => void
+  const collectGarbage = runInNewContext('gc') as (options?: object) => void
+  const holdsFreedPages = Number.parseInt(process.versions.v8, 10) >= 12
   return {
+    holdsFreedPages,
     privateBytes: privateBytesReader(),
     youngGenerationBytes: () =>
       getHeapSpaceStatistics().find(({ space_name: name }) => name === 'new_space')?.space_size ?? 0,
@@ -26,12 +31,27 @@ export function processMemory(limitBytes: number): ProcessMemory {
       // resets the factor, so it is set again with every check.
       setFlagsFromString(`--semi-space-growth-factor=${isAllowed ? 2 : 1}`)
     },
-    collect() {
+    async collect() {
+      await collectIncrementally()
+      trimAllocator()
+    },
+    async shrink() {
+      await collectIncrementally()
+      // A minor collection shrinks the young generation if the allocation rate is low. Even an idle node may allocate too
+      // much for that, so all samples are replaced with short pauses in which nothing runs.
+      const [minor, cell] = [{ type: 'minor' }, new Int32Array(new SharedArrayBuffer(4))]
+      for (let i = 0; i <= allocationSamples + 1 && !holdsFreedPages; i++) {
+        Atomics.wait(cell, 0, 0, 2)
+        collectGarbage(minor)
+      }
+      trimAllocator()
+    },
+    collectNow() {
       collectGarbage()
       trimAllocator()
     },
-    shrink() {
-      // The only way to ask V8 for a collection that also shrinks its spaces. The session opens no port.
+    purge() {
+      // The only way to ask V8 for a collection that releases all free pages. The session opens no port.
       const session = new Session()
       session.connect()
       session.post('HeapProfiler.collectGarbage', () =>
@@ -41,6 +61,21 @@ export function processMemory(limitBytes: number): ProcessMemory {
         }),
       )
     },
+  }
+}
+
+/**
+ * Runs the kind of full collection that V8 starts by itself, which no other API offers. Only that kind retains the hidden
+ * classes that have no instance at the moment, and with them the optimized code that refers to them.
+ */
+function collectIncrementally(): Promise<unknown> {
+  const { emitWarning } = process
+  // The first call would print an ExperimentalWarning into the node's log.
+  process.emitWarning = () => {}
+  try {
+    return measureMemory({ execution: 'eager' })
+  } finally {
+    process.emitWarning = emitWarning
   }
 }
 

@@ -48,6 +48,9 @@ class FakeMemory implements ProcessMemory {
   isBusy = true
   mayGrow = true
   shrinks = 0
+  holdsFreedPages = false
+  /** The collections that discard optimized code. */
+  forced = 0
   private readonly clock: HandClock
   private cpu = 0
 
@@ -67,13 +70,27 @@ class FakeMemory implements ProcessMemory {
     this.mayGrow = isAllowed
   }
 
-  collect(): void {
+  collectNow(): void {
+    this.forced++
+    this.free()
+  }
+
+  async collect(): Promise<void> {
+    this.free()
+  }
+
+  async shrink(): Promise<void> {
+    this.shrinks++
+    this.free()
+  }
+
+  purge(): void {
+    this.forced++
     this.garbage = 0
   }
 
-  shrink(): void {
-    this.shrinks++
-    this.collect()
+  private free(): void {
+    if (!this.holdsFreedPages) this.garbage = 0
   }
 }
 
@@ -109,9 +126,15 @@ describe('the memory governor', () => {
     memory.garbage = 100
     await clock.pass(50)
     assert.equal(memory.garbage, 100)
-    memory.garbage = 180
-    await clock.pass(50)
-    assert.deepEqual([memory.garbage, governor.isUnderPressure], [0, false])
+    // A collection is forced only if clients would otherwise be slowed down.
+    for (const [garbage, forced] of [
+      [140, 0],
+      [180, 1],
+    ] as const) {
+      memory.garbage = garbage
+      await clock.pass(50)
+      assert.deepEqual([memory.garbage, memory.forced, governor.isUnderPressure], [0, forced, false])
+    }
   })
 
   it('collects the memory of large scripts before the next one runs', async t => {
@@ -151,5 +174,25 @@ describe('the memory governor', () => {
     assert.equal(memory.garbage, 0)
     await clock.pass(3_600_000)
     assert.ok(memory.shrinks < 10)
+    assert.equal(memory.forced, 0)
+  })
+
+  it('purges the pages that V8 holds once after a long pause, but not after a short one', async () => {
+    const { clock, memory } = start(none)
+    Object.assign(memory, { holdsFreedPages: true, live: 150, garbage: 300 })
+    for (const isBusy of [true, false, true, false]) {
+      memory.isBusy = isBusy
+      await clock.pass(90_000)
+    }
+    assert.equal(memory.forced, 0)
+    await clock.pass(3_600_000)
+    assert.deepEqual([memory.garbage, memory.forced], [0, 1])
+  })
+
+  it('purges the pages that V8 holds if they keep the node near its limit', async () => {
+    const { clock, memory } = start(256 * mebibyte)
+    Object.assign(memory, { holdsFreedPages: true, garbage: 140 })
+    await clock.pass(40_000)
+    assert.deepEqual([memory.garbage, memory.forced], [0, 1])
   })
 })
