@@ -165,6 +165,7 @@ export function guardedService(service: Service, guard: Guard): Service {
     },
     isHealthy: () => service.isHealthy(),
     isServing: () => service.isServing(),
+    announceTermination: () => denyPeer('announce a termination'),
     leave: (node, ...args) => administer(`leave ${node}`, 'cluster', () => service.leave(node, ...args)),
     replace: (dead, replacement) =>
       administer(`replace ${dead} ${replacement}`, 'cluster', () => service.replace(dead, replacement)),

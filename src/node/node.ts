@@ -22,6 +22,7 @@ import { NodeTable } from './cluster/node-table.ts'
 import { ProcessGuard } from './cluster/process-guard.ts'
 import { Replication } from './cluster/replication.ts'
 import { ClusterView } from './cluster/status.ts'
+import { Termination } from './cluster/termination.ts'
 import { dueCheckMs, Verifier } from './cluster/verifier.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
@@ -91,6 +92,7 @@ export class Node implements Service, PeerService {
   readonly keyNotifications: KeyNotifications
   readonly tracking: Tracking
   private readonly promptExpiry: PromptExpiry
+  private readonly termination: Termination
   readonly copies: ShardCopies
   readonly metrics: MetricsSampler
   readonly replication: Replication
@@ -278,6 +280,7 @@ export class Node implements Service, PeerService {
     this.geoWatches = new GeoWatches({ ...context, watches: this.movements, router: this.router })
     const others = () =>
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
+    this.termination = new Termination({ clock, peers, others })
     this.channels = new Channels({ peers, others, log, backlogBytesMax: memory?.publishedBytes })
     this.scripts = new Scripts({
       ...context,
@@ -335,6 +338,7 @@ export class Node implements Service, PeerService {
       movements: this.movements,
       channels: this.channels,
       promptExpiry: this.promptExpiry,
+      termination: this.termination,
       isMetadataCurrent: () => this.isReady && !this.heartbeats.isMetadataStale(),
     })
     peers.onRefused(node => {
@@ -557,6 +561,10 @@ export class Node implements Service, PeerService {
 
   isHealthy(): boolean {
     return this.isReady && !this.host.isDiskHung
+  }
+
+  announceTermination(): Promise<boolean> {
+    return this.termination.announce()
   }
 
   isServing(): boolean {

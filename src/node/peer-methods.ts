@@ -145,6 +145,7 @@ const peerMethods = {
     request: checkedByHandler,
   }),
   figures: method<{ after: number }, NodeMetrics>({ after: Number.isFinite }),
+  termination: method<Empty, { readonly isPending: boolean }>({}),
 
   // Replicas
   transfer: method<{ group: number; to: string }>({ group: isInteger, to: isName }),

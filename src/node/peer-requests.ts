@@ -9,6 +9,7 @@ import type { Membership } from './cluster/membership.ts'
 import type { MetricsSampler } from './cluster/metrics.ts'
 import type { ProcessGuard } from './cluster/process-guard.ts'
 import type { Replication } from './cluster/replication.ts'
+import type { Termination } from './cluster/termination.ts'
 import type { Verifier } from './cluster/verifier.ts'
 import {
   type ClusterResponse,
@@ -42,6 +43,7 @@ interface PeerRequestsOptions {
   readonly controller: Controller
   readonly membership: Membership
   readonly processGuard: ProcessGuard
+  readonly termination: Termination
   readonly verifier: Verifier
   readonly metrics: MetricsSampler
   readonly replication: Replication
@@ -73,6 +75,7 @@ export class PeerRequests {
         return controller.execute(command, request, 1)
       },
       figures: ({ after }) => options.metrics.own(after),
+      termination: () => ({ isPending: options.termination.isPending }),
 
       transfer: ({ group, to }) => controller.transfer(group, to),
       'snapshot-failed': ({ group, receiver }) => {

@@ -144,6 +144,8 @@ export interface Service {
   isHealthy(): boolean
   /** True if `isHealthy` and the node can reach a quorum of at least one shard. */
   isServing(): boolean
+  /** Notes that this node is about to be stopped, and returns whether all other live nodes are too. */
+  announceTermination(): Promise<boolean>
   readonly streams: StreamService
   readonly watches: WatchService
   readonly geoWatches: GeoWatchService

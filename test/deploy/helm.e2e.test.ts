@@ -199,7 +199,13 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
       args.map(arg => arg.replace('sleep(5000)', 'sleep(0)')),
       { env },
     )
-    assert.deepEqual(paths, ['/readyz?peers', '/readyz?peers'])
+    assert.deepEqual(paths, ['/readyz?peers=terminating', '/readyz?peers=terminating'])
+  })
+
+  it('kills a hung node soon after any probe that restarts it has failed', () => {
+    const { containers } = parse(render().get('StatefulSet store-roundhouse')!).spec.template.spec
+    for (const probe of ['startupProbe', 'livenessProbe'])
+      assert.equal(containers[0][probe].terminationGracePeriodSeconds, 30)
   })
 
   it('finds an unready pod that a rolling update would not replace first', t => {

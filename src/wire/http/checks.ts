@@ -3,6 +3,7 @@
  * would fix nothing else. A node is ready if it has joined and can serve, regardless of other nodes: a lost quorum must
  * not take all nodes out of service at once.
  */
+import { isLoopback } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 import { text } from './exchange.ts'
 import type { Route } from './service.ts'
@@ -33,12 +34,17 @@ export function checkRoutes(service: NodeView): readonly Route[] {
       query: {
         verbose: 'Print one line per check',
         peers:
-          'Also fail while another voter of one of the node’s shards is down, so that stopping the node is unsafe',
+          'Also fail while another voter of one of the node’s shards is down, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”; the check then passes if all running nodes are being stopped',
       },
       gives: ['text/plain'],
       need: 'anyone',
-      serve({ query }) {
-        const found = query.has('peers') ? [...checks(), peersCheck(service)] : checks()
+      async serve({ query, connection }) {
+        // Only the node's own container can know that it is being stopped, and this route needs no credentials.
+        const isTerminating =
+          query.get('peers') === 'terminating' && isLoopback(connection.socket.remoteAddress ?? '')
+        const isClusterTerminating = isTerminating && (await service.announceTermination())
+        const found =
+          query.has('peers') && !isClusterTerminating ? [...checks(), peersCheck(service)] : checks()
         const isReady = found.every(({ why }) => why === null)
         const lines = found.map(({ name, why }) =>
           why === null ? `[+] ${name} ok\n` : `[-] ${name} failed: ${why}\n`,

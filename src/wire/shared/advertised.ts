@@ -91,6 +91,8 @@ export class AddressChooser {
 
 const loopback = ['127.0.0.0/8', '::1']
 
+export const isLoopback = (ip: string): boolean => isIn(loopback, ip)
+
 /** Whether `ip` is in one of the networks, each an address or a CIDR block. `::ffff:10.0.0.7` matches `10.0.0.7`. */
 function isIn(networks: readonly string[], ip: string): boolean {
   const familyOf = (address: string) => (isIPv6(address) ? 'ipv6' : 'ipv4')

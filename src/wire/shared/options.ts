@@ -27,8 +27,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly limits?: Partial<ConnectionLimits>
 }
 
-/** What a protocol may know about the node without a caller: no user data, and nothing that changes state. */
-export type NodeView = Pick<Service, 'nodeId' | 'status' | 'isHealthy' | 'isServing'>
+/** What a protocol may know about the node without a caller: no user data, and nothing that changes stored state. */
+export type NodeView = Pick<Service, 'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'announceTermination'>
 
 /** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */
 export interface ProtocolOptions {

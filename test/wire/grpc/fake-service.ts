@@ -172,6 +172,10 @@ export class FakeService implements Service {
     return this.serving
   }
 
+  async announceTermination(): Promise<boolean> {
+    return false
+  }
+
   isServing(): boolean {
     return this.serving
   }

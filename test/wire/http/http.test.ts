@@ -232,6 +232,10 @@ describe('HTTP on the node’s port', () => {
     assert.equal(await statusWith(voters, ['n4']), 200)
     assert.equal(await statusWith(voters, ['n2', 'n3']), 200)
     assert.equal(await statusWith(['n2', 'n3', 'n4'], ['n2']), 200)
+    assert.equal(await statusWith(voters, ['n2'], '/readyz?peers=terminating'), 503)
+    t.mock.method(h.service, 'announceTermination', async () => true)
+    assert.equal(await statusWith(voters, ['n2'], '/readyz?peers=terminating'), 200)
+    assert.equal(await statusWith(voters, ['n2']), 503)
   })
 
   it('serves consecutive requests on a connection, and pipelined ones in order', async () => {

@@ -150,11 +150,14 @@ spec:
             httpGet: { path: /livez, port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
             periodSeconds: 2
             failureThreshold: 900
+            terminationGracePeriodSeconds: 30
           livenessProbe:
             httpGet: { path: /livez, port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            # A hung process ignores SIGTERM, and would otherwise get the pod's long grace period.
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             httpGet: { path: /readyz, port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
             periodSeconds: 5
@@ -172,10 +175,11 @@ spec:
                     import { get } from 'node:{{ if .Values.tls.secretName }}https{{ else }}http{{ end }}'
                     import { text } from 'node:stream/consumers'
                     import { setTimeout as sleep } from 'node:timers/promises'
-                    // Keeps the node running while its shards need it for a quorum. A node that does not respond is not needed.
+                    // Keeps the node running while its shards need it for a quorum. A node that does not respond is not needed,
+                    // and neither is any node once this hook runs in all pods that are up.
                     const isNeeded = () => new Promise((resolve, reject) => {
                       // The certificate does not name the loopback address, and nothing secret is sent.
-                      const options = { host: '127.0.0.1', port: process.env.PORT, path: '/readyz?peers', rejectUnauthorized: false }
+                      const options = { host: '127.0.0.1', port: process.env.PORT, path: '/readyz?peers=terminating', rejectUnauthorized: false }
                       get({ ...options, signal: AbortSignal.timeout(10_000) }, resolve).on('error', reject)
                     }).then(text).then(body => body.includes('[-] peers'), () => false)
                     const deadlineMs = Date.now() + {{ $waitSeconds }} * 1000
