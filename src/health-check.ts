@@ -1,46 +1,36 @@
 /**
- * The container image's health check. It makes the same call as `roundhouse health` to the node at 127.0.0.1:$PORT, and
- * exits with status 0 or 1. It runs every few seconds beside a busy node, so it loads none of the program's modules.
+ * The container image's health check. It exits with status 0 if the node at 127.0.0.1:$PORT is ready and reaches a quorum,
+ * and with 1 otherwise. It runs every few seconds beside a busy node, so it loads none of the program's modules.
  */
-import { connect } from 'node:http2'
-import { buffer } from 'node:stream/consumers'
+import * as http from 'node:http'
+import * as https from 'node:https'
+import { text } from 'node:stream/consumers'
 
 /** Below the image's limit of 5 s, so that the reason is reported. */
 const timeoutMs = 4_000
-/** gRPC frames: an empty HealthCheckRequest, and a HealthCheckResponse with the status SERVING. */
-const request = Buffer.alloc(5)
-const serving = Buffer.from([0, 0, 0, 0, 2, 0x08, 1])
 
-function isServing(scheme: 'http' | 'https'): Promise<boolean> {
-  return new Promise((resolve, reject) => {
-    // The certificate need not name the loopback address, and nothing secret is sent.
-    const session = connect(`${scheme}://127.0.0.1:${process.env.PORT ?? 8080}`, {
-      rejectUnauthorized: false,
-    })
-    session.on('error', reject)
-    const stream = session.request({
-      ':method': 'POST',
-      ':path': '/grpc.health.v1.Health/Check',
-      'content-type': 'application/grpc',
-      te: 'trailers',
-    })
-    stream.on('error', reject)
-    stream.on('response', () => resolve(buffer(stream).then(body => body.equals(serving))))
-    stream.on('close', () => reject(new Error('the connection was closed')))
-    stream.end(request)
-  })
+const options = {
+  host: '127.0.0.1',
+  port: process.env.PORT ?? 8080,
+  path: '/readyz?quorum',
+  agent: false,
+  // The certificate need not name the loopback address, and nothing secret is sent.
+  rejectUnauthorized: false,
+  signal: AbortSignal.timeout(timeoutMs),
 }
 
-function exit(status: string): never {
-  console.log(status)
-  process.exit(status === 'SERVING' ? 0 : 1)
+function request(get: typeof https.get): Promise<http.IncomingMessage> {
+  return new Promise((resolve, reject) => get(options, resolve).on('error', reject))
 }
 
-setTimeout(() => exit(`UNREACHABLE: no response within ${timeoutMs} ms`), timeoutMs)
-// TLS comes first, because a node logs a plaintext connection to its TLS port, but not the reverse.
-isServing('https')
-  .catch(() => isServing('http'))
-  .then(
-    isUp => exit(isUp ? 'SERVING' : 'NOT_SERVING'),
-    (error: Error) => exit(`UNREACHABLE: ${error.message}`),
+try {
+  // TLS comes first, because a node logs a plaintext connection to its TLS port, but not the reverse.
+  const response = await request(https.get).catch(() => request(http.get))
+  process.stdout.write(await text(response))
+  process.exitCode = response.statusCode === 200 ? 0 : 1
+} catch (error) {
+  console.log(
+    `unreachable: ${options.signal.aborted ? `no response within ${timeoutMs} ms` : (error as Error).message}`,
   )
+  process.exitCode = 1
+}

@@ -84,7 +84,7 @@ describe('three nodes with TLS', () => {
     const { cert, key, ca } = home.of('root')
     const flags = ['--tls-cert-path', cert, '--tls-key-path', key, '--tls-ca-path', ca]
     assert.equal((await roundhouse({}, 'get', 'a', ...flags)).out, 'value 0\n')
-    assert.deepEqual(await runHealthCheck(nodes[0]!.address), { code: 0, out: 'SERVING\n' })
+    assert.deepEqual(await runHealthCheck(nodes[0]!.address), { code: 0, out: 'ok\n' })
     // The CLI in a container uses the node's own certificate.
     assert.equal((await roundhouse(variables('node1'), 'health', '--node', nodes[0]!.address)).code, 0)
   })

@@ -8,6 +8,12 @@ import type { NodeView } from '../shared/options.ts'
 import { text } from './exchange.ts'
 import type { Route } from './service.ts'
 
+interface Check {
+  readonly name: string
+  /** Null if the check passes. */
+  readonly why: string | null
+}
+
 export function checkRoutes(service: NodeView): readonly Route[] {
   const checks = () => {
     const { clusterId, nodes } = service.status()
@@ -33,6 +39,8 @@ export function checkRoutes(service: NodeView): readonly Route[] {
       summary: 'Readiness check: whether the node can serve requests',
       query: {
         verbose: 'Print one line per check',
+        quorum:
+          'Also fail unless the node reaches a quorum of at least one shard, as the gRPC health check does',
         peers:
           'Also fail while another voter of one of the node’s shards is down, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”; the check then passes if all running nodes are being stopped',
       },
@@ -43,8 +51,13 @@ export function checkRoutes(service: NodeView): readonly Route[] {
         const isTerminating =
           query.get('peers') === 'terminating' && isLoopback(connection.socket.remoteAddress ?? '')
         const isClusterTerminating = isTerminating && (await service.announceTermination())
-        const found =
-          query.has('peers') && !isClusterTerminating ? [...checks(), peersCheck(service)] : checks()
+        const found: Check[] = checks()
+        if (query.has('quorum'))
+          found.push({
+            name: 'quorum',
+            why: service.isServing() ? null : 'it reaches no quorum of any shard',
+          })
+        if (query.has('peers') && !isClusterTerminating) found.push(peersCheck(service))
         const isReady = found.every(({ why }) => why === null)
         const lines = found.map(({ name, why }) =>
           why === null ? `[+] ${name} ok\n` : `[-] ${name} failed: ${why}\n`,
@@ -60,7 +73,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
 }
 
 /** A shard that has already lost its quorum does not count: keeping this node running would not help it. */
-function peersCheck(service: NodeView): { readonly name: string; readonly why: string | null } {
+function peersCheck(service: NodeView): Check {
   const { nodes, shards, meta } = service.status()
   const isDown = (voter: string) => {
     const node = nodes.find(({ nodeId }) => nodeId === voter)

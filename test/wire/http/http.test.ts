@@ -212,6 +212,13 @@ describe('HTTP on the node’s port', () => {
     assert.match(text, /^\[\+\] joined ok\n\[-\] serving failed: /)
   })
 
+  it('reports on request whether it reaches a quorum', async t => {
+    assert.equal((await h.call('GET', '/readyz?quorum')).status, 200)
+    t.mock.method(h.service, 'isServing', () => false)
+    assert.equal((await h.call('GET', '/readyz?quorum')).status, 503)
+    assert.equal((await h.call('GET', '/readyz')).status, 200)
+  })
+
   it('reports on request whether its shards need it because another voter is down', async t => {
     const real = h.service.status()
     let status = real
