@@ -67,7 +67,8 @@ describe('config check', () => {
 
   it('prints JSON with -o json', async () => {
     const answer = JSON.parse((await run(['config', 'check', bad, '-o', 'json'])).out)
-    assert.deepEqual([answer.file, answer.ok, answer.mistakes.length], [bad, false, 2])
+    assert.deepEqual([answer.file, answer.ok, answer.errors.length], [bad, false, 2])
+    assert.deepEqual(answer.mistakes, answer.errors)
   })
 })
 

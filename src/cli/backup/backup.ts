@@ -198,7 +198,7 @@ function report(output: Output, isJson: boolean, manifest: Manifest, what: strin
   const counts = { keys: sum('keys'), places: sum('places'), records: sum('records'), groups: sum('groups') }
   if (isJson) {
     const facts = { cluster_id, started, finished, shards: shards.length, streams: streams.length }
-    printJson(output, { ...facts, ...counts, bytes: bytesOf(shards), held_ms })
+    printJson(output, { ...facts, ...counts, geo_objects: counts.places, bytes: bytesOf(shards), held_ms })
     return
   }
   const contents = [

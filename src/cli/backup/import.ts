@@ -155,7 +155,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
   const stayed = kept > 0 ? `; kept ${kept} that already existed` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
   const text = `imported: ${countText(keys, 'key')}, ${countText(places, 'geo object')}, ${countText(records, 'record')}${stayed}${over}`
-  printResult(input, shell, counts, text)
+  printResult(input, shell, { ...counts, geo_objects: places }, text)
 }
 
 function sourceOf(file: string | undefined, { stdin, signal }: Shell): AsyncIterable<Uint8Array | string> {

@@ -122,7 +122,7 @@ async function restoreFrom(
       ...{ signal: shell.signal, onProgress: done => show(done, '') },
     })
     progress.stop()
-    if (input.options.output === 'json') printJson(shell.stdout, counts)
+    if (input.options.output === 'json') printJson(shell.stdout, { ...counts, geo_objects: counts.places })
     else report(shell, manifest, counts, isChosen ? streams : null, as)
     return exitCodes.done
   } catch (error) {

@@ -170,5 +170,9 @@ export function verifyJson({ clients, keys, rate }: VerifyPlan, result: VerifyRe
   return snakeJson({
     ...{ clients, keys, rate, ...others, ...found },
     ...{ sentMoreThanOnce: retried, longestWithoutWriteMs: longestGapMs, history: historyPath },
+    failedAttempts: result.troubles,
+    violations: result.mistakes,
+    inconclusiveReasons: result.doubts,
+    unwritten: found.strange,
   })
 }

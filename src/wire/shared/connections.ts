@@ -287,6 +287,7 @@ export class Connections {
       connections_max: this.limits.connectionsMax,
       connections_refused: this.table.refused,
       connections_too_slow: this.table.tooSlow,
+      connections_overflowed: this.cuts,
       connections_cut: this.cuts,
       slow_subscribers: this.slowSubscribers,
       calls_waited: this.waits,

@@ -34,7 +34,9 @@ describe('geo files in the client', () => {
         ids.map((id, i) => ({ id, latitude: i / 3, longitude: -180 })),
       )
       const text = await joined(from.geo.export('n', { format }))
-      assert.deepEqual(await to.geo.import('n', text), { things: ids.length, mistakes: [] })
+      const result = await to.geo.import('n', text)
+      assert.deepEqual([result.objects, result.errors], [ids.length, []])
+      assert.deepEqual(result, { things: ids.length, mistakes: [] })
       assert.deepEqual(to.saved, from.saved)
       assert.doesNotMatch(text, /^(=|@|-1\+)/m, 'a spreadsheet finds no formula')
     })

@@ -229,8 +229,13 @@ export const families: readonly Family[] = [
     'connections_refused',
   ),
   counter(
-    'connections_cut_total',
+    'connections_overflowed_total',
     'Connections closed because they buffered too much data.',
+    'connections_overflowed',
+  ),
+  counter(
+    'connections_cut_total',
+    'Deprecated name of roundhouse_connections_overflowed_total.',
     'connections_cut',
   ),
   counter(
