@@ -236,6 +236,8 @@ export interface RedisFacts {
   readonly reply: ReplyShape | ((args: readonly Bytes[]) => ReplyShape)
   /** Builds a reply that no shape describes. It returns null to use the shape. */
   readonly value?: (reply: Reply, args: readonly Bytes[]) => RedisValue | null
+  /** For a command whose first argument is a subcommand: their names in uppercase. HELP is implied. */
+  readonly subcommands?: readonly string[]
   /** Overrides `Command.arity` if the command has forms that Redis does not have. */
   readonly arity?: Command['arity']
   /** Rejects such forms if the number of arguments does not identify them. Throws RoundhouseError. */

@@ -1,5 +1,8 @@
 /** Commands on keys of Redis's stream type. The partitioned streams are in ../streams. */
+
+import { StreamGroup } from '../../keyspace/redis-streams/group.ts'
 import { type EntryId, minId } from '../../keyspace/redis-streams/ids.ts'
+import { countersLevel, limitEntriesRead } from '../../keyspace/redis-streams/progress.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
@@ -116,12 +119,18 @@ const xsetid = write({
     const { id, entriesAdded, maxDeletedId } = parseSetId(args)
     const stream = Stream.find(keys, args[0]!) ?? rejectNoSuchKey(args[0]!)
     const { header } = stream
+    if (keys.level >= countersLevel && id < header.maxDeletedId)
+      rejectState('The ID specified in XSETID is smaller than current max_deleted_entry_id')
     if (id < (stream.topId ?? minId))
       rejectState('The ID specified in XSETID is smaller than the target stream top item')
     if (entriesAdded !== null && entriesAdded < header.length)
       rejectState('The entries_added specified in XSETID is smaller than the target stream length')
     header.lastId = id
+    const isLowered =
+      keys.level >= countersLevel && entriesAdded !== null && entriesAdded < header.entriesAdded
     header.entriesAdded = entriesAdded ?? header.entriesAdded
+    if (isLowered)
+      for (const group of [...StreamGroup.all(stream)]) if (limitEntriesRead(stream, group)) group.flush()
     if (maxDeletedId !== minId) header.maxDeletedId = maxDeletedId
     stream.save('xsetid')
     return done

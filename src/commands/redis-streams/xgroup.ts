@@ -1,6 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { StreamGroup } from '../../keyspace/redis-streams/group.ts'
 import type { EntryId } from '../../keyspace/redis-streams/ids.ts'
+import { limitEntriesRead } from '../../keyspace/redis-streams/progress.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Reply, write } from '../command.ts'
@@ -40,6 +41,7 @@ export const xgroup = write({
     group: 'stream',
     reply: 'ok',
     arity: { min: 1, max: Number.POSITIVE_INFINITY },
+    subcommands: Object.keys(xgroupSubcommands),
     check: args => void readSubcommand('XGROUP', xgroupSubcommands, args),
   },
   since: 4,
@@ -111,6 +113,7 @@ function change(stream: Stream, group: StreamGroup, call: GroupCall): Reply {
     default:
       group.lastId = call.id ?? stream.header.lastId
       group.entriesRead = call.entriesRead
+      limitEntriesRead(stream, group)
       group.save(event)
       return done
   }

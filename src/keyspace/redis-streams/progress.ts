@@ -6,19 +6,42 @@ import type { StreamGroup } from './group.ts'
 import { type EntryId, minId } from './ids.ts'
 import type { Stream } from './stream.ts'
 
+/** From this feature level on, writes keep the counters as Redis 8 does. Below it, they follow Redis 7.0. */
+export const countersLevel = 5
+
 /** Moves a group past the next entry. */
 export function advance(stream: Stream, group: StreamGroup, id: EntryId): void {
   const { entriesRead } = group
-  group.entriesRead =
-    entriesRead === null || hasGapFrom(stream, id) ? addedThrough(stream, id) : entriesRead + 1
+  const mayHaveSkipped =
+    stream.keys.level >= countersLevel ? mayHaveLostEntries(stream, group) : hasGapFrom(stream, id)
+  group.entriesRead = entriesRead === null || mayHaveSkipped ? addedThrough(stream, id) : entriesRead + 1
   group.lastId = id
 }
 
-export function lagOf(stream: Stream, { entriesRead, lastId }: StreamGroup): number | null {
-  const { entriesAdded } = stream.header
+/** A group cannot have read more entries than were ever added. Returns true if its counter was lowered. */
+export function limitEntriesRead({ keys, header }: Stream, group: StreamGroup): boolean {
+  if (keys.level < countersLevel || (group.entriesRead ?? 0) <= header.entriesAdded) return false
+  group.entriesRead = header.entriesAdded
+  return true
+}
+
+export function lagOf(stream: Stream, group: StreamGroup): number | null {
+  const { entriesRead, lastId } = group
+  const { entriesAdded, length } = stream.header
   if (entriesAdded === 0) return 0
-  const read = entriesRead === null || hasGapFrom(stream, lastId) ? addedThrough(stream, lastId) : entriesRead
-  return read === null ? null : entriesAdded - read
+  const isCurrent = stream.keys.level >= countersLevel
+  if (isCurrent && length === 0) return 0
+  const isStale = isCurrent ? mayHaveLostEntries(stream, group) : hasGapFrom(stream, lastId)
+  const read = entriesRead === null || isStale ? addedThrough(stream, lastId) : entriesRead
+  if (read === null) return null
+  const lag = entriesAdded - read
+  // An impossible lag comes from a counter that a client has set, or that missed a trim below `countersLevel`.
+  return isCurrent && (lag < 0 || lag > length) ? stream.countAfter(lastId) : lag
+}
+
+/** Whether entries that the group has not read may have been trimmed or deleted. The stream must not be empty. */
+function mayHaveLostEntries(stream: Stream, { lastId }: StreamGroup): boolean {
+  return lastId < stream.firstId! || hasGapFrom(stream, lastId)
 }
 
 /** Whether an entry at or after this ID was deleted from the middle or the end of the stream. */
