@@ -104,8 +104,8 @@ export interface ApplyLimits {
   readonly valueBytesMax: number
   readonly rowsVisitedMax: number
   /**
-   * Redis stores collections up to this size as flat lists, and clients rely on the effects: a scan returns the whole
-   * collection, and a lexicographic range over mixed scores follows the sorted set's order.
+   * Redis stores collections up to this size as flat lists, and clients rely on the effects: a lexicographic range over
+   * mixed scores follows the sorted set's order and, below feature level 5, a scan returns the whole collection.
    */
   readonly listedMax: number
 }

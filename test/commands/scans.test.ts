@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import type { Plan, Reply } from '../../src/commands/command.ts'
+import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import {
   readElementCursor,
   readKeyCursor,
@@ -277,7 +278,34 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
     )
   })
 
-  it('filter by MATCH, visit COUNT but at least 128 elements per page, and omit expired fields', () => {
+  it('obey COUNT unless the encoding is flat, from feature level 5 on', () => {
+    const shard = new Shard()
+    const long = numbers(72).map(n => n.padStart(90, 'x'))
+    const cases = [
+      ['HSCAN', 'HSET', long.flatMap(name => [name, '1']), 20],
+      ['HSCAN', 'HSET', numbers(72).flatMap(name => [name, 'v'.repeat(65)]), 20],
+      ['HSCAN', 'HSET', numbers(129).flatMap(name => [name, '1']), 20],
+      ['HSCAN', 'HSET', numbers(128).flatMap(name => [name, '1']), 128],
+      ['ZSCAN', 'ZADD', long.flatMap(name => ['1', name]), 20],
+      ['ZSCAN', 'ZADD', numbers(72).flatMap(name => ['1', name]), 72],
+      ['SSCAN', 'SADD', long, 20],
+      ['SSCAN', 'SADD', numbers(512), 512],
+    ] as const
+    for (const [i, [scan, write, args, size]] of cases.entries()) {
+      shard.call(write, `k${i}`, ...args)
+      assert.equal(elements(shard, scan, `k${i}`, '0', 'COUNT', '20').keys.length, size, `case ${i}`)
+    }
+    const sizes = [4, 5].map(level => {
+      const operations = [shard.operation('HSCAN', 'k0', '0', 'COUNT', '20')]
+      const applied = shard.apply(
+        encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, level }),
+      )
+      return applied.kind === 'refused' ? applied.error : paged(applied.replies[0]!).keys.length
+    })
+    assert.deepEqual(sizes, [72, 20])
+  })
+
+  it('filter by MATCH, visit 128 elements per page without COUNT, and omit expired fields', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', ...numbers(30).flatMap(n => [`f${n}`, 'v']))
     shard.call('HSET', 'h', 'f0', 'v', '1')

@@ -1,10 +1,12 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { ValueType } from '../../keyspace/keys.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Element, type PageLimits, type ScannedType, scanElements } from '../../keyspace/scan.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type ListItem, read } from '../command.ts'
 import { readElementCursor, scanEnd, writeElementCursor } from './cursor.ts'
+import { flatElementsMax, isFlat } from './encoding.ts'
 import { Glob } from './glob.ts'
 import { parseAmount } from './integer.ts'
 import { rejectSyntax } from './refusals.ts'
@@ -29,9 +31,10 @@ export function parseScanOptions(
   args: readonly Bytes[],
   from: number,
   known: readonly OptionName[],
+  countWithoutOption = countDefault,
 ): ScanOptions {
   let glob: Glob | null = null
-  let count = countDefault
+  let count = countWithoutOption
   let type: ValueType | 'none' | null = null
   let isWithoutValues = false
   for (let i = from; i < args.length; i++) {
@@ -100,20 +103,38 @@ export function elementScan(
       parseScanOptions(args, 2, known)
     },
     run(keyspace, args) {
-      const options = parseScanOptions(args, 2, known)
+      // Without COUNT, pages are larger than in Redis, because each one costs a round among the replicas.
+      const options = parseScanOptions(args, 2, known, Math.max(countDefault, keyspace.limits.listedMax))
       const { glob, isWithoutValues } = options
+      const after = readElementCursor(args[1]!)
       const page = scanElements(
         keyspace.keys,
         args[0]!,
         type,
-        readElementCursor(args[1]!),
-        pageLimits({ glob, count: Math.max(options.count, keyspace.limits.listedMax) }),
+        after,
+        pageLimits({ glob, count: rowsToVisit(keyspace, args[0]!, type, after, options.count) }),
         name => glob === null || glob.matches(name),
       )
       const items = page.items.map(element => (isWithoutValues ? { key: element.name } : itemOf(element)))
       return { kind: 'list', items, cursor: page.after === null ? scanEnd : writeElementCursor(page.after) }
     },
   })
+}
+
+/** From this feature level on, a scan ignores COUNT only where Redis does: in a collection with a flat encoding. */
+const countLevel = 5
+
+function rowsToVisit(
+  keyspace: Keyspace,
+  key: Bytes,
+  type: ScannedType,
+  after: Bytes | null,
+  count: number,
+): number {
+  if (keyspace.level < countLevel) return Math.max(count, keyspace.limits.listedMax)
+  const isWhole =
+    after === null && count < flatElementsMax && keyspace.type(key) === type && isFlat(keyspace, key)
+  return isWhole ? flatElementsMax : count
 }
 
 function itemOf({ name, value }: Element): ListItem {
