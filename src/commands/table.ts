@@ -12,6 +12,7 @@ import { hyperLogLogCommands } from './hyperloglog/hyperloglog.ts'
 import { keyCommands } from './keys/keys.ts'
 import { listCommands } from './lists/lists.ts'
 import type { Operation } from './machine/envelope.ts'
+import { checkSubcommand } from './redis/subcommands.ts'
 import { redisStreamCommands } from './redis-streams/redis-streams.ts'
 import { scriptCommands } from './scripts/scripts.ts'
 import { serverCommands } from './server/server.ts'
@@ -81,11 +82,13 @@ export function parseSpanningCall(
   if (command === undefined || (command.isInternal === true && command.isRouted !== true))
     throw unknownCommand(name, table)
   const { arity, keys, usage } = command
-  if (args.length < arity.min || args.length > arity.max || (keys === 'alternate' && args.length % 2 !== 0))
+  if (args.length < arity.min || args.length > arity.max || (keys === 'alternate' && args.length % 2 !== 0)) {
+    checkSubcommand(command, args)
     throw new RoundhouseError('WRONG_ARITY', {
       command: command.name,
       usage: `${command.name} ${usage}`.trim(),
     })
+  }
   if (args.length > limits.argumentsMax)
     throw new LimitError('INVALID_ARGUMENT', {
       what: `number of arguments ${args.length}`,

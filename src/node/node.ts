@@ -1,4 +1,5 @@
 import { thisRelease } from '../commands/machine/release.ts'
+import { withoutLongKeys } from '../commands/shared/long-keys.ts'
 import { stepsByName } from '../commands/transactions/commands.ts'
 import { hasCode, RoundhouseError } from '../errors.ts'
 import { Detector, defaultSettings } from '../gossip/detector.ts'
@@ -481,13 +482,20 @@ export class Node implements Service, PeerService {
     if (call.hops > 0 && call.command === partsCommand) return this.router.serveParts(call)
     if (call.hops > 0 && call.command === batchCommand) return this.router.shards.serveBatch(call)
     if (call.hops > 0 && stepsByName.has(call.command)) return this.router.transactions.steps.serve(call)
-    return executeOnNode(this, call) ?? this.scripts.execute(call) ?? this.router.execute(call)
+    const fitted = this.withoutLongKeys(call)
+    return executeOnNode(this, fitted) ?? this.scripts.execute(fitted) ?? this.router.execute(fitted)
   }
 
   submit(call: Call, receiver: CallReceiver): boolean {
     if (this.isStopping || call.hops > 0) return false
     rejectWhileRestoring(this.controller.metadata, call.command)
-    return this.router.submit(call, receiver)
+    return this.router.submit(this.withoutLongKeys(call), receiver)
+  }
+
+  /** This follows authorization, which must see the keys that the caller wrote. */
+  private withoutLongKeys(call: Call): Call {
+    const args = withoutLongKeys(call.command, call.args, thisRelease.commands)
+    return args === call.args ? call : { ...call, args }
   }
 
   heartbeat(heartbeat: Heartbeat): Heartbeat {

@@ -19,7 +19,7 @@ export const memory = read({
   returns: 'maybeInteger',
   arity: { min: 2, max: 4 },
   keys: 'second',
-  redis: { since: '4.0.0', group: 'server', reply: 'integer' },
+  redis: { since: '4.0.0', group: 'server', reply: 'integer', subcommands: ['USAGE'] },
   since: 3,
   check([what, , ...options]) {
     if (toLatin1(what!).toUpperCase() !== 'USAGE')

@@ -35,6 +35,7 @@ export const xinfo = read({
     group: 'stream',
     reply: 'map',
     arity: { min: 1, max: Number.POSITIVE_INFINITY },
+    subcommands: Object.keys(xinfoSubcommands),
     check: args => void readSubcommand('XINFO', xinfoSubcommands, args),
   },
   since: 4,

@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable } from '../command.ts'
 import { commands } from '../table.ts'
+import { checkSubcommand } from './subcommands.ts'
 
 /**
  * Finds a Redis command or one of our geo commands by name, ignoring case. It rejects the forms that only our other
@@ -12,6 +13,7 @@ export function redisCommand(name: string, args: readonly Bytes[], table: Comman
   const command = table.get(name) ?? table.get(name.toUpperCase())
   if (command === undefined || !isServed(command))
     throw new RoundhouseError('UNKNOWN_COMMAND', { command: name.slice(0, 128) })
+  checkSubcommand(command, args)
   const { min, max } = command.redis?.arity ?? command.arity
   if (args.length < min || args.length > max)
     throw new RoundhouseError('WRONG_ARITY', {

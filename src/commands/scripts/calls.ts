@@ -11,9 +11,11 @@ import { LimitExceeded } from '../../lua/budget.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { redisError } from '../redis/error.ts'
 import { redisValue } from '../redis/reply.ts'
+import { lacksSubcommand } from '../redis/subcommands.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
+import { withoutLongKeys } from '../shared/long-keys.ts'
 import { cursorIndexes, positionOf, withDecimalCursor } from './cursors.ts'
 import { type ScriptNeed, scriptNeedsOf } from './grants.ts'
 import type { Meter, ScriptHost } from './redis-library.ts'
@@ -52,9 +54,14 @@ const notAllowed = new Set(
 
 const failure = (message: string): RedisValue => ({ kind: 'error', text: `ERR ${message}` })
 const wrongArity = failure('Wrong number of args calling Redis command from script')
+const unknownCommand = failure('Unknown Redis command called from script')
 const notFromScript = failure('This Redis command is not allowed from script')
 const notInReadOnly = failure('Write commands are not allowed from read-only scripts.')
 const flushesOthers = failure('a script cannot flush other databases: use FLUSHDB')
+
+function arityErrorOf(command: Command, args: readonly Bytes[]): RedisValue {
+  return lacksSubcommand(command, args) ? unknownCommand : wrongArity
+}
 
 export class ScriptCalls implements ScriptHost {
   private readonly backend: Backend
@@ -83,7 +90,8 @@ export class ScriptCalls implements ScriptHost {
     const command = this.find(name, args)
     if (command === undefined) return this.callOther(name, args, meter)
     const { min, max } = command.redis!.arity ?? command.arity
-    if (args.length < min || args.length > max) return wrongArity
+    const isCurrent = this.backend.level >= 5
+    if (args.length < min || args.length > max) return isCurrent ? arityErrorOf(command, args) : wrongArity
     if (command.redis!.group === 'scripting') return notFromScript
     if (asksToBlock(name, args))
       return failure(`${name.toLowerCase()} command is not allowed with BLOCK option from scripts`)
@@ -100,7 +108,11 @@ export class ScriptCalls implements ScriptHost {
       meter.spend(callCosts.cursorDigit * args[cursorAt]!.length)
       args[cursorAt] = positionOf(args[cursorAt]!)
     }
-    const reply = this.backend.run(command, args, meter)
+    const reply = this.backend.run(
+      command,
+      isCurrent ? withoutLongKeys(name, args, this.backend.table) : args,
+      meter,
+    )
     if (!(reply instanceof Error))
       return redisValue(command, args, cursorAt === undefined ? reply : withDecimalCursor(reply))
     meter.spend(callCosts.error)
@@ -143,9 +155,7 @@ export class ScriptCalls implements ScriptHost {
       return args.length === 2 ? this.publish(args[0]!, args[1]!, name === 'SPUBLISH', meter) : wrongArity
     if (name === 'TIME') return args.length === 0 ? timeOf(this.backend.nowMs()) : wrongArity
     if (name === 'SELECT') return args.length === 1 ? this.select(args[0]!) : wrongArity
-    return notAllowed.has(name) || isBlockingPop(name)
-      ? notFromScript
-      : failure('Unknown Redis command called from script')
+    return notAllowed.has(name) || isBlockingPop(name) ? notFromScript : unknownCommand
   }
 
   /** The reply is 0, because the subscribers are counted only after the commit. */

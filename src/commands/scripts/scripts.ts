@@ -169,6 +169,7 @@ const script: Command = write({
     since: '2.6.0',
     group: 'scripting',
     flags: 'noscript',
+    subcommands: Object.keys(argumentsOf),
     reply: args => (subcommandOf(args) === 'EXISTS' ? 'integers' : 'bulk'),
   },
   check: checkScript,

@@ -1,6 +1,7 @@
 import { groupByPartition } from '../../api/streams/partitioner.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
+import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -69,7 +70,8 @@ export async function readAtomic(
       throw new RoundhouseError('INVALID_ARGUMENT', { what: 'operation', accepted: 'a command or an append' })
   }
   const { command, args } = operations[0]!
-  const [key] = keysOf(parseSpanningCall(command, args, commands, false, database).command, args)
+  const checked = withoutLongKeys(command, args, commands)
+  const [key] = keysOf(parseSpanningCall(command, checked, commands, false, database).command, args)
   if (key === undefined)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${command} in an atomic entry`,

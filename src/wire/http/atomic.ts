@@ -4,6 +4,7 @@ import { NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
 import { replyJson } from '../../api/json/reply.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
+import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -38,7 +39,8 @@ export function atomicRoute(run: Run): Route {
         operations.push(isAppend ? await appendOf(given, where, streams) : commandOf(given, where))
       }
       const { command, args } = operations[0]!
-      const first = parseSpanningCall(command, args, commands, false, databaseOf(request.query))
+      const checked = withoutLongKeys(command, args, commands)
+      const first = parseSpanningCall(command, checked, commands, false, databaseOf(request.query))
       const [key] = keysOf(first.command, args)
       if (key === undefined) throw invalid(`${command} in operation 1`, 'a command on keys')
       const result = await run(request, 'ATOMIC', atomicArgs(key, operations))

@@ -3,7 +3,15 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
-import { describe, type OwnCommand, plain, type Run, unknownSubcommand, withHelp } from './own-command.ts'
+import {
+  container,
+  describe,
+  type OwnCommand,
+  plain,
+  type Run,
+  unknownSubcommand,
+  wrongArity,
+} from './own-command.ts'
 import { redirectId, trackingSubcommands } from './tracking-commands.ts'
 import { array, integer, ok, RespError, redisVersion, text } from './values.ts'
 
@@ -89,13 +97,15 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
     case 'GETNAME':
       return conversation.clientName === '' ? { kind: 'null' } : text(conversation.clientName)
     case 'SETNAME':
-      if (args.length !== 1) break
+      if (args.length !== 1) wrongArity('client|setname')
       conversation.clientName = nameOf(args[0]!)
       return ok
     case 'SETINFO': {
       const [option, value] = args
-      const part = option === undefined ? '' : toLatin1(option).toUpperCase()
-      if (value === undefined || (part !== 'LIB-NAME' && part !== 'LIB-VER')) break
+      if (option === undefined || value === undefined || args.length > 2) wrongArity('client|setinfo')
+      const part = toLatin1(option).toUpperCase()
+      if (part !== 'LIB-NAME' && part !== 'LIB-VER')
+        throw new RespError(`ERR Unrecognized option '${toLatin1(option)}'`)
       library[part === 'LIB-NAME' ? 'name' : 'version'] = nameOf(value)
       return ok
     }
@@ -127,14 +137,18 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
   return trackingSubcommands.get(subcommand)?.(conversation, args) ?? unknownSubcommand('CLIENT', first)
 }
 
+/** A connection that was killed is gone for other clients at once, even while it still sends its last replies. */
+const openConnections = ({ dispatcher }: Conversation): Conversation[] =>
+  [...dispatcher.conversations.values()].filter(({ isEnding }) => !isEnding)
+
 const typeOf = ({ subscriptions }: Conversation): string => (subscriptions.isEmpty ? 'normal' : 'pubsub')
 
 const secondsSince = ({ dispatcher }: Conversation, ms: number): number =>
   Math.floor((dispatcher.options.clock.now() - ms) / 1_000)
 
 /** `[TYPE type | ID id [id …]]` */
-function listed({ dispatcher }: Conversation, [filter, ...values]: readonly string[]): Conversation[] {
-  const all = [...dispatcher.conversations.values()]
+function listed(conversation: Conversation, [filter, ...values]: readonly string[]): Conversation[] {
+  const all = openConnections(conversation)
   if (filter === undefined) return all
   if (filter.toUpperCase() === 'TYPE' && values.length === 1) {
     const type = values[0]!.toLowerCase()
@@ -151,8 +165,7 @@ function unblock(
   { dispatcher }: Conversation,
   [id, reason = 'TIMEOUT', ...more]: readonly string[],
 ): RedisValue {
-  if (id === undefined || more.length > 0)
-    throw new RespError("ERR wrong number of arguments for 'client|unblock' command")
+  if (id === undefined || more.length > 0) wrongArity('client|unblock')
   if (!['TIMEOUT', 'ERROR'].includes(reason.toUpperCase()))
     throw new RespError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
   if (!/^-?\d+$/.test(id)) throw new RespError('ERR value is not an integer or out of range')
@@ -183,7 +196,14 @@ function lineOf(conversation: Conversation): string {
     sub: subscriptions.names('channel').length,
     psub: subscriptions.names('pattern').length,
     ssub: subscriptions.count('sharded'),
+    multi: transaction?.length ?? -1,
     watch: conversation.watched.size,
+    qbuf: conversation.pipeline.inputBytes,
+    // Clients require these fields. No space is reserved for input, and all output is counted in `omem`.
+    'qbuf-free': 0,
+    'argv-mem': 0,
+    obl: 0,
+    oll: 0,
     omem: conversation.pipeline.bufferedBytes,
     'tot-mem': connection.bytes,
     cmd: conversation.lastCommand.toLowerCase(),
@@ -203,8 +223,8 @@ const clientTypes = ['normal', 'pubsub', 'master', 'replica', 'slave']
 
 /** `KILL address`, or a list of filters that must all match. */
 function kill(conversation: Conversation, args: readonly string[]): RedisValue {
-  const others = [...conversation.dispatcher.conversations.values()]
-  if (args.length === 0) throw new RespError("ERR wrong number of arguments for 'client|kill' command")
+  const others = openConnections(conversation)
+  if (args.length === 0) wrongArity('client|kill')
   if (args.length === 1) {
     const found = others.find(({ connection }) => connection.from === args[0])
     if (found === undefined) throw new RespError('ERR No such client')
@@ -267,12 +287,9 @@ export const clientCommands: readonly OwnCommand[] = [
       return { kind: 'status', text: 'RESET' }
     },
   },
-  plain(
+  container(
     of('client -2 0 0 0', 'Names, lists and closes connections, and controls client-side caching'),
-    withHelp(
-      'CLIENT',
-      'CACHING GETNAME GETREDIR ID INFO KILL LIST NO-EVICT NO-TOUCH REPLY SETINFO SETNAME TRACKING TRACKINGINFO UNBLOCK',
-      client,
-    ),
+    'CACHING GETNAME GETREDIR ID INFO KILL LIST NO-EVICT NO-TOUCH REPLY SETINFO SETNAME TRACKING TRACKINGINFO UNBLOCK',
+    client,
   ),
 ]

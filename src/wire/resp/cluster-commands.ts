@@ -8,7 +8,15 @@ import type { ClusterStatus } from '../../node/ports.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
 import type { Conversation } from './conversation.ts'
-import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
+import {
+  container,
+  describe,
+  type OwnCommand,
+  plain,
+  type Run,
+  unknownSubcommand,
+  wrongArity,
+} from './own-command.ts'
 import { array, integer, ok, RespError, text } from './values.ts'
 
 const cluster: Run<RedisValue> = (conversation, [first, ...args]) => {
@@ -28,7 +36,7 @@ const cluster: Run<RedisValue> = (conversation, [first, ...args]) => {
     case 'MYID':
       return text(nodes[0]?.redisId ?? '')
     case 'KEYSLOT':
-      if (args.length !== 1) break
+      if (args.length !== 1) wrongArity('cluster|keyslot')
       return integer(slotOf(args[0]!))
   }
   return unknownSubcommand('CLUSTER', first)
@@ -107,7 +115,11 @@ export function hostFor({ connection }: Conversation, node: MapNode): string {
 const of = (text: string, summary: string) => describe(text, 'cluster', summary)
 
 export const clusterCommands: readonly OwnCommand[] = [
-  plain(of('cluster -2 0 0 0', 'Returns the mapping of slots to nodes'), cluster),
+  container(
+    of('cluster -2 0 0 0', 'Returns the mapping of slots to nodes'),
+    'INFO KEYSLOT MYID NODES SHARDS SLOTS',
+    cluster,
+  ),
   plain(of('readonly 1 0 0 0 loading stale fast', 'No-op: every read is linearizable'), () => ok),
   plain(of('readwrite 1 0 0 0 loading stale fast', 'No-op: the opposite of READONLY'), () => ok),
   plain(of('asking 1 0 0 0 fast', 'No-op: every node serves every slot'), () => ok),

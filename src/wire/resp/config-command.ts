@@ -8,7 +8,7 @@ import { Glob } from '../../commands/shared/glob.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
-import { type Run, unknownSubcommand } from './own-command.ts'
+import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'
 import { slowLogLimits } from './slow-log.ts'
 import { ok, RespError, text } from './values.ts'
 
@@ -86,7 +86,7 @@ export const config: Run<RedisValue> = (conversation, [first, ...words]) => {
 function set({ dispatcher, principal }: Conversation, words: readonly string[]): RedisValue {
   const settings = settingsOf(dispatcher)
   const changes: Partial<Record<'thresholdUs' | 'entriesMax', number>> = {}
-  if (words.length < 2) throw new RespError("ERR wrong number of arguments for 'config|set' command")
+  if (words.length < 2) wrongArity('config|set')
   if (words.length % 2 !== 0) throw new RespError('ERR syntax error')
   const names = words.filter((_, i) => i % 2 === 0)
   for (const name of names)

@@ -1,5 +1,6 @@
 /** The state of one Redis connection. The pipeline and lanes.ts keep its commands in order. */
 import { setMaxListeners } from 'node:events'
+import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import type { Principal } from '../../auth/principal.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { toName } from '../../lib/bytes.ts'
@@ -56,13 +57,15 @@ export class Conversation implements PipelineProtocol<Request> {
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'
   /** Null unless CLIENT TRACKING is on. */
   tracking: TrackingPort<Conversation> | null = null
-  /** The latest known command in upper case, and when the latest command started. */
+  /** The latest known command that has started, from `fullNameOf`, and when the latest command started. */
   lastCommand = 'NULL'
   lastCommandMs: number
   transaction: TransactionPort<Conversation> | null = null
   watched: ReadonlyMap<string, number> = new Map()
   /** Whether the latest blocking command had a timeout. */
   hasTimeout = false
+  /** Whether it takes no more commands, as after QUIT or CLIENT KILL. */
+  isEnding = false
   private readonly abort = new AbortController()
   private readonly parser = new RespParser(words => this.parsed(words))
   /** The commands queued since MULTI, which outlive their replies. */
@@ -71,6 +74,8 @@ export class Conversation implements PipelineProtocol<Request> {
   private blocked: AbortController | null = null
   /** The number of commands that have blocked. */
   private blocks = 0
+  /** A blocking read is not shown as `lastCommand` until it waits or ends, so that CLIENT UNBLOCK then works. */
+  private unshownCommand: string | null = null
   private isMalformed = false
 
   constructor(connection: Connection, dispatcher: DispatcherPort<Conversation>, mode: RedisMode) {
@@ -96,7 +101,7 @@ export class Conversation implements PipelineProtocol<Request> {
   }
 
   get isBlocked(): boolean {
-    return this.blocked !== null
+    return this.blocked?.signal.aborted === false
   }
 
   /** Replies to the commands that have started, drops all others, and closes. */
@@ -132,6 +137,7 @@ export class Conversation implements PipelineProtocol<Request> {
     this.blocked = blocked
     this.hasTimeout = hasTimeout
     this.blocks++
+    this.showCommand()
     pipeline.setBlocked(true)
     try {
       const reply = await run(blocked.signal)
@@ -147,8 +153,8 @@ export class Conversation implements PipelineProtocol<Request> {
 
   /** Ends the wait of a blocking command, as a timeout or with an error. Returns false if no command is waiting. */
   unblock(error?: RespError): boolean {
-    if (this.blocked === null) return false
-    this.blocked.abort(error)
+    if (!this.isBlocked) return false
+    this.blocked!.abort(error)
     return true
   }
 
@@ -186,7 +192,11 @@ export class Conversation implements PipelineProtocol<Request> {
     const startedMs = this.dispatcher.options.clock.now()
     const isQueued = this.transaction !== null && request.kind === 'command' && request.name !== 'EXEC'
     this.lastCommandMs = startedMs
-    if (request.kind === 'command') tracking?.starting(request)
+    if (request.kind === 'command') {
+      this.unshownCommand = this.dispatcher.fullNameOf(request)
+      if (isQueued || !isBlockingRead(request.name, request.args)) this.showCommand()
+      tracking?.starting(request)
+    }
     const result = this.run(request)
     tracking?.started()
     // Read after the command has run, because CLIENT REPLY also applies to its own reply.
@@ -207,6 +217,10 @@ export class Conversation implements PipelineProtocol<Request> {
     this.blocked?.abort()
   }
 
+  ending(): void {
+    this.isEnding = true
+  }
+
   closed(): void {
     this.dispatcher.traffic.noteClosed(this)
     this.tracking?.close()
@@ -214,6 +228,11 @@ export class Conversation implements PipelineProtocol<Request> {
     this.subscriptions.clear()
     this.queued?.close()
     this.dispatcher.conversations.delete(this.id)
+  }
+
+  private showCommand(): void {
+    this.lastCommand = this.unshownCommand ?? this.lastCommand
+    this.unshownCommand = null
   }
 
   private parsed(words: Words): void {
@@ -252,7 +271,7 @@ export class Conversation implements PipelineProtocol<Request> {
     // An unknown name is never stored: it may be a password that was typed in the wrong place.
     const stat = stats.commands.get(name) ?? (dispatcher.isKnown(name) ? stats.statOf(name) : null)
     if (stat === null) return
-    this.lastCommand = name
+    this.showCommand()
     if (result instanceof Error) {
       if (isRejection(result)) {
         stat.rejections++

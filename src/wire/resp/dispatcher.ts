@@ -1,6 +1,7 @@
 /** Dispatches each Redis command to the connection itself, to its transaction, or to the node. */
 
 import { randomBytes } from 'node:crypto'
+import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
 import { slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
@@ -14,7 +15,7 @@ import { checkOneSlot } from '../../commands/shared/one-slot.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import { hasCode, isError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, toName } from '../../lib/bytes.ts'
 import type { Call } from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -26,12 +27,13 @@ import { CommandStats } from './command-stats.ts'
 import type { Conversation } from './conversation.ts'
 import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
 import { databaseCommands } from './databases.ts'
+import { helpFor } from './help.ts'
 import { KeyCall } from './key-call.ts'
 import { neverQueued } from './lanes.ts'
 import { checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
 import type { RedisRequest, RespReply } from './ports.ts'
 import { pubsubCommands } from './pubsub-commands.ts'
-import { runStreamForm } from './redis-streams.ts'
+import { blockingRead } from './redis-streams.ts'
 import { serverCommands } from './server-commands.ts'
 import { SlowLog } from './slow-log.ts'
 import { Traffic } from './traffic.ts'
@@ -85,6 +87,16 @@ export class Dispatcher {
     return commands.has(name) || this.own.has(name)
   }
 
+  /** Returns a name such as `GET` or `CLIENT|LIST`. An unknown word is never returned, because it may be a password. */
+  fullNameOf({ name, args: [first] }: RedisRequest): string | null {
+    const known = commands.get(name) ?? this.own.get(name)
+    if (known === undefined) return null
+    const subcommands = 'info' in known ? known.subcommands : known.redis?.subcommands
+    if (subcommands === undefined || first === undefined) return name
+    const word = toName(first).toUpperCase()
+    return word === 'HELP' || subcommands.includes(word) ? `${name}|${word}` : name
+  }
+
   resetStats(expiredKeys: number): void {
     this.commandCount = 0
     this.stats = new CommandStats()
@@ -118,7 +130,8 @@ export class Dispatcher {
     }
     if (isListening && name === 'PING') return pongOf(args)
     if (isScan(name)) return this.execute(conversation, written, args)
-    return runStreamForm(conversation, name, args) ?? this.start(conversation, written, args)
+    if (isBlockingRead(name, args)) return blockingRead(conversation, name, args)
+    return helpFor(name, args) ?? this.start(conversation, written, args)
   }
 
   /** Like `execute`, for a command without a cursor. */

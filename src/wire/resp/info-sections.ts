@@ -1,5 +1,6 @@
 /** The sections of INFO that describe this node. A field of Redis that has no true meaning here is left out. */
-import { arch, release, totalmem, type } from 'node:os'
+import { createHash } from 'node:crypto'
+import { arch, platform, release, totalmem, type } from 'node:os'
 import { engineUsage } from '../../commands/scripts/engine.ts'
 import type { Conversation } from './conversation.ts'
 import { cpuTimes } from './cpu-times.ts'
@@ -36,14 +37,26 @@ const sizes = (all: Readonly<Record<string, number>>): Facts =>
 function server({ mode, connection, dispatcher }: Conversation): Facts {
   return {
     redis_version: redisVersion,
+    // Redis reports these two values for a build that has no Git information.
+    redis_git_sha1: '00000000',
+    redis_git_dirty: 0,
+    redis_build_id: createHash('sha1')
+      .update(dispatcher.options.measured?.release ?? '')
+      .digest('hex')
+      .slice(0, 16),
     redis_mode: mode,
+    arch_bits: arch().includes('64') || arch() === 's390x' ? 64 : 32,
+    multiplexing_api: platform() === 'linux' ? 'epoll' : platform() === 'win32' ? 'iocp' : 'kqueue',
     server_name: 'roundhouse',
     process_id: process.pid,
+    process_supervised: 'no',
     run_id: dispatcher.runId,
     tcp_port: connection.socket.localPort,
     server_time_usec: Math.floor(dispatcher.options.clock.wall()) * 1_000,
     uptime_in_seconds: Math.floor(process.uptime()),
     uptime_in_days: Math.floor(process.uptime() / 86_400),
+    lru_clock: Math.floor(dispatcher.options.clock.wall() / 1_000) % 2 ** 24,
+    io_threads_active: 0,
   }
 }
 
@@ -141,7 +154,11 @@ function latencyStats({ dispatcher }: Conversation): Facts {
 }
 
 export const sections: readonly Section[] = [
-  { name: 'Server', common: server, measured: () => ({ os: `${type()} ${release()} ${arch()}` }) },
+  {
+    name: 'Server',
+    common: server,
+    measured: () => ({ os: `${type()} ${release()} ${arch()}`, executable: process.execPath }),
+  },
   { name: 'Clients', measured: clients },
   { name: 'Memory', common: () => ({ maxmemory: 0, maxmemory_policy: 'noeviction' }), measured: memory },
   {

@@ -2,7 +2,7 @@
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { type Run, unknownSubcommand } from './own-command.ts'
+import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'
 import { redacted } from './slow-log.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
 
@@ -13,7 +13,7 @@ export const slowlog: Run<RedisValue> = ({ dispatcher: { slowLog }, principal },
     case 'GET': {
       principal.authorize('monitor', 'read the slow log')
       const count = given === undefined ? defaultCount : parseSafeInteger(given)
-      if (more.length > 0) throw new RespError("ERR wrong number of arguments for 'slowlog|get' command")
+      if (more.length > 0) wrongArity('slowlog|get')
       if (count === undefined || count < -1)
         throw new RespError('ERR count should be greater than or equal to -1')
       // The arguments are other users' keys, values and messages.

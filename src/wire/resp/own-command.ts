@@ -30,12 +30,24 @@ export function plain(info: RedisCommandInfo, run: Run<RedisValue>): OwnCommand 
   return { info, run, runQueued: run }
 }
 
-/** Adds the subcommand HELP, which lists `subcommands`. They are separated by spaces. */
-export function withHelp(command: string, subcommands: string, run: Run<RedisValue>): Run<RedisValue> {
-  const lines = [`${command} <subcommand> [<arg> ...]. Subcommands are:`, ...subcommands.split(' '), 'HELP']
-  const help: RedisValue = { kind: 'array', items: lines.map(text => ({ kind: 'status', text })) }
-  return (conversation, args) =>
+/** Like `plain`, for a command with subcommands, which are separated by spaces. It adds HELP. */
+export function container(info: RedisCommandInfo, names: string, run: Run<RedisValue>): OwnCommand {
+  const subcommands = names.split(' ')
+  const help = helpOf(info.name.toUpperCase(), subcommands)
+  const runOrHelp: Run<RedisValue> = (conversation, args) =>
     args[0]?.toString('latin1').toUpperCase() === 'HELP' ? help : run(conversation, args)
+  return { ...plain(info, runOrHelp), subcommands }
+}
+
+/** The reply of the subcommand HELP. */
+export function helpOf(command: string, forms: readonly string[]): RedisValue {
+  const lines = [`${command} <subcommand> [<arg> ...]. Subcommands are:`, ...forms, 'HELP']
+  return { kind: 'array', items: lines.map(text => ({ kind: 'status', text })) }
+}
+
+/** Throws Redis's error for a wrong number of arguments. `name` has the form `client|setname`. */
+export function wrongArity(name: string): never {
+  throw new RespError(`ERR wrong number of arguments for '${name}' command`)
 }
 
 /** Returns the keys of a call. With movable keys, the second argument is their count. */
@@ -51,8 +63,7 @@ export function ownKeysOf(info: RedisCommandInfo, args: readonly Bytes[]): reado
 /** Throws Redis's error for a wrong number of arguments. */
 export function checkArity({ name, arity }: RedisCommandInfo, args: readonly Bytes[]): void {
   const given = args.length + 1
-  if (arity >= 0 ? given === arity : given >= -arity) return
-  throw new RespError(`ERR wrong number of arguments for '${name}' command`)
+  if (arity >= 0 ? given !== arity : given < -arity) wrongArity(name)
 }
 
 /** Throws Redis's error for an unknown subcommand. */

@@ -48,6 +48,8 @@ export type Handler<Client, Result> = (client: Client, args: readonly Buffer[]) 
 /** A command that the protocol layer implements itself. */
 export interface LocalCommand<Client> {
   readonly info: RedisCommandInfo
+  /** In uppercase, without HELP. */
+  readonly subcommands?: readonly string[]
   readonly run: Handler<Client, RespReply>
   /** Runs the command as part of EXEC. If absent, the command cannot be queued. */
   readonly runQueued?: Handler<Client, RedisValue>
@@ -68,6 +70,7 @@ export interface DispatcherPort<Client> {
   readonly runId: string
   nextId(): number
   isKnown(name: string): boolean
+  fullNameOf(request: RedisRequest): string | null
   resetStats(expiredKeys: number): void
   run(client: Client, request: RedisRequest): RespReply | Promise<RespReply> | KeyCall
   execute(client: Client, name: string, args: readonly Bytes[]): Promise<RedisValue>
@@ -85,6 +88,7 @@ export interface DispatcherPort<Client> {
 /** Implemented by transaction.ts. */
 export interface TransactionPort<Client> {
   readonly isOneEntry: boolean
+  readonly length: number
   queue(name: string, args: readonly Buffer[], own: LocalCommand<Client> | undefined): RedisValue
   abort(): void
   checked(check: () => void): void

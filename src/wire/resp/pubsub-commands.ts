@@ -3,9 +3,17 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
-import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
+import {
+  container,
+  describe,
+  type OwnCommand,
+  plain,
+  type Run,
+  unknownSubcommand,
+  wrongArity,
+} from './own-command.ts'
 import type { RespReply } from './ports.ts'
-import { array, bulk, integer, RespError, text } from './values.ts'
+import { array, bulk, integer, text } from './values.ts'
 
 /** The name of each kind in the confirmation of a subscription. */
 const kinds: Readonly<Record<ChannelKind, string>> = {
@@ -66,8 +74,7 @@ const pubsub: Run<RedisValue> = async ({ principal, mode }, [first, ...args]) =>
   const subcommand = toLatin1(first!).toLowerCase()
   const kind = subcommand.startsWith('shard') ? 'sharded' : 'channel'
   const checkArity = (max: number) => {
-    if (args.length > max)
-      throw new RespError(`ERR wrong number of arguments for 'pubsub|${subcommand}' command`)
+    if (args.length > max) wrongArity(`pubsub|${subcommand}`)
   }
   switch (subcommand) {
     case 'channels':
@@ -112,5 +119,9 @@ export const pubsubCommands: readonly OwnCommand[] = [
     of('spublish 3 1 1 1 pubsub loading stale fast', 'Sends a message to a shard channel'),
     publish(true),
   ),
-  plain(of('pubsub -2 0 0 0', 'Reports channels and their subscribers'), pubsub),
+  container(
+    of('pubsub -2 0 0 0', 'Reports channels and their subscribers'),
+    'CHANNELS NUMPAT NUMSUB SHARDCHANNELS SHARDNUMSUB',
+    pubsub,
+  ),
 ]

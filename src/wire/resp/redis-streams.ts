@@ -1,34 +1,14 @@
-/** The forms of the stream commands that no shard runs: blocking reads, and HELP. */
-import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
+/** XREAD and XREADGROUP with BLOCK, which no shard runs. */
 import { redisValue } from '../../commands/redis/reply.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
-import { type Subcommands, wordOf } from '../../commands/redis-streams/arguments.ts'
-import { xgroupSubcommands } from '../../commands/redis-streams/xgroup.ts'
-import { xinfoSubcommands } from '../../commands/redis-streams/xinfo.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { startRead } from '../../node/redis-streams/blocking-read.ts'
 import type { Conversation } from './conversation.ts'
-import { array, RespError } from './values.ts'
+import { RespError } from './values.ts'
 
-/** Returns null for any other call. `name` is in upper case. */
-export function runStreamForm(
-  conversation: Conversation,
-  name: string,
-  args: readonly Bytes[],
-): RedisValue | Promise<RedisValue> | null {
-  if (name[0] !== 'X') return null
-  if (isBlockingRead(name, args)) return blockingRead(conversation, name, args)
-  if (args.length !== 1 || wordOf(args[0]) !== 'HELP') return null
-  return name === 'XGROUP'
-    ? help(name, xgroupSubcommands)
-    : name === 'XINFO'
-      ? help(name, xinfoSubcommands)
-      : null
-}
-
-async function blockingRead(
+export async function blockingRead(
   conversation: Conversation,
   name: string,
   args: readonly Bytes[],
@@ -47,14 +27,4 @@ async function blockingRead(
     if (found === null && signal.reason instanceof RespError) throw signal.reason
     return redisValue(command, args, found?.reply ?? { kind: 'nil' })
   })
-}
-
-function help(command: string, subcommands: Subcommands): RedisValue {
-  const lines = Object.entries(subcommands).map(([name, [, , usage]]) => `${name} ${usage}`)
-  return array(
-    [`${command} <subcommand> [<arg> ...]. Subcommands are:`, ...lines, 'HELP'].map(text => ({
-      kind: 'status',
-      text,
-    })),
-  )
 }

@@ -9,13 +9,13 @@ import { config } from './config-command.ts'
 import { infoText } from './info.ts'
 import { latency, slowlog } from './latency-commands.ts'
 import {
+  container,
   describe,
   type OwnCommand,
   ownKeysOf,
   plain,
   type Run,
   unknownSubcommand,
-  withHelp,
 } from './own-command.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
 
@@ -131,14 +131,12 @@ const modules: Run<RedisValue> = (_, [first]) =>
 const of = (line: string, summary: string) => describe(line, 'server', summary)
 
 export const serverCommands: readonly OwnCommand[] = [
-  plain(
+  container(
     of('command -1 0 0 0 loading stale', 'Describes the commands'),
-    withHelp('COMMAND', 'COUNT DOCS GETKEYS INFO LIST', command),
+    'COUNT DOCS GETKEYS INFO LIST',
+    command,
   ),
-  plain(
-    of('config -2 0 0 0', 'Returns the settings that clients check'),
-    withHelp('CONFIG', 'GET RESETSTAT SET', config),
-  ),
+  container(of('config -2 0 0 0', 'Returns the settings that clients check'), 'GET RESETSTAT SET', config),
   plain(of('info -1 0 0 0 loading stale', 'Describes the server'), async (conversation, sections) =>
     text(await infoText(conversation, sections.map(toLatin1))),
   ),
@@ -149,22 +147,22 @@ export const serverCommands: readonly OwnCommand[] = [
   plain(of('role 1 0 0 0 noscript loading stale fast', 'Returns the replication role'), () =>
     array([text('master'), integer(0), array([])]),
   ),
-  plain(
-    of('acl -2 0 0 0', 'Returns the current user and lists users'),
-    withHelp('ACL', 'LIST USERS WHOAMI', acl),
-  ),
-  plain(
+  container(of('acl -2 0 0 0', 'Returns the current user and lists users'), 'LIST USERS WHOAMI', acl),
+  container(
     of('function -2 0 0 0 noscript', 'Lists or flushes functions; always empty'),
-    withHelp('FUNCTION', 'FLUSH LIST', functions),
+    'FLUSH LIST',
+    functions,
   ),
-  plain(of('module -2 0 0 0', 'Lists modules; always empty'), withHelp('MODULE', 'LIST', modules)),
-  plain(
+  container(of('module -2 0 0 0', 'Lists modules; always empty'), 'LIST', modules),
+  container(
     of('slowlog -2 0 0 0', 'Returns or resets the slow commands of this node'),
-    withHelp('SLOWLOG', 'GET LEN RESET', slowlog),
+    'GET LEN RESET',
+    slowlog,
   ),
-  plain(
+  container(
     of('latency -2 0 0 0', 'Returns latency spikes and histograms'),
-    withHelp('LATENCY', 'HISTOGRAM HISTORY LATEST RESET', latency),
+    'HISTOGRAM HISTORY LATEST RESET',
+    latency,
   ),
   // Every acknowledged write is already on disk.
   {

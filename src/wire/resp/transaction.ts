@@ -11,6 +11,7 @@ import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../commands/server/exec.ts'
 import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { isLimitError } from '../../commands/server/limit-errors.ts'
+import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseSpanningCall, commands as table } from '../../commands/table.ts'
 import { hasCode } from '../../errors.ts'
@@ -64,6 +65,11 @@ export class Transaction {
       // The command reports its error when it runs, and selects nothing.
     }
     return queued
+  }
+
+  /** The number of queued commands. */
+  get length(): number {
+    return this.commands.length
   }
 
   /** Whether EXEC consists of one call, which it submits at once: no cursor has to be resolved first. */
@@ -191,7 +197,8 @@ export class Transaction {
             args: await withPosition(conversation, name, args),
             answer: page => withCursor(conversation, name, args, page),
           })
-        parseSpanningCall(name, (scans.get(command) ?? command).args, table, false, command.database)
+        const checked = withoutLongKeys(name, (scans.get(command) ?? command).args, table)
+        parseSpanningCall(name, checked, table, false, command.database)
         sound.push(command)
       } catch (error) {
         if (isLimitError(error)) throw error
