@@ -54,21 +54,17 @@ describe('client.lock', { concurrency: true }, () => {
     await next.release()
   })
 
-  it('passes to a waiter within 0.5 s of the end of the lease, without a sweep', async () => {
-    const delaysMs: number[] = []
-    // A busy machine only adds delay, so one prompt takeover shows that the waiter sets its own timer.
-    while (delaysMs.length < 5 && delaysMs.every(ms => ms >= 500)) {
-      const dying = await open()
-      const held = await dying.lock('takeover', { ttl: 1_200 })
-      await dying.destroy()
-      const endMs = Number(await client.run('PEXPIRETIME', 'lock:takeover'))
-      const lock = await client.lock('takeover', { ttl: 60_000 })
-      // Both moments come from the shard's clock.
-      delaysMs.push(Number(await client.run('PEXPIRETIME', 'lock:takeover')) - 60_000 - endMs)
-      assert.ok(lock.token > held.token)
-      await lock.release()
-    }
-    assert.ok(delaysMs.at(-1)! >= 0 && delaysMs.at(-1)! < 500, `takeovers after ${delaysMs} ms`)
+  // takeover.test.ts checks how soon, on a simulated clock.
+  it('passes to a waiter after the end of the lease, without a sweep', async () => {
+    const dying = await open()
+    const held = await dying.lock('takeover', { ttl: 1_200 })
+    await dying.destroy()
+    const endMs = Number(await client.run('PEXPIRETIME', 'lock:takeover'))
+    const lock = await client.lock('takeover', { ttl: 60_000 })
+    // Both moments come from the shard's clock.
+    assert.ok(Number(await client.run('PEXPIRETIME', 'lock:takeover')) - 60_000 >= endMs)
+    assert.ok(lock.token > held.token)
+    await lock.release()
   })
 
   it('fences an atomic batch with its guard', async () => {
