@@ -3,14 +3,12 @@ import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
-import type { Envelope } from '../machine/envelope.ts'
 import {
   decodeCommit,
   decodeFinish,
   decodeIds,
   decodePrepare,
   decodeRead,
-  encodeFinish,
   encodeIds,
   hasFlag,
 } from './messages.ts'
@@ -88,9 +86,3 @@ const steps: readonly Command[] = [prepare, commit, finish, resolve, forget, rea
 export const stepsByName: ReadonlyMap<string, Command> = new Map(steps.map(each => [each.name, each]))
 
 export const transactionCommands: readonly Command[] = [...steps, dumpKey, putKey]
-
-/** The entry that applies a committed piece. */
-export function finishEnvelope(id: string, revision: number, timestampMs: number): Envelope {
-  const operations = [{ command: finish.name, args: encodeFinish({ id, verdict: 'commit', revision }) }]
-  return { timestampMs, session: null, operations, level: transactionLevel }
-}

@@ -1,9 +1,10 @@
 import { isDatabase } from '../../api/databases.ts'
 import { hasCode } from '../../errors.ts'
 import type { Change } from '../../keyspace/watch/changes.ts'
-import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import type { OpenWatch, WatchService } from '../watch/ports.ts'
+import { AllKeysWatch } from '../watch/all-keys-watch.ts'
+import type { WatchService } from '../watch/ports.ts'
 import type { Channels } from './channels.ts'
 import type { KeyNotificationService } from './ports.ts'
 
@@ -22,12 +23,6 @@ export interface KeyNotificationsOptions {
 
 const notificationPrefix = /^__key(space|event)@(0|[1-9]\d?)__:/
 
-const everything = { key: null, prefix: emptyBytes, database: 'all', from: null, isLenient: true } as const
-/** The approximate size of one read; a watch returns whole entries. */
-const readBytes = 64 * 1024
-/** How often an idle watch checks whether it still has subscribers. */
-const idleCheckMs = 1_000
-const retryMs = 500
 /** The longest time that a new subscriber waits for the watch to catch up, and the polling interval. */
 const settleMs = { max: 2_000, poll: 3 }
 
@@ -46,10 +41,11 @@ export class KeyNotifications implements KeyNotificationService {
   /** The number of clients that are waiting to subscribe. */
   private joining = 0
   private isRunning = false
-  private watch: OpenWatch | null = null
+  private readonly watch: AllKeysWatch
 
   constructor(options: KeyNotificationsOptions) {
     this.options = options
+    this.watch = new AllKeysWatch(options.watches, options.clock, { isLenient: true })
   }
 
   get areWanted(): boolean {
@@ -59,7 +55,7 @@ export class KeyNotifications implements KeyNotificationService {
   async join<Result>(subscribe: () => Result): Promise<Result> {
     this.joining++
     try {
-      if (!this.isRunning) void this.run()
+      if (!this.isRunning) this.start()
       await this.catchUp()
       return subscribe()
     } finally {
@@ -69,49 +65,33 @@ export class KeyNotifications implements KeyNotificationService {
 
   /** Resolves when the subscribers have been notified of every change acknowledged before the call. */
   private async catchUp(): Promise<void> {
-    const { watches, clock } = this.options
+    const { clock } = this.options
     const untilMs = clock.now() + settleMs.max
     try {
-      const now = await watches.open(everything)
-      const places = now.cursor
-      now.close()
-      while (!this.isPast(places) && clock.now() < untilMs) await sleep(clock, settleMs.poll)
+      const positions = await this.watch.leaderPositions()
+      while (!this.watch.hasReached(positions) && clock.now() < untilMs) await sleep(clock, settleMs.poll)
     } catch (error) {
-      // `run` keeps retrying a watch that cannot be opened now.
+      // The shared watch keeps retrying a watch that cannot be opened now.
       if (!hasCode(error)) throw error
     }
   }
 
-  private isPast(places: ReadonlyMap<number, number>): boolean {
-    if (this.watch === null) return false
-    const { cursor } = this.watch
-    return [...places].every(([shard, place]) => cursor.get(shard)! >= place)
-  }
-
-  private async run(): Promise<void> {
-    const { watches, clock, onBegin } = this.options
+  private start(): void {
+    let isShuttingDown = false
     this.isRunning = true
-    onBegin()
-    while (this.areWanted) {
-      try {
-        this.watch = await watches.open(everything)
-        while (this.areWanted) {
-          const found = await this.watch.next(readBytes, idleCheckMs)
-          if (found.kind === 'idle') continue
-          for (const change of found.changes) this.notify(change)
-          // A stall can leave a large backlog, so the loop yields to other work.
-          await sleep(clock, 0)
-        }
-      } catch (error) {
-        if (!hasCode(error)) throw error
-        if (error.code === 'SHUTTING_DOWN') break
-        if (error.code !== 'COMPACTED') await sleep(clock, retryMs)
-      } finally {
-        this.watch?.close()
-        this.watch = null
-      }
-    }
-    this.isRunning = false
+    this.options.onBegin()
+    void this.watch.run({
+      isWanted: () => this.areWanted && !isShuttingDown,
+      changed: changes => {
+        for (const change of changes) this.notify(change)
+      },
+      failed: code => {
+        isShuttingDown = code === 'SHUTTING_DOWN'
+      },
+      stopped: () => {
+        this.isRunning = false
+      },
+    })
   }
 
   private notify({ key, database = 0, kind, events = kind === 'expire' ? 'expired' : '' }: Change): void {

@@ -7,10 +7,11 @@
  */
 import { hasCode } from '../../errors.ts'
 import type { Change } from '../../keyspace/watch/changes.ts'
-import { emptyBytes } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
-import type { OpenWatch, WatchOptions, WatchService } from '../watch/ports.ts'
+import { KeyIndex } from '../../lib/key-index.ts'
+import { AllKeysWatch } from '../watch/all-keys-watch.ts'
+import type { OpenWatch, WatchService } from '../watch/ports.ts'
 import type { Tracker, TrackingListener, TrackingService } from './ports.ts'
 
 export interface TrackingOptions {
@@ -29,31 +30,21 @@ export const trackingLimits = {
   itemBytes: 320,
   /** The interval at which the watch is compared with the shards' leaders. */
   checkMs: 2_000,
-  retryMs: 500,
-  /** The approximate size of one read from the watch. */
-  readBytes: 64 * 1024,
 } as const
-
-const everything: WatchOptions = { key: null, prefix: emptyBytes, database: 'all', from: null }
-
-/** Maps keys or prefixes to their listeners, oldest first. */
-type Table = Map<string, Set<TrackingListener>>
 
 export class Tracking implements TrackingService {
   private readonly options: TrackingOptions
   private readonly listeners = new Set<TrackingListener>()
-  private readonly keys: Table = new Map()
-  private readonly prefixes: Table = new Map()
-  /** The distinct lengths of the prefixes, or null after they have changed. */
-  private prefixLengths: readonly number[] | null = null
+  private readonly index = new KeyIndex<TrackingListener>()
   private items = 0
   private bytes = 0
   /** Resolves after the first attempt to open the watch. Null while nothing runs. */
   private started: Deferred<void> | null = null
-  private watch: OpenWatch | null = null
+  private readonly watch: AllKeysWatch
 
   constructor(options: TrackingOptions) {
     this.options = options
+    this.watch = new AllKeysWatch(options.watches, options.clock)
   }
 
   get isWanted(): boolean {
@@ -62,9 +53,9 @@ export class Tracking implements TrackingService {
 
   stats(): Readonly<Record<string, number>> {
     return {
-      tracking_keys: this.keys.size,
+      tracking_keys: this.index.keys.size,
       tracking_items: this.items,
-      tracking_prefixes: this.prefixes.size,
+      tracking_prefixes: this.index.prefixCount,
     }
   }
 
@@ -73,7 +64,7 @@ export class Tracking implements TrackingService {
     const prefixes = new Set<string>()
     const untrack = (key: string) => {
       if (!keys.delete(key)) return
-      remove(this.keys, key, listener)
+      this.index.remove('key', key, listener)
       this.count(key, -1)
     }
     this.listeners.add(listener)
@@ -83,7 +74,7 @@ export class Tracking implements TrackingService {
       track: key => {
         if (keys.has(key) || !this.listeners.has(listener)) return
         keys.add(key)
-        add(this.keys, key, listener)
+        this.index.add('key', key, listener)
         this.count(key, 1)
         this.evict()
       },
@@ -91,14 +82,12 @@ export class Tracking implements TrackingService {
       trackPrefix: prefix => {
         if (!this.listeners.has(listener)) return
         prefixes.add(prefix)
-        add(this.prefixes, prefix, listener)
-        this.prefixLengths = null
+        this.index.add('prefix', prefix, listener)
       },
       close: () => {
         this.listeners.delete(listener)
         for (const key of keys) untrack(key)
-        for (const prefix of prefixes) remove(this.prefixes, prefix, listener)
-        this.prefixLengths = null
+        for (const prefix of prefixes) this.index.remove('prefix', prefix, listener)
       },
     }
   }
@@ -114,7 +103,7 @@ export class Tracking implements TrackingService {
     if (this.bytes <= bytesMax) return
     const evicted = new Map<TrackingListener, string[]>()
     let excess = this.bytes - (7 / 8) * bytesMax
-    for (const [key, listeners] of this.keys) {
+    for (const [key, listeners] of this.index.keys) {
       for (const listener of listeners) append(evicted, listener, key)
       excess -= listeners.size * (trackingLimits.itemBytes + key.length)
       if (excess <= 0) break
@@ -125,39 +114,27 @@ export class Tracking implements TrackingService {
   private start(): Deferred<void> {
     const started = deferred<void>()
     this.started = started
+    let hasFailed = false
     this.options.onBegin()
-    void this.follow(started)
-    return started
-  }
-
-  private async follow(started: Deferred<void>): Promise<void> {
-    const { watches, clock } = this.options
-    for (let isFirst = true; this.isWanted; isFirst = false) {
-      try {
-        const watch = await watches.open(everything)
-        this.watch = watch
+    void this.watch.run({
+      isWanted: () => this.isWanted,
+      changed: changes => this.report(changes),
+      opened: watch => {
         // Clients have kept reading while no watch was open.
-        if (!isFirst) this.reportLost()
+        if (hasFailed) this.reportLost()
         started.resolve()
         void this.check(watch)
-        while (this.isWanted) {
-          const found = await watch.next(trackingLimits.readBytes, trackingLimits.retryMs)
-          if (found.kind === 'idle') continue
-          this.report(found.changes)
-          // A stall can leave a large backlog, so the loop yields to other work.
-          await sleep(clock, 0)
-        }
-      } catch (error) {
-        if (!hasCode(error)) throw error
+      },
+      failed: () => {
+        hasFailed = true
         this.reportLost()
         started.resolve()
-        if (error.code !== 'COMPACTED') await sleep(clock, trackingLimits.retryMs)
-      } finally {
-        this.watch?.close()
-        this.watch = null
-      }
-    }
-    this.started = null
+      },
+      stopped: () => {
+        this.started = null
+      },
+    })
+    return started
   }
 
   /**
@@ -168,46 +145,27 @@ export class Tracking implements TrackingService {
     let expected: ReadonlyMap<number, number> = new Map()
     for (;;) {
       await sleep(this.options.clock, trackingLimits.checkMs)
-      if (this.watch !== watch) return
-      const { cursor } = watch
-      if ([...expected].some(([shard, place]) => cursor.get(shard)! < place)) this.reportLost()
+      if (this.watch.current !== watch) return
+      if (!this.watch.hasReached(expected)) this.reportLost()
       try {
-        const current = await this.options.watches.open(everything)
-        expected = current.cursor
-        current.close()
+        expected = await this.watch.leaderPositions()
       } catch (error) {
         if (!hasCode(error)) throw error
-        if (this.watch === watch) this.reportLost()
+        if (this.watch.current === watch) this.reportLost()
       }
     }
   }
 
   private report(changes: readonly Change[]): void {
     const matched = new Map<TrackingListener, Change[]>()
-    this.prefixLengths ??= [...new Set([...this.prefixes.keys()].map(({ length }) => length))]
-    for (const change of changes) {
-      const { key } = change
-      for (const listener of this.keys.get(key) ?? []) append(matched, listener, change)
-      for (const length of this.prefixLengths)
-        if (length <= key.length)
-          for (const listener of this.prefixes.get(key.slice(0, length)) ?? [])
-            append(matched, listener, change)
-    }
+    for (const change of changes)
+      this.index.visitMatches(change.key, listener => append(matched, listener, change))
     for (const [listener, its] of matched) listener.changed(its)
   }
 
   private reportLost(): void {
     for (const listener of [...this.listeners]) listener.lost()
   }
-}
-
-function add(table: Table, name: string, listener: TrackingListener): void {
-  table.set(name, (table.get(name) ?? new Set<TrackingListener>()).add(listener))
-}
-
-function remove(table: Table, name: string, listener: TrackingListener): void {
-  const listeners = table.get(name)
-  if (listeners?.delete(listener) === true && listeners.size === 0) table.delete(name)
 }
 
 function append<Item>(lists: Map<TrackingListener, Item[]>, listener: TrackingListener, item: Item): void {

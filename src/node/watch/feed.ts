@@ -1,4 +1,5 @@
 import type { Change, ChangeRing, Target } from '../../keyspace/watch/changes.ts'
+import { KeyIndex } from '../../lib/key-index.ts'
 
 /**
  * Indexes the subscriptions to one shard by key and prefix. A change wakes only the subscriptions that it matches, so an idle
@@ -30,7 +31,7 @@ export class WatchFeed {
   /** Every subscription that matches a change up to this index has been woken. */
   seen = -1
   private readonly all = new Set<Subscription>()
-  private readonly byDatabase = new Map<number | 'all', TargetIndex>()
+  private readonly byDatabase = new Map<number | 'all', KeyIndex<Subscription>>()
 
   constructor(shard: number) {
     this.shard = shard
@@ -42,14 +43,16 @@ export class WatchFeed {
 
   add(subscription: Subscription): void {
     this.all.add(subscription)
-    const { database = 0 } = subscription.target
-    if (!this.byDatabase.has(database)) this.byDatabase.set(database, new TargetIndex())
-    this.byDatabase.get(database)!.add(subscription)
+    const { target } = subscription
+    const { database = 0 } = target
+    if (!this.byDatabase.has(database)) this.byDatabase.set(database, new KeyIndex())
+    this.byDatabase.get(database)!.add(target.kind, nameOf(target), subscription)
   }
 
   remove(subscription: Subscription): void {
+    const { target } = subscription
     if (this.all.delete(subscription))
-      this.byDatabase.get(subscription.target.database ?? 0)!.remove(subscription)
+      this.byDatabase.get(target.database ?? 0)!.remove(target.kind, nameOf(target), subscription)
   }
 
   placeOf({ isWaiting, place }: Subscription): number {
@@ -71,22 +74,13 @@ export class WatchFeed {
         if (each.isWaiting && this.placeOf(each) < ring.start) this.wake(each, this.placeOf(each))
     if (this.all.size > 0)
       ring.visit(Math.max(before, ring.start), (key, index, database) => {
-        this.wakeMatching(this.byDatabase.get(database), key, index)
-        this.wakeMatching(this.byDatabase.get('all'), key, index)
+        const wake = (each: Subscription) => {
+          if (each.isWaiting && index > each.place) this.wake(each, index - 1)
+        }
+        this.byDatabase.get(database)?.visitMatches(key, wake)
+        this.byDatabase.get('all')?.visitMatches(key, wake)
       })
     this.seen = end
-  }
-
-  private wakeMatching(targets: TargetIndex | undefined, key: string, index: number): void {
-    if (targets === undefined) return
-    this.wakeAll(targets.byKey.get(key), index)
-    for (const length of targets.lengths)
-      if (length <= key.length) this.wakeAll(targets.byPrefix.get(key.slice(0, length)), index)
-  }
-
-  private wakeAll(several: ReadonlySet<Subscription> | undefined, index: number): void {
-    if (several === undefined) return
-    for (const each of several) if (each.isWaiting && index > each.place) this.wake(each, index - 1)
   }
 
   private wake(subscription: Subscription, place: number): void {
@@ -96,40 +90,7 @@ export class WatchFeed {
   }
 }
 
-/** The subscriptions to one database, by key and by prefix. */
-class TargetIndex {
-  readonly byKey = new Map<string, Set<Subscription>>()
-  readonly byPrefix = new Map<string, Set<Subscription>>()
-  /** The distinct lengths of the prefixes. */
-  lengths: readonly number[] = []
-
-  add(subscription: Subscription): void {
-    const [map, name] = this.rowOf(subscription)
-    const found = map.get(name)
-    if (found !== undefined) found.add(subscription)
-    else {
-      map.set(name, new Set([subscription]))
-      this.measure()
-    }
-  }
-
-  remove(subscription: Subscription): void {
-    const [map, name] = this.rowOf(subscription)
-    const found = map.get(name)
-    found?.delete(subscription)
-    if (found?.size !== 0) return
-    map.delete(name)
-    this.measure()
-  }
-
-  private rowOf({ target }: Subscription): readonly [map: Map<string, Set<Subscription>>, name: string] {
-    return target.kind === 'key' ? [this.byKey, target.key] : [this.byPrefix, target.prefix]
-  }
-
-  private measure(): void {
-    this.lengths = [...new Set([...this.byPrefix.keys()].map(each => each.length))].sort((a, b) => a - b)
-  }
-}
+const nameOf = (target: Target) => (target.kind === 'key' ? target.key : target.prefix)
 
 /** The result of a read. `compacted` means that the changes after the position are no longer available. */
 export type FeedRead =

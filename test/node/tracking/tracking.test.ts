@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { Tracking, trackingLimits } from '../../../src/node/tracking/tracking.ts'
+import { allKeysLimits } from '../../../src/node/watch/all-keys-watch.ts'
 import type { OpenWatch } from '../../../src/node/watch/ports.ts'
 import { HandClock } from '../../lib/hand-clock.ts'
 
@@ -42,7 +43,8 @@ async function setUp(bytesMax?: number) {
   return { clock, shard, tracking, tracker, pass }
 }
 
-const { checkMs, retryMs, itemBytes } = trackingLimits
+const { checkMs, itemBytes } = trackingLimits
+const { retryMs } = allKeysLimits
 
 describe('the tracking of cached keys', () => {
   it('is silent while the watch keeps up, and leaves nothing running after the last tracker', async () => {

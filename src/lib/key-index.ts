@@ -1,0 +1,41 @@
+/**
+ * Finds the items that are registered for a key or for one of its prefixes. A lookup costs one map access for each distinct
+ * length of the prefixes, however many items there are.
+ */
+export class KeyIndex<Item> {
+  private readonly tables = { key: new Map<string, Set<Item>>(), prefix: new Map<string, Set<Item>>() }
+  /** The distinct lengths of the prefixes in ascending order, or null after they have changed. */
+  private lengths: readonly number[] | null = null
+
+  /** Oldest first. */
+  get keys(): ReadonlyMap<string, ReadonlySet<Item>> {
+    return this.tables.key
+  }
+
+  get prefixCount(): number {
+    return this.tables.prefix.size
+  }
+
+  add(kind: 'key' | 'prefix', name: string, item: Item): void {
+    const table = this.tables[kind]
+    if (kind === 'prefix' && !table.has(name)) this.lengths = null
+    table.set(name, (table.get(name) ?? new Set<Item>()).add(item))
+  }
+
+  remove(kind: 'key' | 'prefix', name: string, item: Item): void {
+    const table = this.tables[kind]
+    const items = table.get(name)
+    if (items?.delete(item) !== true || items.size > 0) return
+    table.delete(name)
+    if (kind === 'prefix') this.lengths = null
+  }
+
+  /** Visits an item once for each of its registrations that matches. */
+  visitMatches(key: string, visit: (item: Item) => void): void {
+    const { key: byKey, prefix: byPrefix } = this.tables
+    this.lengths ??= [...new Set([...byPrefix.keys()].map(({ length }) => length))].sort((a, b) => a - b)
+    byKey.get(key)?.forEach(visit)
+    for (const length of this.lengths)
+      if (length <= key.length) byPrefix.get(key.slice(0, length))?.forEach(visit)
+  }
+}
