@@ -1,0 +1,171 @@
+/** Real Kafka clients with their default options, on one cluster. They mostly wait, so they run concurrently. */
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { Admin, Consumer, Producer, stringDeserializers, stringSerializers } from '@platformatic/kafka'
+import kafkajs from 'kafkajs'
+import { connect } from '../../../src/client/entry.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { compiledMain, programArguments } from '../../lib/program.ts'
+import { until } from '../grpc/harness.ts'
+import { debianPython, missing, run } from './programs.ts'
+
+const root = resolve(import.meta.dirname, '../../..')
+const mainArguments = compiledMain === null ? programArguments(join(root, 'src/main.ts')) : [compiledMain]
+const waitMs = 90_000
+const numbers = (count: number) => Array.from({ length: count }, (_, i) => String(i))
+
+const pythonClients = [
+  ['Debian’s confluent-kafka', debianPython, 'confluent_kafka', 'with_confluent.py'],
+  ['the current confluent-kafka', 'python-kafka', 'confluent_kafka', 'with_confluent.py'],
+  ['Debian’s kafka-python', debianPython, 'kafka, lz4, snappy, zstandard', 'with_kafka_python.py'],
+  ['the current kafka-python', 'python-kafka', 'kafka', 'with_kafka_python.py'],
+  ['aiokafka', 'python-aiokafka', 'aiokafka', 'with_aiokafka.py'],
+] as const
+
+const [noKcat, ...noPython] = await Promise.all([
+  missing('kcat', '-V'),
+  ...pythonClients.map(([, python, modules]) => missing(python, '-c', `import ${modules}`)),
+])
+
+describe('Kafka clients', { concurrency: 4 }, () => {
+  let cluster: Cluster
+  let address: string
+  before(async () => {
+    cluster = await startCluster()
+    address = cluster.addresses[0]!
+  })
+  after(() => cluster.stop())
+
+  const kcat = (args: string, input?: string) => run('kcat', ['-b', address, ...args.split(' ')], input)
+  const openKafkajs = () => new kafkajs.Kafka({ brokers: [address], logLevel: kafkajs.logLevel.NOTHING })
+
+  for (const [i, [name, python, , script]] of pythonClients.entries())
+    it(`${name} produces, consumes in a group and administers`, { skip: noPython[i] }, async () => {
+      const path = join(import.meta.dirname, 'python', script)
+      assert.equal(await run(python, ['-B', path, address, `python${i}`]), 'done\n')
+    })
+
+  it('kafkajs produces, rebalances, seeks and administers', async t => {
+    const kafka = openKafkajs()
+    const topic = 'kafkajs'
+    const [admin, producer] = [kafka.admin(), kafka.producer()]
+    const members = [kafka.consumer({ groupId: topic }), kafka.consumer({ groupId: topic })]
+    t.after(() => Promise.all([admin, producer, ...members].map(each => each.disconnect())))
+    await Promise.all([admin.connect(), producer.connect()])
+    const topics = [{ topic, numPartitions: 4 }]
+    assert.deepEqual([await admin.createTopics({ topics }), await admin.createTopics({ topics })], [true, false])
+
+    const found: string[] = []
+    const shares = [0, 0]
+    const join = async (i: number) => {
+      const member = members[i]!
+      member.on(member.events.GROUP_JOIN, ({ payload }) => {
+        shares[i] = payload.memberAssignment[topic]?.length ?? 0
+      })
+      await member.subscribe({ topics: [topic], fromBeginning: true })
+      await member.run({ eachMessage: async ({ message }) => void found.push(`${message.value}`) })
+    }
+    const messages = numbers(100).map(value => ({ key: value, value }))
+    await producer.send({ topic, messages: messages.slice(0, 50) })
+    await join(0)
+    await join(1)
+    await until('both members have partitions', () => shares.join() === '2,2', waitMs)
+    await producer.send({ topic, messages: messages.slice(50), compression: kafkajs.CompressionTypes.GZIP })
+    await until('all records arrive', () => new Set(found).size === 100, waitMs)
+    const [group] = (await admin.describeGroups([topic])).groups
+    assert.deepEqual([group!.state, group!.members.length], ['Stable', 2])
+    await Promise.all(members.map(each => each.disconnect()))
+
+    const committed = async () =>
+      (await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0]!.partitions.reduce((sum, { offset }) => sum + Number(offset), 0)
+    assert.equal(await committed(), 100)
+    await admin.setOffsets({ groupId: topic, topic, partitions: [0, 1, 2, 3].map(partition => ({ partition, offset: '1' })) })
+    assert.equal(await committed(), 4)
+    await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '3' }] })
+    assert.equal((await admin.fetchTopicOffsets(topic)).find(({ partition }) => partition === 0)!.low, '3')
+    await assert.rejects(admin.createPartitions({ topicPartitions: [{ topic, count: 8 }] }), /does not support/)
+    await admin.deleteGroups([topic])
+    await admin.deleteTopics({ topics: [topic] })
+    assert.ok(!(await admin.listTopics()).includes(topic))
+  })
+
+  it('@platformatic/kafka produces with every codec, consumes in a group and administers', async t => {
+    const topic = 'platformatic'
+    const options = { clientId: topic, bootstrapBrokers: [address] }
+    const admin = new Admin(options)
+    const producer = new Producer({ ...options, serializers: stringSerializers })
+    const idempotent = new Producer({ ...options, serializers: stringSerializers, idempotent: true })
+    t.after(() => Promise.all([admin.close(), producer.close(), idempotent.close()]))
+    const consume = async (count: number) => {
+      const consumer = new Consumer({ ...options, groupId: topic, deserializers: stringDeserializers })
+      const found: string[] = []
+      try {
+        for await (const message of await consumer.consume({ topics: [topic], mode: 'committed', fallbackMode: 'earliest' })) {
+          await message.commit()
+          if (found.push(message.value) === count) break
+        }
+      } finally {
+        await consumer.close(true)
+      }
+      return found.sort()
+    }
+    await admin.createTopics({ topics: [topic], partitions: 3, replicas: 3 })
+    const codecs = ['gzip', 'lz4', 'none', 'snappy'] as const
+    for (const compression of codecs)
+      await producer.send({ messages: [{ topic, key: compression, value: compression }], compression })
+    assert.deepEqual(await consume(codecs.length), codecs)
+    await idempotent.send({ messages: [{ topic, key: 'later', value: 'later' }] })
+    assert.deepEqual(await consume(1), ['later'])
+    assert.ok((await admin.listGroups()).has(topic))
+    await admin.deleteGroups({ groups: [topic] })
+    await admin.deleteTopics({ topics: [topic] })
+  })
+
+  it('kcat lists the brokers, creates a topic by producing, and consumes', { skip: noKcat }, async () => {
+    assert.match(await kcat('-L'), new RegExp(`3 brokers:[^]*broker 3 at ${cluster.addresses[2]}`))
+    const codecs = ['none', 'gzip', 'snappy', 'lz4', 'zstd']
+    const lines = codecs.map(codec => `${codec.repeat(100)}\n`)
+    for (const [i, codec] of codecs.entries()) await kcat(`-P -t kcat -z ${codec}`, lines[i])
+    assert.equal(await kcat('-C -t kcat -e'), lines.join(''))
+    assert.equal(await kcat('-C -t kcat -e -o -1'), lines.at(-1))
+    assert.equal(await kcat('-G kcat -X auto.offset.reset=earliest -e kcat'), lines.join(''))
+    assert.equal(await kcat('-G kcat -X auto.offset.reset=earliest -e kcat'), '')
+  })
+
+  it('our client and kafkajs send a key to the same partition', async t => {
+    const kafka = openKafkajs()
+    const [admin, producer, client] = [kafka.admin(), kafka.producer(), await connect(address)]
+    t.after(() => Promise.all([admin.disconnect(), producer.disconnect(), client.close()]))
+    await Promise.all([admin.connect(), producer.connect()])
+    await admin.createTopics({ topics: [{ topic: 'mixed', numPartitions: 7 }] })
+    for (const key of ['a', 'user:42', 'é€', 'a longer key']) {
+      const [theirs] = await producer.send({ topic: 'mixed', messages: [{ key, value: 'theirs' }] })
+      const ours = await client.produce('mixed', 'ours', { key })
+      assert.deepEqual([ours.partition, ours.offset], [theirs!.partition, Number(theirs!.baseOffset) + 1])
+    }
+  })
+
+  /** The first code block after a heading, with this cluster's address. */
+  const example = (page: string, heading: string) => {
+    const text = readFileSync(join(root, page), 'utf8')
+    return /^```\w+\n([^]*?)^```$/m.exec(text.slice(text.indexOf(`\n${heading}\n`)))![1]!.replaceAll('127.0.0.1:8081', address)
+  }
+
+  it('the README’s outbox delivers its record to kcat', { skip: noKcat }, async () => {
+    const cli = [process.execPath, ...mainArguments].join(' ')
+    const script = example('README.md', '## An outbox for Kafka clients')
+    const output = await run('sh', ['-ec', `export ROUNDHOUSE_ADDR=${address}\n${script.replaceAll('npx roundhouse', cli)}`])
+    assert.match(output, /^order 7 is paid\n$/m)
+  })
+
+  it('the guide’s consumer moves a bad record to the dead-letter topic', { skip: noKcat }, async () => {
+    await kcat('-P -t orders', '{"id":1}\nbroken\n{"id":2}\n')
+    const script = `
+      const handle = async ({ id }) => { console.log(id); if (id === 2) process.exit() }
+      ${example('docs/guides/kafka.md', '## Dead letters').replace("'kafkajs'", `'${root}/node_modules/kafkajs/index.js'`)}`
+    assert.match(await run(process.execPath, ['--input-type=module', '-e', script]), /^1\n2\n$/m)
+    assert.match(await kcat('-C -t orders.dead -e -f %s/%h'), /^broken\/source=orders\/0\/1,error=/)
+  })
+})
