@@ -156,7 +156,7 @@ describe('Kafka clients', { concurrency: 4 }, () => {
   it('the README’s outbox delivers its record to kcat', { skip: noKcat }, async () => {
     const cli = [process.execPath, ...mainArguments].join(' ')
     const script = example('README.md', '## An outbox for Kafka clients')
-    const output = await run('sh', ['-ec', `export ROUNDHOUSE_ADDR=${address}\n${script.replaceAll('npx roundhouse', cli)}`])
+    const output = await run('sh', ['-ec', `export ROUNDHOUSE_NODE=${address}\n${script.replaceAll('npx roundhouse', cli)}`])
     assert.match(output, /^order 7 is paid\n$/m)
   })
 

@@ -39,8 +39,7 @@ export async function findTopic(name: string, { service }: RequestContext): Prom
 
 /** Uses the partitioner of Kafka's Java client, so that our own producers send a key to the same partition. */
 export function createTopic(options: StreamOptions, { service }: RequestContext): Promise<StreamRecord> {
-  const topic = { ...options, partitioner: 'murmur2' as const }
-  return service.streams.create(topic)
+  return service.streams.create({ ...options, partitioner: 'murmur2' })
 }
 
 export function unknownTopic(name: string): KafkaError {
