@@ -22,10 +22,10 @@ import { Listener, type Wire } from '../../../src/wire/shared/listener.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { CertificateDirectory } from '../../tls/certificates.ts'
 import { FakePeerService, FakeService } from '../grpc/fake-service.ts'
-import { endpoints, openSocket, type TlsIdentity } from './endpoints.ts'
+import { assertOutcome, endpoints, openSocket, type TlsIdentity } from './endpoints.ts'
 import { startNode } from './node.ts'
 
-const adaMay = ['key:k, read', 'geo:k, read', 'geo:k, write'].map(rule => `p, ada, ${rule}`).join('\n')
+const adaMay = ['key:k, read', 'geo:k, read', 'geo:k, write', 'stream:k, consume'].map(rule => `p, ada, ${rule}`).join('\n')
 
 describe('access', () => {
   let certificates: CertificateWatch<NodeCertificates>
@@ -67,7 +67,7 @@ describe('access', () => {
           t.after(() => access.close())
           const node = await startNode(t, endpoint, {}, { certificates, ...(hasRules ? { access } : {}) })
           for (const name of ['none', 'foreign', 'expired'] as const)
-            assert.equal(
+            assertOutcome(endpoint,
               await (await node.connect(undefined, identities[name])).request(),
               'unauthenticated',
               name,
@@ -81,7 +81,7 @@ describe('access', () => {
         const access = new AccessControl({ users, rules: null }, null, () => {})
         t.after(() => access.close())
         const node = await startNode(t, endpoint, {}, { access })
-        assert.equal(await (await node.connect()).request(), 'unauthenticated')
+        assertOutcome(endpoint, await (await node.connect()).request(), 'unauthenticated')
         if (endpoint.hasLogin)
           assert.equal(await (await node.connect('ada:guess')).request(), 'unauthenticated')
         assert.equal(node.service.calls.length, 0)

@@ -11,7 +11,7 @@ import { callBytes } from '../../../src/wire/shared/connections.ts'
 import { openStartupPort } from '../../../src/wire/shared/startup.ts'
 import { HandClock } from '../../lib/hand-clock.ts'
 import { startServer, until } from '../grpc/harness.ts'
-import { endpoints, openSocket } from './endpoints.ts'
+import { assertOutcome, endpoints, openSocket } from './endpoints.ts'
 import { resultOf, startNode, type TestNode } from './node.ts'
 
 const mebibyte = 1024 * 1024
@@ -42,7 +42,7 @@ async function settled({ service, counters }: TestNode): Promise<number> {
 it('the conformance suite has an endpoint for every protocol', async () => {
   const harness = await startServer()
   await harness.close()
-  const covered = endpoints.map(({ port, alpn }) => (alpn === 'h2' ? 'http2' : port))
+  const covered = endpoints.map(({ port, alpn, protocol }) => (alpn === 'h2' ? 'http2' : (protocol ?? port)))
   assert.deepEqual(
     harness.server.protocols.filter(name => !covered.includes(name)),
     [],
@@ -124,7 +124,7 @@ for (const endpoint of endpoints)
       assert.equal(await first.request(), 'ok')
       const leaked: Socket[] = []
       for (let i = 0; i < 50; i++) leaked.push(await node.socket())
-      assert.equal(await (await node.connect()).request(), 'overloaded')
+      assertOutcome(endpoint, await (await node.connect()).request(), 'overloaded')
       assert.equal(
         (await fetch(`http://${node.address}/livez`, { headers: { connection: 'close' } })).status,
         200,
@@ -160,7 +160,7 @@ for (const endpoint of endpoints)
           socket = await openSocket(endpoint, port).catch(() => null)
           return socket !== null
         })
-        assert.equal(await endpoint.client(socket!).request(), 'unavailable')
+        assertOutcome(endpoint, await endpoint.client(socket!).request(), 'unavailable')
       })
 
     it('finishes the request in flight when the node stops, then closes and accepts no connection', async t => {

@@ -1,4 +1,5 @@
 /** Every protocol on every port that serves it, each with a minimal client behind one interface. */
+import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { connect as connectHttp2, type OutgoingHttpHeaders } from 'node:http2'
@@ -8,6 +9,7 @@ import { status } from '@grpc/grpc-js'
 import { CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { Fifo } from '../../../src/lib/fifo.ts'
+import { kafkaClient } from './kafka-client.ts'
 
 export type Outcome =
   | 'ok'
@@ -33,9 +35,17 @@ export interface Endpoint {
   /** The name by which a server listens for it on a port of its own; undefined for the shared port. */
   readonly port: string | undefined
   readonly alpn?: string
+  /** The protocol's name, if `port` does not give it. */
+  readonly protocol?: string
   readonly hasLogin: boolean
+  /** What a client may see instead of an error that the protocol cannot always express. */
+  readonly substitutes?: Partial<Record<Outcome, readonly Outcome[]>>
   /** `login` is `user:password`. */
   client(socket: Socket, login?: string): Client
+}
+
+export function assertOutcome({ substitutes }: Endpoint, actual: Outcome, expected: Outcome, message?: string): void {
+  if (substitutes?.[expected]?.includes(actual) !== true) assert.equal(actual, expected, message)
 }
 
 export interface TlsIdentity {
@@ -273,6 +283,14 @@ export const endpoints: readonly Endpoint[] = [
   { name: 'RESP on the shared port', port: undefined, hasLogin: true, client: respClient },
   { name: 'RESP on the Redis port', port: 'redis', hasLogin: true, client: respClient },
   { name: 'RESP on the cluster port', port: 'redis-cluster', hasLogin: true, client: respClient },
+  {
+    name: 'Kafka on the shared port',
+    port: undefined,
+    protocol: 'kafka',
+    hasLogin: true,
+    substitutes: { unauthenticated: ['denied', 'closed'], overloaded: ['closed'], unavailable: ['closed'] },
+    client: kafkaClient,
+  },
   {
     name: 'Loggerhead on the read port',
     port: 'loggerhead-read',

@@ -1,7 +1,10 @@
 /** A server with a fake node behind it that listens for one endpoint. */
 import type { Socket } from 'node:net'
 import type { TestContext } from 'node:test'
-import type { Call, CallResult } from '../../../src/node/ports.ts'
+import { keepRecord, recordStamp } from '../../../src/keyspace/streams/record.ts'
+import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
+import { encodeBatch } from '../../../src/node/streams/batch.ts'
+import type { FakeService } from '../grpc/fake-service.ts'
 import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
 import { type Harness, startServer } from '../grpc/harness.ts'
 import { type Client, type Endpoint, openSocket, type TlsIdentity } from './endpoints.ts'
@@ -20,6 +23,20 @@ export function resultOf({ command }: Call, value: Buffer = Buffer.from('v')): C
   return { reply: replies[command] ?? { kind: 'nil' }, revision: 1, lagMs: 0 }
 }
 
+/** Gives the stream `k` one record, whose value each read gets by executing GET. */
+async function serveStreamFromKey(service: FakeService): Promise<void> {
+  const { streams } = service
+  await streams.create({ name: 'k', partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: false })
+  const range = { start: 0, end: 1 }
+  streams.rangeOf = async () => range
+  streams.read = async () => {
+    const { reply } = await service.execute(plainCall('GET', [Buffer.from('k')], 1_000))
+    const { value } = reply as { readonly value: Uint8Array }
+    const [record] = encodeBatch([{ key: null, value, headers: [], type: 0 }])
+    return { ...range, stored: [keepRecord(record!, recordStamp(1, 3))], offsets: null, lagMs: 0 }
+  }
+}
+
 export async function startNode(
   t: TestContext,
   endpoint: Endpoint,
@@ -29,6 +46,7 @@ export async function startNode(
   const harness = await startServer(30_000, limits, options)
   const { service, server } = harness
   service.onExecute = async call => resultOf(call)
+  await serveStreamFromKey(service)
   // This node leads every shard, so the cluster port redirects nothing.
   const status = service.status()
   service.status = () => ({
