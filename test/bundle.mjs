@@ -43,7 +43,17 @@ const programs = [
  */
 const installed = ['@node-rs/crc32', 'koffi', 'prom-client', 'jsonc-parser']
 /** Packages that only tests use. */
-const ofTests = ['playwright-core', 'ioredis', 'redis', 'kafkajs', '@platformatic/kafka', 'tsx', 'typescript', 'esbuild', 'fast-check']
+const ofTests = [
+  'playwright-core',
+  'ioredis',
+  'redis',
+  'kafkajs',
+  '@platformatic/kafka',
+  'tsx',
+  'typescript',
+  'esbuild',
+  'fast-check',
+]
 /** Bundled CommonJS packages need `require` for the built-in modules. */
 const banner = `import { createRequire as ownRequire } from 'node:module'; const require = ownRequire(import.meta.url)`
 

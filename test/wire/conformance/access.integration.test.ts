@@ -25,7 +25,9 @@ import { FakePeerService, FakeService } from '../grpc/fake-service.ts'
 import { assertOutcome, endpoints, openSocket, type TlsIdentity } from './endpoints.ts'
 import { startNode } from './node.ts'
 
-const adaMay = ['key:k, read', 'geo:k, read', 'geo:k, write', 'stream:k, consume'].map(rule => `p, ada, ${rule}`).join('\n')
+const adaMay = ['key:k, read', 'geo:k, read', 'geo:k, write', 'stream:k, consume']
+  .map(rule => `p, ada, ${rule}`)
+  .join('\n')
 
 describe('access', () => {
   let certificates: CertificateWatch<NodeCertificates>
@@ -67,7 +69,8 @@ describe('access', () => {
           t.after(() => access.close())
           const node = await startNode(t, endpoint, {}, { certificates, ...(hasRules ? { access } : {}) })
           for (const name of ['none', 'foreign', 'expired'] as const)
-            assertOutcome(endpoint,
+            assertOutcome(
+              endpoint,
               await (await node.connect(undefined, identities[name])).request(),
               'unauthenticated',
               name,

@@ -44,7 +44,12 @@ export interface Endpoint {
   client(socket: Socket, login?: string): Client
 }
 
-export function assertOutcome({ substitutes }: Endpoint, actual: Outcome, expected: Outcome, message?: string): void {
+export function assertOutcome(
+  { substitutes }: Endpoint,
+  actual: Outcome,
+  expected: Outcome,
+  message?: string,
+): void {
   if (substitutes?.[expected]?.includes(actual) !== true) assert.equal(actual, expected, message)
 }
 

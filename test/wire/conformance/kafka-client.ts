@@ -29,12 +29,19 @@ export function kafkaClient(socket: Socket, login?: string): Client {
       throw error
     }
   }
-  const topicWith = <Partition>(partition: Partition) => ({ topics: [{ name: 'k', partitions: [partition] }] })
+  const topicWith = <Partition>(partition: Partition) => ({
+    topics: [{ name: 'k', partitions: [partition] }],
+  })
   return {
     socket,
     request: () => send(() => client.call(fetchSchema, topicWith({ partition: 0, fetchOffset: 0 }))),
     oversized: () =>
-      send(() => client.call(produceSchema, topicWith({ partition: 0, records: batchOf(['x'.repeat(17 * 1024 * 1024)]) }))),
+      send(() =>
+        client.call(
+          produceSchema,
+          topicWith({ partition: 0, records: batchOf(['x'.repeat(17 * 1024 * 1024)]) }),
+        ),
+      ),
     setReading: isReading => void (isReading ? socket.resume() : socket.pause()),
   }
 }

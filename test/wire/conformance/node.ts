@@ -4,8 +4,8 @@ import type { TestContext } from 'node:test'
 import { keepRecord, recordStamp } from '../../../src/keyspace/streams/record.ts'
 import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
 import { encodeBatch } from '../../../src/node/streams/batch.ts'
-import type { FakeService } from '../grpc/fake-service.ts'
 import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
+import type { FakeService } from '../grpc/fake-service.ts'
 import { type Harness, startServer } from '../grpc/harness.ts'
 import { type Client, type Endpoint, openSocket, type TlsIdentity } from './endpoints.ts'
 
@@ -26,7 +26,13 @@ export function resultOf({ command }: Call, value: Buffer = Buffer.from('v')): C
 /** Gives the stream `k` one record, whose value each read gets by executing GET. */
 async function serveStreamFromKey(service: FakeService): Promise<void> {
   const { streams } = service
-  await streams.create({ name: 'k', partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: false })
+  await streams.create({
+    name: 'k',
+    partitions: 1,
+    retentionMs: null,
+    retentionBytes: null,
+    ifMissing: false,
+  })
   const range = { start: 0, end: 1 }
   streams.rangeOf = async () => range
   streams.read = async () => {

@@ -55,7 +55,10 @@ describe('Kafka clients', { concurrency: 4 }, () => {
     t.after(() => Promise.all([admin, producer, ...members].map(each => each.disconnect())))
     await Promise.all([admin.connect(), producer.connect()])
     const topics = [{ topic, numPartitions: 4 }]
-    assert.deepEqual([await admin.createTopics({ topics }), await admin.createTopics({ topics })], [true, false])
+    assert.deepEqual(
+      [await admin.createTopics({ topics }), await admin.createTopics({ topics })],
+      [true, false],
+    )
 
     const found: string[] = []
     const shares = [0, 0]
@@ -79,13 +82,23 @@ describe('Kafka clients', { concurrency: 4 }, () => {
     await Promise.all(members.map(each => each.disconnect()))
 
     const committed = async () =>
-      (await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0]!.partitions.reduce((sum, { offset }) => sum + Number(offset), 0)
+      (await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0]!.partitions.reduce(
+        (sum, { offset }) => sum + Number(offset),
+        0,
+      )
     assert.equal(await committed(), 100)
-    await admin.setOffsets({ groupId: topic, topic, partitions: [0, 1, 2, 3].map(partition => ({ partition, offset: '1' })) })
+    await admin.setOffsets({
+      groupId: topic,
+      topic,
+      partitions: [0, 1, 2, 3].map(partition => ({ partition, offset: '1' })),
+    })
     assert.equal(await committed(), 4)
     await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '3' }] })
     assert.equal((await admin.fetchTopicOffsets(topic)).find(({ partition }) => partition === 0)!.low, '3')
-    await assert.rejects(admin.createPartitions({ topicPartitions: [{ topic, count: 8 }] }), /does not support/)
+    await assert.rejects(
+      admin.createPartitions({ topicPartitions: [{ topic, count: 8 }] }),
+      /does not support/,
+    )
     await admin.deleteGroups([topic])
     await admin.deleteTopics({ topics: [topic] })
     assert.ok(!(await admin.listTopics()).includes(topic))
@@ -102,7 +115,11 @@ describe('Kafka clients', { concurrency: 4 }, () => {
       const consumer = new Consumer({ ...options, groupId: topic, deserializers: stringDeserializers })
       const found: string[] = []
       try {
-        for await (const message of await consumer.consume({ topics: [topic], mode: 'committed', fallbackMode: 'earliest' })) {
+        for await (const message of await consumer.consume({
+          topics: [topic],
+          mode: 'committed',
+          fallbackMode: 'earliest',
+        })) {
           await message.commit()
           if (found.push(message.value) === count) break
         }
@@ -124,7 +141,7 @@ describe('Kafka clients', { concurrency: 4 }, () => {
   })
 
   it('kcat lists the brokers, creates a topic by producing, and consumes', { skip: noKcat }, async () => {
-    assert.match(await kcat('-L'), new RegExp(`3 brokers:[^]*broker 3 at ${cluster.addresses[2]}`))
+    assert.match(await kcat('-L'), new RegExp(`3 brokers:[\\s\\S]*broker 3 at ${cluster.addresses[2]}`))
     const codecs = ['none', 'gzip', 'snappy', 'lz4', 'zstd']
     const lines = codecs.map(codec => `${codec.repeat(100)}\n`)
     for (const [i, codec] of codecs.entries()) await kcat(`-P -t kcat -z ${codec}`, lines[i])
@@ -150,13 +167,18 @@ describe('Kafka clients', { concurrency: 4 }, () => {
   /** The first code block after a heading, with this cluster's address. */
   const example = (page: string, heading: string) => {
     const text = readFileSync(join(root, page), 'utf8')
-    return /^```\w+\n([^]*?)^```$/m.exec(text.slice(text.indexOf(`\n${heading}\n`)))![1]!.replaceAll('127.0.0.1:8081', address)
+    return /^```\w+\n([\s\S]*?)^```$/m
+      .exec(text.slice(text.indexOf(`\n${heading}\n`)))![1]!
+      .replaceAll('127.0.0.1:8081', address)
   }
 
   it('the README’s outbox delivers its record to kcat', { skip: noKcat }, async () => {
     const cli = [process.execPath, ...mainArguments].join(' ')
     const script = example('README.md', '## An outbox for Kafka clients')
-    const output = await run('sh', ['-ec', `export ROUNDHOUSE_NODE=${address}\n${script.replaceAll('npx roundhouse', cli)}`])
+    const output = await run('sh', [
+      '-ec',
+      `export ROUNDHOUSE_NODE=${address}\n${script.replaceAll('npx roundhouse', cli)}`,
+    ])
     assert.match(output, /^order 7 is paid\n$/m)
   })
 

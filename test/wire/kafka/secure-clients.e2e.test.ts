@@ -9,20 +9,26 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { CertificateDirectory } from '../../tls/certificates.ts'
 import { debianPython, missing, run } from './programs.ts'
 
-const [noKcat, noPython] = await Promise.all([missing('kcat', '-V'), missing(debianPython, '-c', 'import kafka')])
+const [noKcat, noPython] = await Promise.all([
+  missing('kcat', '-V'),
+  missing(debianPython, '-c', 'import kafka'),
+])
 
 describe('Kafka clients with credentials', () => {
-  const files = new CertificateDirectory('node1', 'client:ada')
+  const files = new CertificateDirectory('node1', 'client:ada', 'admin:root')
   const ca = files.file('ca.crt')
   let cluster: Cluster
   let address: string
 
   before(async () => {
     writeFileSync(files.file('users'), lineFor('ada', 'secret'), { mode: 0o600 })
-    writeFileSync(files.file('policy.csv'), ['admin', 'produce', 'consume'].map(action => `p, ada, stream:ada*, ${action}\n`).join(''))
+    writeFileSync(
+      files.file('policy.csv'),
+      ['admin', 'produce', 'consume'].map(action => `p, ada, stream:ada*, ${action}\n`).join(''),
+    )
     cluster = await startCluster({
       nodes: 1,
-      tls: { ca, node: files.of('node1'), admin: files.of('admin') },
+      tls: { ca, node: files.of('node1'), admin: files.of('root') },
       settings: { users_file: files.file('users'), acl_policy_file: files.file('policy.csv') },
     })
     address = cluster.addresses[0]!
@@ -31,8 +37,22 @@ describe('Kafka clients with credentials', () => {
 
   it('kcat logs in with a password or a certificate, and obeys the rules', { skip: noKcat }, async () => {
     const kcat = (options: readonly string[], args: string, input?: string) =>
-      run('kcat', ['-b', address, ...[`ssl.ca.location=${ca}`, ...options].flatMap(each => ['-X', each]), ...args.split(' ')], input)
-    const sasl = ['security.protocol=sasl_ssl', 'sasl.mechanism=PLAIN', 'sasl.username=ada', 'sasl.password=secret']
+      run(
+        'kcat',
+        [
+          '-b',
+          address,
+          ...[`ssl.ca.location=${ca}`, ...options].flatMap(each => ['-X', each]),
+          ...args.split(' '),
+        ],
+        input,
+      )
+    const sasl = [
+      'security.protocol=sasl_ssl',
+      'sasl.mechanism=PLAIN',
+      'sasl.username=ada',
+      'sasl.password=secret',
+    ]
     const { cert, key } = files.of('ada')
     const mutual = ['security.protocol=ssl', `ssl.certificate.location=${cert}`, `ssl.key.location=${key}`]
     await kcat(sasl, '-P -t ada1', 'hello\n')
@@ -45,7 +65,12 @@ describe('Kafka clients with credentials', () => {
     const ssl = { ca: readFileSync(ca) }
     const list = async (mechanism: 'plain' | 'scram-sha-256', password: string) => {
       const sasl = { mechanism, username: 'ada', password } as kafkajs.SASLOptions
-      const admin = new kafkajs.Kafka({ brokers: [address], ssl, sasl, logLevel: kafkajs.logLevel.NOTHING }).admin()
+      const admin = new kafkajs.Kafka({
+        brokers: [address],
+        ssl,
+        sasl,
+        logLevel: kafkajs.logLevel.NOTHING,
+      }).admin()
       try {
         await admin.connect()
         return await admin.listTopics()

@@ -89,12 +89,13 @@ export const metadata = defineApi(metadataSchema, {
       name: stream.name,
       partitions: partitionsOf(stream, brokers),
       topicAuthorizedOperations: request.includeTopicAuthorizedOperations
-        ? operationsOn(stream.name, context)
+        ? topicOperations(stream.name, context)
         : undefined,
     })
     return {
       brokers: brokers.live,
       clusterId: brokers.status.clusterId,
+      clusterAuthorizedOperations: request.includeClusterAuthorizedOperations ? clusterOperations(context) : undefined,
       controllerId: brokers.controller.nodeId,
       topics: found.map(each => ('errorCode' in each ? each : describe(each))),
     }
@@ -146,15 +147,15 @@ function partitionsOf(stream: StreamRecord, brokers: BrokerView): Topic['partiti
   })
 }
 
-/** Kafka's numbers for the operations: read 3, write 4, create 5, delete 6, describe 8, describe configs 10. */
-const operationsOfAction: readonly (readonly [Action, readonly number[]])[] = [
-  ['consume', [3, 8, 10]],
-  ['produce', [4, 8, 10]],
-  ['admin', [5, 6, 8, 10]],
-]
+/** The bits of Kafka's ACL operations. */
+const operations = { read: 1 << 3, write: 1 << 4, create: 1 << 5, delete: 1 << 6, describe: 1 << 8, describeConfigs: 1 << 10, idempotentWrite: 1 << 12 } as const
+const describing = operations.describe | operations.describeConfigs
 
-function operationsOn(name: string, { principal }: RequestContext): number {
-  return operationsOfAction
-    .flatMap(([action, operations]) => (principal.allows(action, objectOf('stream', name)) ? operations : []))
-    .reduce((bits, operation) => bits | (1 << operation), 0)
+function topicOperations(name: string, { principal }: RequestContext): number {
+  const given = (action: Action, bits: number) => (principal.allows(action, objectOf('stream', name)) ? bits : 0)
+  return describing | given('consume', operations.read) | given('produce', operations.write) | given('admin', operations.create | operations.delete)
+}
+
+function clusterOperations(context: RequestContext): number {
+  return describing | operations.idempotentWrite | (mayAdminister('*', context) ? operations.create : 0)
 }
