@@ -13,6 +13,7 @@ import { debianPython, missing, run } from './programs.ts'
 
 const root = resolve(import.meta.dirname, '../../..')
 const mainArguments = compiledMain === null ? programArguments(join(root, 'src/main.ts')) : [compiledMain]
+const read = (page: string) => readFileSync(join(root, page), 'utf8')
 const waitMs = 90_000
 const numbers = (count: number) => Array.from({ length: count }, (_, i) => String(i))
 
@@ -166,19 +167,22 @@ describe('Kafka clients', { concurrency: 4 }, () => {
 
   /** The first code block after a heading, with this cluster's address. */
   const example = (page: string, heading: string) => {
-    const text = readFileSync(join(root, page), 'utf8')
+    const text = read(page)
     return /^```\w+\n([\s\S]*?)^```$/m
       .exec(text.slice(text.indexOf(`\n${heading}\n`)))![1]!
       .replaceAll('127.0.0.1:8081', address)
   }
 
-  it('the README’s outbox delivers its record to kcat', { skip: noKcat }, async () => {
-    const cli = [process.execPath, ...mainArguments].join(' ')
-    const script = example('README.md', '## An outbox for Kafka clients')
-    const output = await run('sh', [
+  const shell = (script: string) => {
+    const cli = `${[process.execPath, ...mainArguments].join(' ')} `
+    return run('sh', [
       '-ec',
-      `export ROUNDHOUSE_NODE=${address}\n${script.replaceAll('npx roundhouse', cli)}`,
+      `export ROUNDHOUSE_NODE=${address}\n${script.replaceAll(/(?:npx )?roundhouse /g, cli)}`,
     ])
+  }
+
+  it('the README’s outbox delivers its record to kcat', { skip: noKcat }, async () => {
+    const output = await shell(example('README.md', '## An outbox for Kafka clients'))
     assert.match(output, /^order 7 is paid\n$/m)
   })
 
@@ -189,5 +193,7 @@ describe('Kafka clients', { concurrency: 4 }, () => {
       ${example('docs/guides/kafka.md', '## Dead letters').replace("'kafkajs'", `'${root}/node_modules/kafkajs/index.js'`)}`
     assert.match(await run(process.execPath, ['--input-type=module', '-e', script]), /^1\n2\n$/m)
     assert.match(await kcat('-C -t orders.dead -e -f %s/%h'), /^broken\/source=orders\/0\/1,error=/)
+    await shell(/^roundhouse consume orders.dead .*$/m.exec(read('docs/guides/kafka.md'))![0])
+    assert.equal(await kcat('-C -t orders -e -o -1'), 'broken\n')
   })
 })

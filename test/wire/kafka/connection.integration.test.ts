@@ -1,12 +1,16 @@
 /** Version negotiation, SASL and access rules, on a server with a fake node. */
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
 import { AccessControl } from '../../../src/auth/access.ts'
 import { loadRules } from '../../../src/auth/casbin.ts'
 import { readUsers } from '../../../src/auth/rules/users.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { apiVersionsSchema } from '../../../src/wire/kafka/api-versions.ts'
+import { apis } from '../../../src/wire/kafka/apis.ts'
 import { errorCodes } from '../../../src/wire/kafka/errors.ts'
+import { findCoordinatorSchema } from '../../../src/wire/kafka/groups/schemas.ts'
 import { saslAuthenticateSchema, saslHandshakeSchema } from '../../../src/wire/kafka/sasl.ts'
 import { createTopicsSchema } from '../../../src/wire/kafka/topics/create-topics.ts'
 import { deleteTopicsSchema } from '../../../src/wire/kafka/topics/delete-topics.ts'
@@ -62,6 +66,30 @@ describe('a Kafka connection', () => {
       assert.match(node.refusals.at(-1)!.why, reason)
     }
     assert.deepEqual(node.service.streams.list(), [])
+  })
+
+  it('advertises the versions that the guide lists', async t => {
+    const guide = readFileSync(join(import.meta.dirname, '../../../docs/guides/kafka.md'), 'utf8')
+    const listed = [...guide.matchAll(/\| (\w+) \| (\d+–\d+)/g)].map(([, name, range]) => `${name} ${range}`)
+    const { apiKeys } = await (await (await start(t)).connect()).call(apiVersionsSchema, {})
+    const advertised = apiKeys.map(
+      each => `${apis.get(each.apiKey)!.schema.name} ${each.minVersion}–${each.maxVersion}`,
+    )
+    assert.deepEqual(advertised.sort(), listed.sort())
+  })
+
+  it('names brokers and coordinators by the addresses on the side of the client', async t => {
+    const addresses = { address: '10.0.0.1:8080', clientAddress: 'one.example:8080' }
+    for (const [network, host] of [
+      ['127.0.0.0/8', '10.0.0.1'],
+      ['10.0.0.0/8', 'one.example'],
+    ] as const) {
+      const client = await (
+        await start(t, { advertise: { ...addresses, internalNetworks: [network] } })
+      ).connect()
+      assert.equal((await client.call(metadataSchema, { topics: [] })).brokers[0]!.host, host)
+      assert.equal((await client.call(findCoordinatorSchema, { key: 'group' }, 3)).host, host)
+    }
   })
 
   it('creates topics as the settings say', async t => {

@@ -95,7 +95,9 @@ export const metadata = defineApi(metadataSchema, {
     return {
       brokers: brokers.live,
       clusterId: brokers.status.clusterId,
-      clusterAuthorizedOperations: request.includeClusterAuthorizedOperations ? clusterOperations(context) : undefined,
+      clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
+        ? clusterOperations(context)
+        : undefined,
       controllerId: brokers.controller.nodeId,
       topics: found.map(each => ('errorCode' in each ? each : describe(each))),
     }
@@ -148,12 +150,26 @@ function partitionsOf(stream: StreamRecord, brokers: BrokerView): Topic['partiti
 }
 
 /** The bits of Kafka's ACL operations. */
-const operations = { read: 1 << 3, write: 1 << 4, create: 1 << 5, delete: 1 << 6, describe: 1 << 8, describeConfigs: 1 << 10, idempotentWrite: 1 << 12 } as const
+const operations = {
+  read: 1 << 3,
+  write: 1 << 4,
+  create: 1 << 5,
+  delete: 1 << 6,
+  describe: 1 << 8,
+  describeConfigs: 1 << 10,
+  idempotentWrite: 1 << 12,
+} as const
 const describing = operations.describe | operations.describeConfigs
 
 function topicOperations(name: string, { principal }: RequestContext): number {
-  const given = (action: Action, bits: number) => (principal.allows(action, objectOf('stream', name)) ? bits : 0)
-  return describing | given('consume', operations.read) | given('produce', operations.write) | given('admin', operations.create | operations.delete)
+  const given = (action: Action, bits: number) =>
+    principal.allows(action, objectOf('stream', name)) ? bits : 0
+  return (
+    describing |
+    given('consume', operations.read) |
+    given('produce', operations.write) |
+    given('admin', operations.create | operations.delete)
+  )
 }
 
 function clusterOperations(context: RequestContext): number {
