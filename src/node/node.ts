@@ -332,6 +332,7 @@ export class Node implements Service, PeerService {
       verifier: this.verifier,
       metrics: this.metrics,
       replication: this.replication,
+      resolver: this.router.transactions.resolver,
       scanCursors: this.scanCursors,
       copies: this.copies,
       streams: this.streams,

@@ -158,6 +158,12 @@ const peerMethods = {
     shards: value => Array.isArray(value) && value.every(isCount),
   }),
 
+  // Transactions
+  /** The caller is still coordinating these transactions. */
+  'renew-leases': method<{ ids: readonly string[] }>({
+    ids: value => Array.isArray(value) && value.every(isName),
+  }),
+
   // Scans
   'SCAN.POSITION': method<{ id: string }, { readonly position: string | null }>({ id: isString }),
 

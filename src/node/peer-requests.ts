@@ -26,6 +26,7 @@ import type { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { requireJoined } from './require.ts'
 import type { ScanCursors } from './routing/scan-cursors.ts'
 import type { Streams } from './streams/streams.ts'
+import type { Resolver } from './transactions/resolver.ts'
 import type { Watches } from './watch/watches.ts'
 
 type Handlers = {
@@ -47,6 +48,7 @@ interface PeerRequestsOptions {
   readonly verifier: Verifier
   readonly metrics: MetricsSampler
   readonly replication: Replication
+  readonly resolver: Resolver
   readonly scanCursors: ScanCursors
   readonly copies: ShardCopies
   readonly streams: Streams
@@ -86,6 +88,8 @@ export class PeerRequests {
       digest: request => verifier.digestAt(request),
       odd: request => verifier.halt(request),
       replication: ({ shards }) => options.replication.report(shards),
+
+      'renew-leases': ({ ids }) => options.resolver.renew(ids),
 
       'SCAN.POSITION': ({ id }) => ({ position: options.scanCursors.cached(id) }),
 

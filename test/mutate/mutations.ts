@@ -1185,7 +1185,7 @@ export const mutations: readonly Mutation[] = [
     name: 'lost-batch-is-refused',
     why: 'When a batch gets no response, only its first write is reported as unknown: the others are applied but reported as rejected.',
     file: 'src/node/routing/shard-calls.ts',
-    find: 'else if (isUnknown(outcome)) batch[i]!.unknown ??= outcome',
+    find: "else if (outcome.status === 'unknown') batch[i]!.unknown ??= outcome",
     replace: '',
   },
   {

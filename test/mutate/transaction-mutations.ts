@@ -86,7 +86,7 @@ const all: readonly Mutation[] = [
     name: 'lock-never-resolved',
     why: 'The locks of a crashed coordinator stay forever.',
     file: 'src/node/transactions/resolver.ts',
-    find: 'nowMs - firstMs >= transactionLimits.abandonedMs',
+    find: 'age.silentMs >= transactionLimits.abandonedMs',
     replace: 'false',
   },
   {
@@ -100,8 +100,8 @@ const all: readonly Mutation[] = [
     name: 'commit-without-session',
     why: 'A retry at another node applies the transaction again.',
     file: 'src/node/transactions/attempt.ts',
-    find: 'steps.send(home, commit, args, progress.deadline, session)',
-    replace: 'steps.send(home, commit, args, progress.deadline, null)',
+    find: 'steps.call(this.primary, commit, args, this.progress.deadline, session)',
+    replace: 'steps.call(this.primary, commit, args, this.progress.deadline, null)',
   },
   {
     name: 'trial-not-validated',

@@ -8,7 +8,7 @@ import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Node } from '../../src/node/node.ts'
 import { type Call, type CallResult, plainCall } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
-import { isUnknown } from '../../src/node/routing/failed-calls.ts'
+import { failureOf } from '../../src/node/routing/call-outcome.ts'
 import { entryLimits } from '../../src/shard/entry-writer.ts'
 import { type Client, textOf } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
@@ -77,7 +77,7 @@ export class Pipelines {
         ({ reply }) => Object.assign(each, { outcome: 'done', text: textOf(reply) ?? '' }),
         (error: Error) => {
           if (!hasCode(error)) this.violated(`${key}: ${error.stack}`)
-          else if (!isUnknown(error)) each.outcome = 'refused'
+          else if (failureOf(error).status !== 'unknown') each.outcome = 'refused'
         },
       )
       answers.push(

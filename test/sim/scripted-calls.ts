@@ -2,7 +2,7 @@
 import type { Reply } from '../../src/commands/command.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { type Call, plainCall } from '../../src/node/ports.ts'
-import { isUnknown } from '../../src/node/routing/failed-calls.ts'
+import { failureOf } from '../../src/node/routing/call-outcome.ts'
 import { textOf } from './client.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
@@ -23,7 +23,8 @@ export function send({ node }: SimMachine, call: Call): Sent {
   const sent: Sent = { outcome: node === null ? 'rejected' : 'pending', reply: null, text: '' }
   node?.execute(call).then(
     ({ reply }) => Object.assign(sent, { outcome: 'done', reply, text: textOf(reply) ?? '' }),
-    (error: Error) => Object.assign(sent, { outcome: isUnknown(error) ? 'unknown' : 'rejected' }),
+    (error: Error) =>
+      Object.assign(sent, { outcome: failureOf(error).status === 'unknown' ? 'unknown' : 'rejected' }),
   )
   return sent
 }

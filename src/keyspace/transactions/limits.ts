@@ -17,7 +17,7 @@ export const transactionLimits = {
   checkedPiecesMin: 4,
   /** An attempt must commit within this time. Home retains its outcome for at least as long. */
   attemptMs: 30_000,
-  /** A leader that has seen a piece for this long assumes that its coordinator is gone. */
+  /** A leader assumes that the coordinator of a piece is gone if it has not renewed its lease for this long. */
   abandonedMs: 2_000,
   /** The interval between removals of old outcomes. */
   forgetMs: 5_000,

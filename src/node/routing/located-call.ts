@@ -1,5 +1,5 @@
-import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import type { Call } from '../ports.ts'
+import type { CallOutcome, Failure } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
 import type { Part } from './parts.ts'
 
@@ -12,9 +12,9 @@ export interface LocatedCall extends Part {
   /** The next attempt is a read at the local follower. */
   isAtFollower: boolean
   /** The outcome of an attempt that was made early, as part of a batch. */
-  outcome: Outcome | null
-  /** The error of the first attempt that may have been applied. */
-  unknown: Error | null
+  outcome: CallOutcome | null
+  /** The first attempt that may have been applied. */
+  unknown: Failure | null
 }
 
 export function locate(

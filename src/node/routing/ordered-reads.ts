@@ -6,31 +6,27 @@
  * of the shard or a later one. Otherwise the read is repeated. A stream therefore never sees a shard go back in time.
  */
 import type { Turn } from './call-order.ts'
-import { isRejectedEarly, isUnknown } from './failed-calls.ts'
+import type { CallOutcome } from './call-outcome.ts'
 
 /** `revisionOf` returns the revision that a result has seen in the shard of `turns[i]`. The caller leaves the turns. */
 export async function readInOrder<Result>(
   turns: readonly Turn[],
-  read: () => Promise<Result>,
+  read: () => Promise<CallOutcome<Result>>,
   revisionOf: (result: Result, i: number) => number | null,
-): Promise<Result> {
+): Promise<CallOutcome<Result>> {
   for (;;) {
-    let outcome: Result | Error
-    try {
-      outcome = await read()
-    } catch (error) {
-      // Such a failure reveals nothing about the data. An error such as WRONG_TYPE does, but it carries no revision.
-      if (!(error instanceof Error) || isRejectedEarly(error) || isUnknown(error)) throw error
-      outcome = error
-    }
+    const outcome = await read()
+    // Such a failure reveals nothing about the data. A rejection such as WRONG_TYPE does, but it carries no revision.
+    if (outcome.status === 'notSent' || outcome.status === 'unknown') return outcome
     for (const turn of turns) {
       const held = turn.hold()
       if (held !== null) await held
     }
-    const revisions = turns.map((_, i) => (outcome instanceof Error ? null : revisionOf(outcome, i)))
+    const revisions = turns.map((_, i) =>
+      outcome.status === 'applied' ? revisionOf(outcome.result, i) : null,
+    )
     if (turns.every((turn, i) => turn.isInOrder(revisions[i]!))) {
       for (const [i, turn] of turns.entries()) turn.noteRead(revisions[i]!)
-      if (outcome instanceof Error) throw outcome
       return outcome
     }
     for (const turn of turns) turn.repeat()

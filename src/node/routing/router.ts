@@ -19,7 +19,7 @@ import { requireJoined } from '../require.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
-import { mayResend, partlyFailed } from './failed-calls.ts'
+import { type CallOutcome, failureOf, mayResend, partlyFailed } from './call-outcome.ts'
 import { encodePart, type Part, partsCommand, readParts, serveParts } from './parts.ts'
 import { ShardCalls } from './shard-calls.ts'
 
@@ -105,16 +105,16 @@ export class Router {
     const admitted = this.admit(call, receiver)
     const slot = slotOf(call.args[0]!)
     this.slotCalls[slot]!++
-    const done = (outcome: CallResult | Error) => {
+    const done = (outcome: CallOutcome) => {
       if (admitted.outcome !== null) return
-      admitted.outcome = outcome
+      admitted.outcome = outcome.status === 'applied' ? outcome.result : outcome.error
       // A receiver must not run inside the replica that settled its call.
       if (this.finished.push(admitted) === 1) void Promise.resolve().then(() => this.deliver())
     }
     try {
       this.shards.start({ shard: shardOfSlot(slot, shardCount), command, args: call.args }, call, done)
     } catch (error) {
-      done(error as Error)
+      done(failureOf(error as Error))
     }
     return true
   }
@@ -169,7 +169,7 @@ export class Router {
     if (call.hops > 0) return
     // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
     const isRepeatable = command.access === 'read' || call.session !== null
-    if (!call.forward && error instanceof Error && mayResend(error, isRepeatable)) return
+    if (!call.forward && error instanceof Error && mayResend(failureOf(error), isRepeatable)) return
     this.failuresByCommand.set(command.name, (this.failuresByCommand.get(command.name) ?? 0) + 1)
     const kind = hasCode(error) ? error.kind : 'internal'
     this.failures.set(kind, (this.failures.get(kind) ?? 0) + 1)

@@ -1,7 +1,6 @@
 import { databasesLevel } from '../../api/databases.ts'
 import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
-import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { levelOf } from '../../commands/machine/release.ts'
 import { atomicReply } from '../../commands/server/atomic.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
@@ -17,8 +16,17 @@ import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import { LockGate, needsGate } from '../transactions/lock-gate.ts'
 import type { Turn } from './call-order.ts'
+import {
+  afterUnknown,
+  applied,
+  type CallOutcome,
+  type Failure,
+  failureOf,
+  isWithoutLeader,
+  mayResend,
+  notSent,
+} from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
-import { isRejectedEarly, isUnknown, isWithoutLeader, mayResend } from './failed-calls.ts'
 import { ForwardedCalls } from './forwarded-calls.ts'
 import { type LocatedCall, locate } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
@@ -35,9 +43,8 @@ import {
 
 /**
  * Delivers a call to a shard's leader: the local replica, or another node in at most one hop. A linearizable
- * read tries the local follower first. A definite rejection
- * (nothing was appended) is retried until the call's deadline. An unknown outcome is retried only for a read, or if a
- * session makes the retry safe.
+ * read tries the local follower first. An attempt that was not sent is retried until the call's deadline. An unknown outcome
+ * is retried only for a read, or if a session makes the retry safe. The caller gets one outcome for all attempts.
  */
 export interface ShardCallsOptions extends ShardContext {
   readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
@@ -89,14 +96,21 @@ export class ShardCalls {
   }
 
   /** Runs a command whose keys all live in one shard. */
+  call(part: Part, call: Call): Promise<CallOutcome> {
+    return new Promise(resolve => this.start(part, call, resolve))
+  }
+
+  /** Like `call`, for a caller that only passes the result or the error on. */
   run(part: Part, call: Call): Promise<CallResult> {
     return new Promise((resolve, reject) =>
-      this.start(part, call, outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome))),
+      this.start(part, call, outcome =>
+        outcome.status === 'applied' ? resolve(outcome.result) : reject(outcome.error),
+      ),
     )
   }
 
-  /** Like `run`. `done` may be called at once, or while a replica applies entries. */
-  start(part: Part, call: Call, done: (outcome: Outcome) => void): void {
+  /** Like `call`. `done` may be called at once, or while a replica applies entries. */
+  start(part: Part, call: Call, done: (outcome: CallOutcome) => void): void {
     const located = locate(part, call, this.options)
     const replica = this.options.host.group(part.shard)
     const isLeader = replica?.isLeader === true
@@ -107,16 +121,16 @@ export class ShardCalls {
     const turn = call.order?.enter(part.shard, term, isRead, isAtFollower) ?? null
     const isHere = replica !== undefined && (isLeader || isAtFollower)
     if (!isHere || turn?.previous != null || (isRead && call.read === 'stale')) {
-      this.runInTurn(located, turn).then(done, done)
+      void this.runInTurn(located, turn).then(done)
       return
     }
     // Fast path without a promise: the replica is local and there is nothing to wait for.
     this.begin(replica, located, outcome => {
-      if (outcome instanceof Error || (isRead && turn?.isInOrder(outcome.revision) === false)) {
+      if (outcome.status !== 'applied' || (isRead && turn?.isInOrder(outcome.result.revision) === false)) {
         located.outcome = outcome
-        this.runInTurn(located, turn).then(done, done)
+        void this.runInTurn(located, turn).then(done)
       } else {
-        if (isRead) turn?.noteRead(outcome.revision)
+        if (isRead) turn?.noteRead(outcome.result.revision)
         turn?.leave()
         done(outcome)
       }
@@ -133,7 +147,7 @@ export class ShardCalls {
   }
 
   /** Waits for the call's predecessors, then runs it with retries. */
-  private async runInTurn(located: LocatedCall, turn: Turn | null): Promise<CallResult> {
+  private async runInTurn(located: LocatedCall, turn: Turn | null): Promise<CallOutcome> {
     const { command, call } = located
     try {
       // A write yields once even without a predecessor, so that writes from the same socket read can join its batch.
@@ -142,58 +156,52 @@ export class ShardCalls {
         await turn.previous
         turn.waiting = null
         if (located.outcome === null && this.isOver(located))
-          throw (
+          return (
             located.unknown ??
-            new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' })
+            notSent(new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' }))
           )
       }
       if (turn === null || command.access !== 'read' || call.read === 'stale')
         return await this.runWithRetries(located, turn)
       return await readInOrder([turn], () => this.runWithRetries(located, turn), revisionOf)
+    } catch (error) {
+      // Only a bug gets here.
+      return failureOf(error as Error, false)
     } finally {
       turn?.leave()
     }
   }
 
-  private async runWithRetries(located: LocatedCall, turn: Turn | null): Promise<CallResult> {
-    const { shard, command, call, deadline, timeoutMs } = located
+  private async runWithRetries(located: LocatedCall, turn: Turn | null): Promise<CallOutcome> {
+    const { shard, command, call, deadline } = located
     const { clock, random } = this.options
-    const isRead = command.access === 'read'
     const search = new LeaderSearch()
     for (let attempt = 0; ; attempt++) {
-      try {
-        const { outcome } = located
-        located.outcome = null
-        if (outcome instanceof Error) throw outcome
-        if (outcome !== null) return outcome
-        turn?.startAttempt()
-        return await this.attempt(located, turn, search)
-      } catch (error) {
-        if (!(error instanceof Error)) throw error
-        if (located.isAtFollower) {
-          located.isAtFollower = false
-          await turn?.retry()
-          if (this.isOver(located)) throw this.outOfTime(shard, error, timeoutMs)
-          continue
-        }
-        if (!isRead && isUnknown(error)) located.unknown ??= error
-        const { unknown } = located
-        // An earlier attempt may have been applied. An early rejection of this attempt does not change that.
-        const isBehind = this.isBehind(error, located)
-        const reported = unknown !== null && isRejectedEarly(error) ? unknown : error
-        if (!mayResend(error, isRepeatable(located)) && !isBehind) throw reported
-        if (!call.forward && !this.leadsHere(shard)) throw reported
-        if (this.isCutOff(shard))
-          throw isWithoutLeader(reported) ? new RoundhouseError('NO_LEADER', { shard }) : reported
-        const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
-        if (clock.now() + pauseMs >= deadline || call.signal?.aborted === true)
-          throw this.outOfTime(shard, reported, timeoutMs)
-        this.counters.retried++
-        const before = turn?.retry() ?? null
-        await sleep(clock, pauseMs)
-        if (before !== null) await before
-        if (this.isOver(located)) throw this.outOfTime(shard, reported, timeoutMs)
+      const early = located.outcome
+      located.outcome = null
+      const last = early ?? (await this.attempt(located, turn, search))
+      if (last.status === 'applied') return last
+      if (located.isAtFollower) {
+        located.isAtFollower = false
+        await turn?.retry()
+        if (this.isOver(located)) return outOfTime(located, last)
+        continue
       }
+      const { unknown } = located
+      const failure = unknown === null ? last : afterUnknown(unknown, last, call.session !== null)
+      if (command.access === 'write' && last.status === 'unknown') located.unknown ??= last
+      if (!mayResend(last, isRepeatable(located)) && !this.isBehind(last.error, located)) return failure
+      if (!call.forward && !this.leadsHere(shard)) return failure
+      if (this.isCutOff(shard))
+        return isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure
+      const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
+      if (clock.now() + pauseMs >= deadline || call.signal?.aborted === true)
+        return outOfTime(located, failure)
+      this.counters.retried++
+      const before = turn?.retry() ?? null
+      await sleep(clock, pauseMs)
+      if (before !== null) await before
+      if (this.isOver(located)) return outOfTime(located, failure)
     }
   }
 
@@ -213,18 +221,12 @@ export class ShardCalls {
     return this.level >= Math.max(needed, (call.database ?? 0) === 0 ? 1 : databasesLevel)
   }
 
-  private outOfTime(shard: number, last: Error, waitedMs: number): Error {
-    if (isWithoutLeader(last))
-      return new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(waitedMs) })
-    return last
-  }
-
   leadsHere(shard: number): boolean {
     return this.options.host.group(shard)?.isLeader ?? false
   }
 
   /** True if the shard's quorum is unreachable from here. The client should try another node instead of waiting. */
-  private isCutOff(shard: number): boolean {
+  isCutOff(shard: number): boolean {
     return !this.leadsHere(shard) && !this.options.hasQuorum(shard)
   }
 
@@ -236,14 +238,28 @@ export class ShardCalls {
     located: LocatedCall,
     turn: Turn | null,
     search: LeaderSearch,
-  ): Promise<CallResult> | CallResult {
+  ): Promise<CallOutcome> | CallOutcome {
+    turn?.startAttempt()
+    try {
+      return this.dispatch(located, turn, search)
+    } catch (error) {
+      // A stale read has failed, or there is no node to send the call to.
+      return failureOf(error as Error)
+    }
+  }
+
+  private dispatch(
+    located: LocatedCall,
+    turn: Turn | null,
+    search: LeaderSearch,
+  ): Promise<CallOutcome> | CallOutcome {
     const { shard, command, args, call } = located
     const { host } = this.options
     const isStale = command.access === 'read' && call.read === 'stale'
     const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
     if (isStale && replica !== null) {
       const { reply, index, lagMs } = replica.readStale(command, args, call.database)
-      return { reply, revision: index, lagMs }
+      return applied({ reply, revision: index, lagMs })
     }
     const batch =
       turn !== null && this.level >= largeLimitsLevel
@@ -255,16 +271,20 @@ export class ShardCalls {
     const leader = this.findLeader(located, search)
     if (batch.length === 1) return this.forward(leader, located, command.name, args)
     this.counters.forwarded += batch.length - 1
-    return this.forward(leader, located, batchCommand, [encodeBatch(batch)]).then(
-      ({ reply }) => shareOut(batch, decodeOutcomes(reply, batch.length)),
-      (error: Error) => {
-        if (hasCode(error, 'UNKNOWN_COMMAND')) return this.forward(leader, located, command.name, args)
+    return this.forward(leader, located, batchCommand, [encodeBatch(batch)]).then(outcome => {
+      if (outcome.status === 'applied') {
+        const each = decodeOutcomes(outcome.result.reply, batch.length)
         return shareOut(
           batch,
-          batch.map(() => error),
+          each.map(one => (one instanceof Error ? failureOf(one) : applied(one))),
         )
-      },
-    )
+      }
+      if (hasCode(outcome.error, 'UNKNOWN_COMMAND')) return this.forward(leader, located, command.name, args)
+      return shareOut(
+        batch,
+        batch.map(() => outcome),
+      )
+    })
   }
 
   /** Returns the node to forward to. Throws if there is none or the call may not be forwarded. */
@@ -286,15 +306,17 @@ export class ShardCalls {
     located: LocatedCall,
     command: string,
     args: readonly Bytes[],
-  ): Promise<CallResult> {
+  ): Promise<CallOutcome> {
     const { shard, deadline } = located
     const { session, read, database } = located.call
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.counters.forwarded++
     const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
-    const answer = this.options.peers.execute(leader.address, call)
-    if (!isRepeatable(located)) return answer
-    return this.forwarded.waitFor(answer, shard, leader.node, leader.likeliest)
+    const sent = this.options.peers.execute(leader.address, call)
+    const response = isRepeatable(located)
+      ? this.forwarded.waitFor(sent, shard, leader.node, leader.likeliest)
+      : sent
+    return response.then(applied, failureOf)
   }
 
   /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
@@ -318,21 +340,22 @@ export class ShardCalls {
         what: 'batch',
         accepted: 'key writes with sessions',
       })
-    return encodeOutcomes(await this.beginAll(replica, batch))
+    const outcomes = await this.beginAll(replica, batch)
+    return encodeOutcomes(outcomes.map(each => (each.status === 'applied' ? each.result : each.error)))
   }
 
   /**
    * Proposes the writes in order, and withdraws all that follow a rejected one. If the response is lost, the rejected
    * write is retried, and it must not be applied after its successor.
    */
-  private beginAll(replica: Replica, batch: readonly LocatedCall[]): Promise<Outcome[]> {
+  private beginAll(replica: Replica, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
     return new Promise(resolve => {
-      const outcomes = new Array<Outcome>(batch.length)
+      const outcomes = new Array<CallOutcome>(batch.length)
       let left = batch.length
       let firstRejected = batch.length
       for (const [i, located] of batch.entries()) {
-        const settle = (outcome: Outcome) => {
-          if (outcome instanceof Error) firstRejected = Math.min(firstRejected, i)
+        const settle = (outcome: CallOutcome) => {
+          if (outcome.status !== 'applied') firstRejected = Math.min(firstRejected, i)
           outcomes[i] = outcome
           if (--left === 0) resolve(outcomes)
         }
@@ -345,12 +368,13 @@ export class ShardCalls {
   private begin(
     replica: Replica,
     located: LocatedCall,
-    done: (outcome: Outcome) => void,
+    done: (outcome: CallOutcome) => void,
     isWithdrawn?: () => boolean,
     line: object | undefined = located.call.order,
   ): void {
-    const settle = (outcome?: Outcome) => {
-      if (outcome !== undefined && !isError(outcome, 'LOCKED')) return done(outcome)
+    const settle = (outcome?: CallOutcome) => {
+      if (outcome !== undefined && (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')))
+        return done(outcome)
       const submit = (next: typeof done) => this.submit(replica, located, next, isWithdrawn)
       this.gate.enter(replica, { located, line, submit, done })
     }
@@ -361,12 +385,12 @@ export class ShardCalls {
   private submit(
     replica: Replica,
     { command, args, call, deadline, isAtFollower }: LocatedCall,
-    done: (outcome: Outcome) => void,
+    done: (outcome: CallOutcome) => void,
     isWithdrawn?: () => boolean,
   ): void {
     const settle = (result: Settled) => {
       if (!result.ok) this.countProposal(command, result.error)
-      done(result.ok ? resultOf(command, result) : result.error)
+      done(result.ok ? applied(resultOf(command, result)) : failureOf(result.error, result.isDefinite))
     }
     const { database = 0 } = call
     if (command.access === 'read')
@@ -377,7 +401,7 @@ export class ShardCalls {
         rejectEarlyDatabase(this.options.metadata(), database)
         rejectAbove(this.options.metadata(), neededBy(command, operations), this.options.commands)
       } catch (error) {
-        done(error as Error)
+        done(notSent(error as Error))
         return
       }
       const { level } = this
@@ -407,6 +431,11 @@ export class ShardCalls {
 
 const revisionOf = ({ revision }: CallResult) => revision
 
+function outOfTime({ shard, timeoutMs }: LocatedCall, last: Failure): Failure {
+  if (!isWithoutLeader(last)) return last
+  return notSent(new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(timeoutMs) }))
+}
+
 function isRepeatable({ command, call }: LocatedCall): boolean {
   return command.access === 'read' || call.session !== null || command.isIdempotent === true
 }
@@ -418,14 +447,13 @@ interface Leader {
   readonly likeliest: string | null
 }
 
-/** Returns the first call's result. The other calls pick up their outcomes in their own turn, or are retried then. */
-function shareOut(batch: readonly LocatedCall[], outcomes: readonly Outcome[]): CallResult {
+/** Returns the first call's outcome. The other calls pick up their outcomes in their own turn, or are retried then. */
+function shareOut(batch: readonly LocatedCall[], outcomes: readonly CallOutcome[]): CallOutcome {
   for (let i = 1; i < batch.length; i++) {
     const outcome = outcomes[i]!
-    if (!(outcome instanceof Error && mayResend(outcome, true))) batch[i]!.outcome = outcome
-    else if (isUnknown(outcome)) batch[i]!.unknown ??= outcome
+    if (outcome.status === 'applied' || !mayResend(outcome, true)) batch[i]!.outcome = outcome
+    else if (outcome.status === 'unknown') batch[i]!.unknown ??= outcome
   }
-  if (outcomes[0] instanceof Error) throw outcomes[0]
   return outcomes[0]!
 }
 

@@ -9,12 +9,24 @@ import {
   readResponse,
 } from '../../commands/transactions/messages.ts'
 import type { Piece } from '../../commands/transactions/piece.ts'
-import { hasCode, RoundhouseError } from '../../errors.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { KeyLocks, Participants } from '../../keyspace/transactions/rows.ts'
+import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult, Session } from '../ports.ts'
-import { isRejectedEarly, isUnknown } from '../routing/failed-calls.ts'
+import { applied, type CallOutcome } from '../routing/call-outcome.ts'
+import type { Lease } from './leases.ts'
+import {
+  type Facts,
+  type Finish,
+  isPending,
+  mayAbort,
+  nextSteps,
+  type Pending,
+  type State,
+  startPreparing,
+  type Verdict,
+} from './next-steps.ts'
 import { Rejected, type Steps } from './steps.ts'
 
 /** The points between the steps of the protocol. `committed` is before any FINISH. */
@@ -24,8 +36,10 @@ export type Stage = 'locked' | 'prepared' | 'committed' | 'finished'
 export interface Progress {
   /** On the node's monotonic clock. */
   readonly deadline: number
-  /** A time that home's log clock is known to have reached, in ms since 1970. */
-  homeClockMs: number
+  /** A time that the primary shard's log clock is known to have reached, in ms since 1970. */
+  primaryClockMs: number
+  /** The current attempt has committed its writes, or may have. */
+  mayBeApplied: boolean
   /** For each shard, a revision that it is known to have reached. */
   readonly revisions: Map<number, number>
   readonly onStage: (stage: Stage) => void | Promise<void>
@@ -52,85 +66,78 @@ export class AppliedInPart extends Error {
 }
 
 const noLocks: KeyLocks = new Map()
+/** With less time than this, another attempt is pointless. */
+const retryMsMin = 200
+
+/** Sends the requests of a state. */
+type Send = (state: Pending) => Promise<CallOutcome<Verdict>>[]
 
 /**
- * One run of two-phase commit, under its own transaction ID (commands/transactions/participant.ts).
- *
- * Invariant: a piece is dropped only if COMMIT was never sent or home has recorded the outcome. A COMMIT that is still
- * on its way can therefore never commit a transaction that has lost a piece.
+ * One run of two-phase commit, under its own transaction ID. It sends the requests and keeps their responses. next-steps.ts
+ * makes every decision, and commands/transactions/participant.ts is the shards' side.
  */
 export class Attempt {
   readonly id: string
-  readonly home: number
+  /** The shard that decides the outcome. */
+  readonly primary: number
   readonly progress: Progress
   /** The revision of each prepared piece. */
   readonly prepared = new Map<number, number>()
   /** The shards that may hold locks. */
   private readonly contacted = new Set<number>()
   private readonly steps: Steps
-  private isDecided = false
+  private readonly lease: Lease
+  private state: State = { name: 'open' }
+  /** The pieces that a commit applies. */
+  private participants: Participants = new Map()
+  /** The latest result from the primary shard. */
+  private result: CallResult | null = null
 
-  constructor(steps: Steps, progress: Progress, home: number) {
+  constructor(steps: Steps, progress: Progress, primary: number) {
     this.steps = steps
     this.progress = progress
-    this.home = home
+    this.primary = primary
     const id = Buffer.alloc(16)
-    id.writeUIntBE(Math.max(steps.timeMs, progress.homeClockMs) + transactionLimits.attemptMs, 0, 6)
+    id.writeUIntBE(Math.max(steps.timeMs, progress.primaryClockMs) + transactionLimits.attemptMs, 0, 6)
     id.set(steps.options.random.bytes(10), 6)
     this.id = toLatin1(id)
+    this.lease = {
+      id: this.id,
+      shards: this.contacted,
+      startedMs: steps.options.clock.now(),
+      deadline: progress.deadline,
+    }
   }
 
   /**
    * Prepares pieces, given in ascending order of shards, and returns their encoded replies. Throws Rejected, CONFLICT, or
    * the error of a shard that is unavailable.
-   *
-   * The pieces are first tried in parallel. If a key is locked, the attempt releases the higher shards, waits at that
-   * shard, and then tries the rest again. It thus waits only while it holds lower shards, which rules out deadlocks.
    */
   async prepare(pieces: readonly ShardPiece[], options: PrepareOptions): Promise<Map<number, Bytes>> {
+    const byShard = new Map(pieces.map(each => [each.shard, each]))
+    const shards = [...byShard.keys()]
+    // A transaction that cannot commit must not lock keys in healthy shards, not even briefly.
+    this.steps.requireQuorums([...shards, this.primary])
+    const { held } = this.steps.leases
+    held.add(this.lease)
     const replies = new Map<number, Bytes>()
-    const send = async (each: ShardPiece, mayWait: boolean) =>
-      void replies.set(each.shard, await this.prepareOne(each, options, mayWait))
-    for (let rest = pieces; rest.length > 0; ) {
-      const mayWait = options.mayWait && rest.length === 1
-      const results = await Promise.allSettled(rest.map(each => send(each, mayWait)))
-      const errors = results.flatMap(result => (result.status === 'rejected' ? [result.reason as Error] : []))
-      const fatal = errors.find(error => !hasCode(error, 'CONFLICT'))
-      if (errors.length === 0) break
-      if (fatal !== undefined || !options.mayWait || mayWait) throw fatal ?? errors[0]!
-      const busy = results.findIndex(({ status }) => status === 'rejected')
-      const higher = rest.slice(busy + 1)
-      await Promise.all(higher.map(({ shard }) => this.release(shard)))
-      await send(rest[busy]!, true)
-      rest = higher
+    const facts = { hasSession: false, needsReplies: false }
+    const state = await this.run(startPreparing(shards, options.mayWait), facts, state => {
+      if (state.name === 'releasing') return state.shards.map(shard => this.release(shard))
+      assert(state.name === 'preparing', 'nothing is committed while preparing')
+      const mayWait = state.mayWait && state.shards.length === 1
+      return state.shards.map(shard => this.prepareOne(byShard.get(shard)!, options, mayWait, replies))
+    })
+    if (state.name === 'aborted') throw state.error
+    if (state.name === 'failed') throw state.failure.error
+    const stopped = this.progress.onStage(options.step === 0 ? 'locked' : 'prepared')
+    if (stopped !== undefined) {
+      // A coordinator that has stopped renews nothing.
+      held.delete(this.lease)
+      await stopped
+      held.add(this.lease)
     }
-    await this.progress.onStage(options.step === 0 ? 'locked' : 'prepared')
     return replies
-  }
-
-  private async prepareOne(
-    { shard, piece, locks = noLocks }: ShardPiece,
-    { step, isDry, frees, unless }: PrepareOptions,
-    mayWait: boolean,
-  ): Promise<Bytes> {
-    const { id, home, progress } = this
-    const args = encodePrepare({ id, mayWait, isDry, frees, takes: false, piece, home, step, locks, unless })
-    this.contacted.add(shard)
-    const { reply, revision } = await this.steps.send(shard, prepare, args, progress.deadline)
-    progress.revisions.set(shard, revision)
-    const response = readResponse(reply, 1)
-    if (response instanceof Error) throw new Rejected(response)
-    if (response.numbers[0] === 0) throw new AppliedInPart()
-    this.prepared.set(shard, response.numbers[0]!)
-    return response.bytes
-  }
-
-  /** Names the revision, so that a late copy of this request cannot drop the piece that is prepared next. */
-  private async release(shard: number): Promise<void> {
-    const revision = this.prepared.get(shard)
-    if (revision === undefined) return
-    this.prepared.delete(shard)
-    await this.steps.finish(shard, { id: this.id, verdict: 'release', revision }, this.progress.deadline)
   }
 
   /**
@@ -142,84 +149,117 @@ export class Attempt {
     shards: readonly number[],
     session: Session | null,
   ): Promise<CallResult | null> {
-    const { id, home, steps, progress } = this
+    const { id, progress } = this
     const participants = new Map(shards.map(shard => [shard, this.prepared.get(shard)!]))
+    this.participants = participants
     const args = encodeCommit(Object.assign({ id, participants }, request))
-    this.isDecided = true
-    const send = () => steps.send(home, commit, args, progress.deadline, session)
-    let result: CallResult
-    try {
-      result = await send()
-    } catch (error) {
-      const recovered = await this.recover(error as Error, request.note, session)
-      if (recovered === null || session === null || request.expected.length > 0) return recovered
-      // The outcome lacks the replies of the home piece. The session has stored them.
-      return send().catch(unknownOutcome)
-    }
-    if (committedIn(result.reply)?.id !== id) this.resolveInBackground()
-    else {
-      await progress.onStage('committed')
-      this.contacted.delete(home)
-      this.finish(participants)
-    }
-    return result
-  }
-
-  private async recover(error: Error, note: Bytes, session: Session | null): Promise<CallResult | null> {
-    const { progress } = this
-    const isConflict = hasCode(error, 'CONFLICT')
-    // No copy of COMMIT can take effect, so the pieces are dropped without a record at home, which may be unavailable.
-    if (isRejectedEarly(error) && !isConflict) {
-      this.finish(new Map())
-      throw error
-    }
-    const hasTime = this.steps.options.clock.now() + retryMsMin < progress.deadline
-    // Unless a session has stored the rejection of the home piece, a delayed copy of COMMIT could still succeed.
-    const isUnstored = session === null && !isUnknown(error) && !isRejectedEarly(error)
-    if (!isConflict && !isUnstored && !(isUnknown(error) && hasTime)) {
-      this.resolveInBackground()
-      throw error
-    }
-    const outcome = await this.steps.resolve(this.home, this.id).catch(unknownOutcome)
-    this.finish(outcome.participants)
-    progress.homeClockMs = outcome.logClockMs
-    progress.revisions.set(this.home, outcome.revision)
-    const { revision } = outcome
-    if (outcome.isCommitted)
-      return { reply: committedReply({ id: this.id, note, replies: emptyBytes }), revision, lagMs: 0 }
-    if (isUnstored || (outcome.isForgotten && !isConflict)) throw error
+    const facts = { hasSession: session !== null, needsReplies: request.expected.length === 0 }
+    progress.mayBeApplied = !request.isDry
+    const state = await this.run({ name: 'committing' }, facts, ({ name }) => [
+      name === 'resolving' ? this.resolve(request.note) : this.sendCommit(args, session),
+    ])
+    if (state.name === 'done') return this.result
+    progress.mayBeApplied &&= state.name === 'failed' && state.failure.status === 'unknown'
+    if (state.name === 'failed') throw state.failure.error
     return null
   }
 
-  private resolveInBackground(): void {
-    if (this.contacted.size === 0) return
-    this.steps
-      .resolve(this.home, this.id)
-      .then(({ participants }) => this.finish(participants), leaveToResolver)
-  }
-
-  /** Releases the locks unless `commit` has been called, which takes care of them. */
+  /** Must be called at the end of every attempt. Releases the locks, unless it has ended or has sent COMMIT. */
   abandon(): void {
-    if (!this.isDecided) this.finish(new Map())
-    this.isDecided = true
+    this.steps.leases.held.delete(this.lease)
+    if (!mayAbort(this.state)) return
+    this.state = { name: 'aborted', error: abandoned }
+    this.finish('abort')
   }
 
-  /** The client does not wait for this, because a read that arrives before FINISH waits for the lock. */
-  private finish(committed: Participants): void {
-    const finished = [...this.contacted].map(shard => {
-      const revision = committed.get(shard) ?? 0
-      return this.steps.finish(shard, { id: this.id, verdict: revision > 0 ? 'commit' : 'abort', revision })
-    })
-    Promise.all(finished).then(() => this.progress.onStage('finished'), leaveToResolver)
+  /** Follows next-steps.ts until no request is in flight. */
+  private async run(first: State, facts: Omit<Facts, 'hasTime'>, send: Send): Promise<State> {
+    assert(this.state.name === 'open', 'an attempt that has ended sends nothing')
+    const { hasSession, needsReplies } = facts
+    for (this.state = first; isPending(this.state); ) {
+      const outcomes = await Promise.all(send(this.state))
+      const hasTime = this.steps.options.clock.now() + retryMsMin < this.progress.deadline
+      const { state, finish } = nextSteps(this.state, outcomes, { hasSession, needsReplies, hasTime })
+      const isCommitPoint = this.state.name === 'committing' && finish === 'commit'
+      this.state = state
+      if (finish !== undefined) this.steps.leases.held.delete(this.lease)
+      if (isCommitPoint) await this.progress.onStage('committed')
+      if (finish !== undefined) this.finish(finish)
+    }
+    return this.state
+  }
+
+  private async prepareOne(
+    { shard, piece, locks = noLocks }: ShardPiece,
+    { step, isDry, frees, unless }: PrepareOptions,
+    mayWait: boolean,
+    replies: Map<number, Bytes>,
+  ): Promise<CallOutcome<Verdict>> {
+    const { id, primary: home, progress } = this
+    const args = encodePrepare({ id, mayWait, isDry, frees, takes: false, piece, home, step, locks, unless })
+    this.contacted.add(shard)
+    const outcome = await this.steps.call(shard, prepare, args, progress.deadline)
+    if (outcome.status !== 'applied') return outcome
+    progress.revisions.set(shard, outcome.result.revision)
+    const response = readResponse(outcome.result.reply, 1)
+    if (response instanceof Error) return { status: 'rejected', error: new Rejected(response) }
+    if (response.numbers[0] === 0) return { status: 'rejected', error: new AppliedInPart() }
+    this.prepared.set(shard, response.numbers[0]!)
+    replies.set(shard, response.bytes)
+    return ok
+  }
+
+  /** Names the revision, so that a late copy of this request cannot drop the piece that is prepared next. */
+  private async release(shard: number): Promise<CallOutcome<Verdict>> {
+    const revision = this.prepared.get(shard)
+    if (revision === undefined) return ok
+    this.prepared.delete(shard)
+    const request = { id: this.id, verdict: 'release', revision } as const
+    const outcome = await this.steps.finish(shard, request, this.progress.deadline)
+    return outcome.status === 'applied' ? ok : outcome
+  }
+
+  private async sendCommit(args: readonly Bytes[], session: Session | null): Promise<CallOutcome<Verdict>> {
+    const outcome = await this.steps.call(this.primary, commit, args, this.progress.deadline, session)
+    if (outcome.status !== 'applied') return outcome
+    this.result = outcome.result
+    if (committedIn(outcome.result.reply)?.id !== this.id) return applied('superseded')
+    // COMMIT has released the locks at the primary shard.
+    this.contacted.delete(this.primary)
+    return applied('committed')
+  }
+
+  private async resolve(note: Bytes): Promise<CallOutcome<Verdict>> {
+    const { id, primary, progress } = this
+    const outcome = await this.steps.resolve(primary, id)
+    if (outcome.status !== 'applied') return outcome
+    const { isCommitted, isForgotten, logClockMs, revision } = outcome.result
+    progress.primaryClockMs = logClockMs
+    progress.revisions.set(primary, revision)
+    if (!isCommitted) return applied(isForgotten ? 'forgotten' : 'aborted')
+    this.result = { reply: committedReply({ id, note, replies: emptyBytes }), revision, lagMs: 0 }
+    return applied('committed')
+  }
+
+  /** Runs in the background. A piece that it fails to reach is left to the leader that holds it (resolver.ts). */
+  private finish(how: Finish): void {
+    const { id, steps, contacted } = this
+    const finishAll = async (isCommitted: boolean) => {
+      const outcomes = await Promise.all(
+        [...contacted].map(shard => {
+          const revision = (isCommitted && this.participants.get(shard)) || 0
+          return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
+        }),
+      )
+      if (outcomes.every(({ status }) => status === 'applied')) await this.progress.onStage('finished')
+    }
+    if (how !== 'resolve') void finishAll(how === 'commit')
+    else if (contacted.size > 0)
+      void steps.resolve(this.primary, id).then(async outcome => {
+        if (outcome.status === 'applied') await finishAll(outcome.result.isCommitted)
+      })
   }
 }
 
-/** With less time than this, another attempt is pointless. */
-const retryMsMin = 200
-
-function unknownOutcome(cause: Error): never {
-  throw new RoundhouseError('OUTCOME_UNKNOWN', { why: cause.message })
-}
-
-/** The leader that holds a piece resolves it when it has become old (resolver.ts). */
-function leaveToResolver(): void {}
+const ok = applied<Verdict>('ok')
+const abandoned = new Error('the attempt was abandoned')

@@ -21,7 +21,7 @@ import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { CallResult, Session } from '../ports.ts'
-import { isUnknown } from '../routing/failed-calls.ts'
+import { applied, type CallOutcome, failureOf, notSent } from '../routing/call-outcome.ts'
 import { Admission } from './admission.ts'
 import { AppliedInPart, Attempt, type Progress, type ShardPiece, type Stage } from './attempt.ts'
 import { Contention, keysInLine } from './contention.ts'
@@ -59,7 +59,7 @@ export interface BodyRun {
   /** The keys that the caller has declared (contention.ts). */
   readonly keys?: readonly Bytes[]
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
-  readonly retried: { readonly session: Session; readonly home: number } | null
+  readonly retried: { readonly session: Session; readonly primary: number } | null
   /** The call may have been applied outside of a transaction, in an entry whose stored reply is not the call's. */
   readonly mayBePlanned?: boolean
   readonly deadline: number
@@ -95,23 +95,27 @@ export class Coordinator {
   // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
 
   /** Reads without locks. Returns null if the keys keep changing. */
-  async readSplit({ split, isIndependent, deadline }: SplitRun): Promise<SplitResult | null> {
+  async readSplit({ split, isIndependent, deadline }: SplitRun): Promise<CallOutcome<SplitResult> | null> {
     const progress = this.progressOf(deadline)
-    const replies = await readSnapshot(this.steps, progress, this.piecesOf(split, isIndependent)).catch(
-      error => {
-        throw error instanceof Rejected ? error.error : error
-      },
-    )
-    if (replies === null) {
-      this.counters.lockingReads++
-      return null
+    try {
+      const replies = await readSnapshot(this.steps, progress, this.piecesOf(split, isIndependent))
+      if (replies === null) {
+        this.counters.lockingReads++
+        return null
+      }
+      checkTotal(replies)
+      const { revisions } = progress
+      return applied({
+        replies: combine(split, replies),
+        revision: Math.max(...revisions.values()),
+        revisions,
+      })
+    } catch (error) {
+      return failureOf(error instanceof Rejected ? error.error : (error as Error), true)
     }
-    checkTotal(replies)
-    const { revisions } = progress
-    return { replies: combine(split, replies), revision: Math.max(...revisions.values()), revisions }
   }
 
-  runSplit(run: SplitRun): Promise<SplitResult> {
+  runSplit(run: SplitRun): Promise<CallOutcome<SplitResult>> {
     const progress = this.progressOf(run.deadline)
     return this.repeat(progress, async () => {
       const attempt = new Attempt(this.steps, progress, run.split.home)
@@ -120,7 +124,8 @@ export class Coordinator {
       } catch (error) {
         if (!(error instanceof Rejected)) throw error
         attempt.abandon()
-        const retried = run.isRetried && run.session !== null && { session: run.session, home: attempt.home }
+        const retried = run.isRetried &&
+          run.session !== null && { session: run.session, primary: attempt.primary }
         const stored = await this.reject(error.error, retried || null, progress)
         if (stored !== null && run.mayBeScattered === true && committedIn(stored.reply) === undefined)
           throw new AppliedInPart()
@@ -142,7 +147,6 @@ export class Coordinator {
       split.mayOverflow && (run.isRetried || split.steps.some(({ command }) => isWriting(command)))
     const replies = await attempt
       .prepare(isChecked ? pieces : others, { step: 1, mayWait: true, isDry: false, frees, unless })
-      .catch(definite)
     try {
       checkTotal(replies)
       if (isChecked) combine(split, replies).forEach(checkNoLimitError)
@@ -154,7 +158,7 @@ export class Coordinator {
     const isStored = value !== null && (takes || value.length <= limits.sessionReplyBytesMax)
     const note = isStored ? encodeReplies([{ kind: 'value', value }]) : emptyBytes
     const { piece } = pieces.at(-1)!
-    // Home is the highest shard, so it may wait without breaking the order of locking.
+    // The primary is the highest shard, so it may wait without breaking the order of locking.
     const request = { piece, mayWait: true, isDry: false, frees, takes, expected: emptyBytes, note }
     const result = await attempt.commit(request, shards, session)
     if (result === null) return null
@@ -168,9 +172,9 @@ export class Coordinator {
     if (committed.replies.length === 0)
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
     return {
-      replies: combine(split, replies.set(attempt.home, committed.replies)),
+      replies: combine(split, replies.set(attempt.primary, committed.replies)),
       revision: result.revision,
-      revisions: attempt.progress.revisions.set(attempt.home, result.revision),
+      revisions: attempt.progress.revisions.set(attempt.primary, result.revision),
     }
   }
 
@@ -189,7 +193,7 @@ export class Coordinator {
    * up behind other nodes (contention.ts). If that does not help, it locks all keys that the trials so far have used before
    * it runs the body again, so that it cannot starve.
    */
-  runBody(run: BodyRun): Promise<CallResult> {
+  runBody(run: BodyRun): Promise<CallOutcome> {
     const progress = this.progressOf(run.deadline)
     const footprint: Footprint = new Map()
     const keys = keysInLine(run.keys ?? [])
@@ -199,7 +203,7 @@ export class Coordinator {
     return this.repeat(progress, async count => {
       let attempt: Attempt | null = null
       const begin = (shards: Iterable<number>) => {
-        attempt ??= new Attempt(this.steps, progress, run.retried?.home ?? Math.max(...shards))
+        attempt ??= new Attempt(this.steps, progress, run.retried?.primary ?? Math.max(...shards))
         return attempt
       }
       try {
@@ -232,7 +236,7 @@ export class Coordinator {
   private async lock(attempt: Attempt, footprint: Footprint): Promise<void> {
     const pieces = [...footprint].map(([shard, locks]) => ({ shard, piece: emptyPiece, locks }))
     const options = { step: 0, mayWait: true, isDry: false, frees: true } as const
-    await attempt.prepare(pieces.sort(byShard), options).catch(definite)
+    await attempt.prepare(pieces.sort(byShard), options)
   }
 
   /** Locks the first key, and then learns which revisions the trial must wait for to see what its predecessor wrote. */
@@ -245,7 +249,7 @@ export class Coordinator {
     const others = this.piecesOf(new Split([{ command, args: keys }], shardCount), true).filter(
       each => each.shard !== shard,
     )
-    await readRevisions(this.steps, attempt.progress, others).catch(definite)
+    await readRevisions(this.steps, attempt.progress, others)
   }
 
   private async catchUp({ revisions }: Progress): Promise<void> {
@@ -266,7 +270,7 @@ export class Coordinator {
     }
     for (const [shard, { operations }] of trial.pieces)
       footprint.set(shard, addLocksOf(operations, this.steps.options.commands, footprint.get(shard)))
-    if (trial.failure !== null) definite(trial.failure)
+    if (trial.failure !== null) throw trial.failure
     return result
   }
 
@@ -285,7 +289,7 @@ export class Coordinator {
     const isRepeated = (replies: ReadonlyMap<number, Bytes>) =>
       [...replies].every(([shard, bytes]) => equalBytes(bytes, trial.pieces.get(shard)!.expected))
     const isSnapshotRepeated = async (read: readonly ShardPiece[], mayWait: boolean) => {
-      const replies = await readSnapshot(this.steps, progress, read, mayWait).catch(definite)
+      const replies = await readSnapshot(this.steps, progress, read, mayWait)
       if (replies === null) throw conflict('what it read keeps changing')
       return isRepeated(replies)
     }
@@ -297,20 +301,20 @@ export class Coordinator {
     }
     const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writes.length > 0)
     const attempt = begin((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
-    const reading = pieces.filter(each => each.shard !== attempt.home && !writing.includes(each))
+    const reading = pieces.filter(each => each.shard !== attempt.primary && !writing.includes(each))
     const checked = isLocked || isDry || reading.length < transactionLimits.checkedPiecesMin ? [] : reading
-    const others = pieces.filter(each => each.shard !== attempt.home && !checked.includes(each))
+    const others = pieces.filter(each => each.shard !== attempt.primary && !checked.includes(each))
     const prepared = checked.length === 0 ? others : pieces.filter(each => !checked.includes(each))
     const frees = isDry || this.frees(pieces)
-    const replies = await attempt.prepare(prepared, { step: 1, mayWait: false, isDry, frees }).catch(definite)
+    const replies = await attempt.prepare(prepared, { step: 1, mayWait: false, isDry, frees })
     if (!isRepeated(replies)) return null
-    // All other keys, also those at home, are locked from before this snapshot until the transaction ends. It can
+    // All other keys, also those at the primary shard, are locked from before this snapshot until the transaction ends. It can
     // therefore take effect at the instant of the snapshot, whatever happens to these keys afterward (as in Silo).
     if (checked.length > 0 && !(await isSnapshotRepeated(checked, false))) return null
-    const own = trial.pieces.get(attempt.home)
+    const own = trial.pieces.get(attempt.primary)
     const request = {
       piece: own?.pieceOf(own.operations) ?? emptyPiece,
-      mayWait: !isLocked && checked.length === 0 && others.every(({ shard }) => shard < attempt.home),
+      mayWait: !isLocked && checked.length === 0 && others.every(({ shard }) => shard < attempt.primary),
       isDry,
       frees,
       takes: true,
@@ -345,34 +349,38 @@ export class Coordinator {
     if (retried === null) throw error
     const flags = { mayWait: false, isDry: true, frees: true, takes: true }
     const request = { ...flags, piece: emptyPiece, expected: emptyBytes, note: noteOf(error) }
-    return new Attempt(this.steps, progress, retried.home).commit(request, [], retried.session)
+    return new Attempt(this.steps, progress, retried.primary).commit(request, [], retried.session)
   }
 
   /** Repeats an attempt that returns null or throws CONFLICT. */
   private async repeat<Result>(
     progress: Progress,
     attempt: (count: number) => Promise<Result | null>,
-  ): Promise<Result> {
+  ): Promise<CallOutcome<Result>> {
     const { clock, random } = this.steps.options
     for (let count = 0; ; count++) {
+      progress.mayBeApplied = false
       try {
         const result = await this.admission.admit(() => attempt(count))
-        if (result !== null) return result
+        if (result !== null) return applied(result)
       } catch (error) {
-        if (!hasCode(error, 'CONFLICT')) throw error
+        if (progress.mayBeApplied || !hasCode(error, 'CONFLICT'))
+          return failureOf(error as Error, !progress.mayBeApplied)
       }
       this.counters.conflicts++
       const pauseMs = count < optimisticAttemptsMax ? 0 : Math.min(pauseMsMax, 2 ** count) * random.next()
       if (clock.now() + pauseMs >= progress.deadline)
-        throw new RoundhouseError('NOT_READY', {
-          why: 'the transaction timed out waiting for other transactions',
-        })
+        return notSent(
+          new RoundhouseError('NOT_READY', {
+            why: 'the transaction timed out waiting for other transactions',
+          }),
+        )
       if (pauseMs > 0) await sleep(clock, pauseMs)
     }
   }
 
   private progressOf(deadline: number): Progress {
-    return { deadline, homeClockMs: 0, revisions: new Map(), onStage: this.onStage }
+    return { deadline, primaryClockMs: 0, mayBeApplied: false, revisions: new Map(), onStage: this.onStage }
   }
 
   private frees(pieces: readonly ShardPiece[]): boolean {
@@ -386,7 +394,7 @@ export class Coordinator {
   }
 
   private noteCommitted(
-    { id, home, prepared }: Attempt,
+    { id, primary, prepared }: Attempt,
     pieces: readonly ShardPiece[],
     committed: number,
   ): void {
@@ -394,7 +402,7 @@ export class Coordinator {
     for (const { shard, piece } of pieces) {
       const operations = this.writesOf(piece)
       if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
-      const revision = shard === home ? committed : prepared.get(shard)!
+      const revision = shard === primary ? committed : prepared.get(shard)!
       const timeMs = piece.timeMs || this.steps.timeMs
       this.recent.add(shard, {
         id,
@@ -406,11 +414,6 @@ export class Coordinator {
 }
 
 const byShard = (a: ShardPiece, b: ShardPiece) => a.shard - b.shard
-
-/** Before COMMIT is sent, nothing can have been applied, whatever became of a request. */
-function definite(error: Error): never {
-  throw isUnknown(error) ? conflict(error.message) : error
-}
 
 /** Encodes a result for `unwrapCommitted`. */
 function noteOf(result: Reply | RoundhouseError): Bytes {

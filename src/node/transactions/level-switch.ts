@@ -20,7 +20,7 @@ import { committedIn } from '../../commands/transactions/messages.ts'
 import type { Split } from '../../commands/transactions/split.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import type { CallResult } from '../ports.ts'
-import { partlyFailed } from '../routing/failed-calls.ts'
+import { partlyFailed } from '../routing/call-outcome.ts'
 import { type SplitResult, storedResultOf } from './coordinator.ts'
 
 export function isScatteredWrite({ access, redis, gather, since = 1 }: Command): boolean {

@@ -1,5 +1,4 @@
 import type { Command, CommandTable } from '../../commands/command.ts'
-import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { commit, finish, prepare, readPiece, stepsByName } from '../../commands/transactions/commands.ts'
 import {
   decodeCommit,
@@ -14,7 +13,7 @@ import { KeyClaims } from '../../keyspace/transactions/locks.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Replica } from '../../shard/replica.ts'
-import { isUnknown, mayResend } from '../routing/failed-calls.ts'
+import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
 import type { LocatedCall } from '../routing/located-call.ts'
 
 /** A request at the leader, from its arrival until it is settled. */
@@ -23,8 +22,8 @@ export interface GatedCall {
   /** Writes that share this object must be applied in their order of arrival. */
   readonly line: object | undefined
   /** Hands the request to the replica. It may be called again after a LOCKED outcome. */
-  readonly submit: (settle: (outcome: Outcome) => void) => void
-  readonly done: (outcome: Outcome) => void
+  readonly submit: (settle: (outcome: CallOutcome) => void) => void
+  readonly done: (outcome: CallOutcome) => void
 }
 
 interface Needs {
@@ -89,6 +88,8 @@ export class LockGate {
     }
   }
 }
+
+const lockConflict = (): Failure => ({ status: 'rejected', error: conflict('a key is locked') })
 
 /** A new leader may have prepared pieces in its log that it has not applied yet. */
 const isCaughtUp = (replica: Replica) => replica.appliedTerm === replica.raft.term
@@ -165,7 +166,7 @@ class ShardQueue {
     else if (waiter.mayWait || !this.isBlocked(waiter, true)) {
       this.counters.waits++
       this.wait(waiter)
-    } else waiter.done(conflict('a key is locked'))
+    } else waiter.done(lockConflict())
   }
 
   private finish({ located, submit, done }: GatedCall): void {
@@ -241,12 +242,11 @@ class ShardQueue {
       this.inFlight--
       this.unpredictable -= unpredictable
       if (isClaiming) this.claimed.remove(waiter, waiter.locks)
-      if (isPrepare && outcome instanceof Error && isUnknown(outcome))
-        this.doubtfulIndex = this.replica.raft.lastIndex
+      if (isPrepare && outcome.status === 'unknown') this.doubtfulIndex = this.replica.raft.lastIndex
       this.advanceSoon()
-      if (!isError(outcome, 'LOCKED')) this.settle(waiter, outcome)
-      else if (waiter.mayWait) this.requeue(waiter, outcome.facts)
-      else this.settle(waiter, conflict('a key is locked'))
+      if (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')) this.settle(waiter, outcome)
+      else if (waiter.mayWait) this.requeue(waiter, outcome.error.facts)
+      else this.settle(waiter, lockConflict())
     })
   }
 
@@ -259,10 +259,10 @@ class ShardQueue {
     this.advanceSoon()
   }
 
-  private settle(waiter: Waiter, outcome: Outcome): void {
+  private settle(waiter: Waiter, outcome: CallOutcome): void {
     const line = waiter.line && this.lines.get(waiter.line)
     // The router will send this write again, so the writes behind it must be sent again too.
-    const isRetried = line?.head === waiter && outcome instanceof Error && mayResend(outcome, true)
+    const isRetried = line?.head === waiter && outcome.status !== 'applied' && mayResend(outcome, true)
     const behind = isRetried ? this.waiting.filter(each => each.line === waiter.line) : []
     if (isRetried) {
       this.waiting = this.waiting.filter(each => each.line !== waiter.line)
@@ -270,7 +270,7 @@ class ShardQueue {
     } else this.yieldLine(waiter)
     waiter.done(outcome)
     for (const each of behind)
-      each.done(new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' }))
+      each.done(notSent(new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })))
   }
 
   advanceSoon(): void {
@@ -303,7 +303,7 @@ class ShardQueue {
       if (failure !== null) {
         broken.add(waiter.line)
         this.yieldLine(waiter)
-        waiter.done(failure)
+        waiter.done(notSent(failure))
       } else if (this.isBlocked(waiter)) this.wait(waiter)
       else this.submit(waiter, true)
     }

@@ -5,21 +5,32 @@ import { deadlineOf, outcomesIn } from '../../keyspace/transactions/rows.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { Replica } from '../../shard/replica.ts'
+import { renewalMs } from './leases.ts'
 import type { Steps } from './steps.ts'
 
 /** The outcomes that one entry removes. */
 const outcomesPerEntryMax = 1_000
 const resolutionsInFlightMax = 1_000
 
+interface PieceAge {
+  /** When the piece was first seen, on the monotonic clock. */
+  readonly seenMs: number
+  /** The time since then, or since its lease was renewed. */
+  silentMs: number
+}
+
 /**
- * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose locks have become old, and
- * removes outcomes that no participant needs anymore. Ending a live transaction early is safe: it is then retried.
+ * Cleans up after coordinators, in the shards that this node leads. It ends transactions whose lease has run out (leases.ts),
+ * and removes outcomes that no participant needs anymore. Ending a live transaction early is safe: it is then retried.
  */
 export class Resolver {
   readonly counters = { resolved: 0 }
   private readonly steps: Steps
-  /** When each piece was first seen, on the monotonic clock. Followers count too, so an election does not restart it. */
-  private seenMs = new Map<string, number>()
+  /** By shard and ID. Followers count too, so an election does not restart the times. */
+  private pieces = new Map<string, PieceAge>()
+  /** The transactions whose lease was renewed since the last review. */
+  private readonly renewed = new Set<string>()
+  private reviewedMs = 0
   private readonly resolving = new Set<string>()
   private readonly forgetting = new Set<number>()
   private forgottenMs = 0
@@ -31,7 +42,11 @@ export class Resolver {
   /** The age of the oldest piece in a replica on this node. */
   get oldestMs(): number {
     const nowMs = this.steps.options.clock.now()
-    return [...this.seenMs.values()].reduce((oldest, seenMs) => Math.max(oldest, nowMs - seenMs), 0)
+    return [...this.pieces.values()].reduce((oldest, { seenMs }) => Math.max(oldest, nowMs - seenMs), 0)
+  }
+
+  renew(ids: readonly string[]): void {
+    for (const id of ids) this.renewed.add(id)
   }
 
   /** Must be called every few ticks. */
@@ -40,33 +55,43 @@ export class Resolver {
     const nowMs = clock.now()
     const isForgetDue = nowMs - this.forgottenMs >= transactionLimits.forgetMs
     if (isForgetDue) this.forgottenMs = nowMs
-    const seenMs = new Map<string, number>()
+    // A node that was stalled could not receive renewals, so a long interval counts only in part.
+    const elapsedMs = Math.min(nowMs - this.reviewedMs, renewalMs())
+    this.reviewedMs = nowMs
+    const pieces = new Map<string, PieceAge>()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
       for (const [id, { home }] of replica.locks.holders) {
         const name = `${replica.group} ${id}`
-        const firstMs = this.seenMs.get(name) ?? nowMs
-        seenMs.set(name, firstMs)
-        if (replica.isLeader && nowMs - firstMs >= transactionLimits.abandonedMs)
+        const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: -elapsedMs }
+        age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
+        pieces.set(name, age)
+        if (replica.isLeader && age.silentMs >= transactionLimits.abandonedMs)
           void this.resolve(name, replica.group, home, id)
       }
       if (isForgetDue && replica.isLeader) void this.forgetOld(replica)
     }
-    this.seenMs = seenMs
+    this.pieces = pieces
+    this.renewed.clear()
   }
 
-  private async resolve(name: string, shard: number, home: number, id: string): Promise<void> {
+  /** If a shard is unavailable, the next review tries again. */
+  private async resolve(name: string, shard: number, primary: number, id: string): Promise<void> {
     if (this.resolving.has(name) || this.resolving.size >= resolutionsInFlightMax) return
+    // Pieces that cannot be resolved must not use up the limit.
+    if (this.steps.isUnreachable(primary)) return
     this.resolving.add(name)
-    try {
-      const revision = (await this.steps.resolve(home, id)).participants.get(shard) ?? 0
-      await this.steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
-      this.counters.resolved++
-    } catch {
-      // A shard is unavailable. The next review tries again.
-    } finally {
-      this.resolving.delete(name)
+    const resolved = await this.steps.resolve(primary, id)
+    if (resolved.status === 'applied') {
+      const revision = resolved.result.participants.get(shard) ?? 0
+      const { status } = await this.steps.finish(shard, {
+        id,
+        verdict: revision > 0 ? 'commit' : 'abort',
+        revision,
+      })
+      if (status === 'applied') this.counters.resolved++
     }
+    this.resolving.delete(name)
   }
 
   /**

@@ -28,7 +28,9 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
+import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
+import { Leases } from './leases.ts'
 
 export interface TransactionOptions extends ShardCallsOptions {
   /** The cluster time in ms since 1970, or 0 while it is unknown. */
@@ -48,7 +50,7 @@ export class Rejected extends Error {
 }
 
 export interface Resolution extends Outcome {
-  /** Home has no outcome and the deadline has passed. No piece remains to apply, but the transaction may have committed. */
+  /** The primary shard has no outcome and the deadline has passed. No piece remains to apply, but the transaction may have committed. */
   readonly isForgotten: boolean
   readonly logClockMs: number
   readonly revision: number
@@ -58,12 +60,14 @@ const drainPollMs = 10
 
 export class Steps {
   readonly options: TransactionOptions
+  readonly leases: Leases
   private readonly shards: ShardCalls
   private inFlight = 0
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
     this.options = options
     this.shards = shards
+    this.leases = new Leases(options)
   }
 
   /** The cluster time in ms since 1970. Only progress depends on its accuracy. */
@@ -77,17 +81,40 @@ export class Steps {
   }
 
   /** `deadline` is on the node's monotonic clock. Without one, the step gets the time of a whole call. */
-  send(
+  call(
     shard: number,
     command: Command,
     args: readonly Bytes[],
     deadline = Number.POSITIVE_INFINITY,
     session: Session | null = null,
-  ): Promise<CallResult> {
+  ): Promise<CallOutcome> {
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.inFlight++
     const call = plainCall(command.name, args, timeoutMs, session)
-    return this.shards.run({ shard, command, args }, call).finally(() => this.inFlight--)
+    return this.shards.call({ shard, command, args }, call).finally(() => this.inFlight--)
+  }
+
+  /** Like `call` for a step that cannot commit a transaction, such as a read. Its error never suggests that one did. */
+  async send(
+    shard: number,
+    command: Command,
+    args: readonly Bytes[],
+    deadline?: number,
+  ): Promise<CallResult> {
+    const outcome = await this.call(shard, command, args, deadline)
+    if (outcome.status !== 'unknown') return unwrap(outcome)
+    throw new RoundhouseError('NOT_READY', { why: `shard ${shard} did not respond in time` })
+  }
+
+  /** True if the shard's quorum is known to be unreachable from here. */
+  isUnreachable(shard: number): boolean {
+    return this.shards.isCutOff(shard)
+  }
+
+  /** Throws NO_LEADER if a call to one of the shards would. */
+  requireQuorums(shards: readonly number[]): void {
+    for (const shard of shards)
+      if (this.isUnreachable(shard)) throw new RoundhouseError('NO_LEADER', { shard })
   }
 
   /** Waits for the steps in flight, so that a node that stops leaves no locks for the resolver. */
@@ -96,17 +123,19 @@ export class Steps {
     while (this.inFlight > 0 && clock.now() < untilMs) await sleep(clock, drainPollMs)
   }
 
-  finish(shard: number, request: Finish, deadline?: number): Promise<CallResult> {
-    return this.send(shard, finish, encodeFinish(request), deadline)
+  finish(shard: number, request: Finish, deadline?: number): Promise<CallOutcome> {
+    return this.call(shard, finish, encodeFinish(request), deadline)
   }
 
   /** Returns the transaction's outcome. If it had none, it is now aborted. */
-  async resolve(home: number, id: string): Promise<Resolution> {
-    const { reply, revision } = await this.send(home, resolve, encodeIds([id]))
+  async resolve(primary: number, id: string): Promise<CallOutcome<Resolution>> {
+    const outcome = await this.call(primary, resolve, encodeIds([id]))
+    if (outcome.status !== 'applied') return outcome
+    const { reply, revision } = outcome.result
     const response = readResponse(reply, 2)
-    if (response instanceof Error) throw response
+    if (response instanceof Error) return { status: 'rejected', error: response }
     const [logClockMs = 0, forgotten] = response.numbers
-    return { ...decodeOutcome(response.bytes), isForgotten: forgotten === 1, logClockMs, revision }
+    return applied({ ...decodeOutcome(response.bytes), isForgotten: forgotten === 1, logClockMs, revision })
   }
 
   /** Runs a step that another node has sent. Its operations get the checks of any call before they reach the log. */

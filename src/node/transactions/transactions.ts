@@ -1,6 +1,6 @@
 import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
-import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
+import { atomicReply } from '../../commands/server/atomic.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
 import { checkNoLimitError } from '../../commands/server/limit-errors.ts'
 import { done } from '../../commands/shared/replies.ts'
@@ -12,14 +12,15 @@ import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
-import { isUnknown } from '../routing/failed-calls.ts'
+import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
 import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import { AppliedInPart } from './attempt.ts'
-import { type Body, Coordinator, type SplitResult, type SplitRun } from './coordinator.ts'
+import { type Body, type BodyRun, Coordinator, type SplitResult } from './coordinator.ts'
 import { isScatteredWrite, plannedShardOf, scatterHomeFirst } from './level-switch.ts'
-import { type Queued, TransactionQueue } from './queue.ts'
+import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
+import { Scheduler } from './scheduler.ts'
 import { Steps, type TransactionOptions } from './steps.ts'
 
 export interface Interaction {
@@ -34,24 +35,6 @@ export interface Interaction {
   readonly isGuarded?: boolean
 }
 
-type Job = Queued & {
-  readonly call: Call
-  readonly deadline: number
-  readonly reject: (error: Error) => void
-} & (
-    | { readonly kind: 'split'; readonly run: SplitRun; readonly resolve: (result: SplitResult) => void }
-    | {
-        readonly kind: 'body'
-        readonly body: Body
-        readonly home: number
-        readonly keys: readonly Bytes[]
-        readonly mayBePlanned: boolean
-        readonly resolve: (result: CallResult) => void
-      }
-  )
-
-type JobOf<Kind> = Extract<Job, { kind: Kind }>
-
 /** A body is assumed to run this many commands. */
 const operationsPerBody = 16
 /** A key counts as contended for one to two seconds after a conflict. */
@@ -65,7 +48,7 @@ export class Transactions {
   readonly resolver: Resolver
   private readonly options: TransactionOptions
   private readonly shards: ShardCalls
-  private readonly queue = new TransactionQueue<Job>(jobs => this.runJobs(jobs))
+  private readonly scheduler: Scheduler
   private reviews = 0
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
@@ -73,6 +56,7 @@ export class Transactions {
     this.shards = shards
     this.steps = new Steps(options, shards)
     this.coordinator = new Coordinator(this.steps)
+    this.scheduler = new Scheduler(this.coordinator, options)
     this.resolver = new Resolver(this.steps)
   }
 
@@ -82,7 +66,7 @@ export class Transactions {
     return {
       transactions_committed: committed,
       transactions_retried: conflicts,
-      transactions_queued: this.queue.size,
+      transactions_queued: this.scheduler.queued,
       transactions_locking_reads: lockingReads,
       transactions_resolved: this.resolver.counters.resolved,
       transactions_prepared: leaders.reduce((sum, { locks }) => sum + locks.size, 0),
@@ -93,10 +77,11 @@ export class Transactions {
 
   /** Must be called every `reviewMs`. */
   review(): void {
+    this.resolver.renew(this.steps.leases.renew())
     this.resolver.review()
     this.coordinator.recent.age()
     if (++this.reviews % reviewsPerContention === 0) this.coordinator.contention.age()
-    this.queue.prune(job => this.rejectIfOver(job))
+    this.scheduler.review()
   }
 
   /** Returns the commands of a call, by shard. */
@@ -130,10 +115,10 @@ export class Transactions {
           ? this.runOrScatter(parsed.command, split, call, deadline)
           : this.runSplit(parsed.command, split, call, deadline, isRead)
       }
-      const result = await (isRead
+      const outcome = await (isRead
         ? readInOrder(turns, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
         : run())
-      return resultOf(parsed.command, split, result, !isRead && call.session !== null)
+      return resultOf(parsed.command, split, unwrap(outcome), !isRead && call.session !== null)
     } finally {
       for (const turn of turns) turn.leave()
     }
@@ -143,7 +128,7 @@ export class Transactions {
   interact({ call, keys, home, body, isGuarded }: Interaction): Promise<CallResult> {
     const locks = new Map(keys.map(key => [toLatin1(key), true]))
     return this.enqueueBody(
-      { body, home, keys, mayBePlanned: false },
+      { body, primary: home, keys, mayBePlanned: false },
       locks,
       call,
       this.deadlineOf(call),
@@ -160,21 +145,20 @@ export class Transactions {
     split: Split,
     call: Call,
     deadline: number,
-  ): Promise<SplitResult> {
+  ): Promise<CallOutcome<SplitResult>> {
     const { clock, metadata } = this.options
-    try {
-      if ((metadata()?.level ?? 1) >= transactionLevel)
-        return await this.runSplit(command, split, call, deadline, false)
-    } catch (error) {
-      if (!(error instanceof AppliedInPart)) throw error
+    if ((metadata()?.level ?? 1) >= transactionLevel) {
+      const outcome = await this.runSplit(command, split, call, deadline, false)
+      if (outcome.status === 'applied' || !(outcome.error instanceof AppliedInPart)) return outcome
     }
     // The call already holds its position in its stream.
     const { order: _, ...unordered } = changedCall(call, { forward: true })
-    return scatterHomeFirst(split, shard => {
+    const result = await scatterHomeFirst(split, shard => {
       const { args } = split.pieces.get(shard)![0]!
       const timeoutMs = Math.max(1, deadline - clock.now())
       return this.shards.run({ shard, command, args }, { ...unordered, timeoutMs })
     })
+    return applied(result)
   }
 
   /** `isRead`: the call changes nothing, not even its session. */
@@ -184,7 +168,7 @@ export class Transactions {
     call: Call,
     deadline: number,
     isRead: boolean,
-  ): Promise<SplitResult> {
+  ): Promise<CallOutcome<SplitResult>> {
     const { steps } = split
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
@@ -206,8 +190,8 @@ export class Transactions {
     const { operations, bytes } = sizeOf(steps, call)
     return (
       (isRead ? await this.coordinator.readSplit(run) : null) ??
-      (await new Promise<SplitResult>((resolve, reject) =>
-        this.queue.add({
+      (await new Promise<CallOutcome<SplitResult>>(settle =>
+        this.scheduler.add({
           operations,
           bytes,
           kind: 'split',
@@ -215,9 +199,7 @@ export class Transactions {
           locks: this.locksOf(steps),
           batchKind: mayFail ? null : batchKind,
           call,
-          deadline,
-          resolve,
-          reject,
+          settle,
         }),
       ))
     )
@@ -237,7 +219,7 @@ export class Transactions {
     const isGuarded = steps.some(step => step.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
     const planned = plannedShardOf(parsed, this.options.shardCount()!)
-    const run = { body, home: planned ?? home, keys: [], mayBePlanned: planned !== null }
+    const run = { body, primary: planned ?? home, keys: [], mayBePlanned: planned !== null }
     return this.enqueueBody(run, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
   }
 
@@ -247,89 +229,27 @@ export class Transactions {
 
   /** `steps` is null if the body must run alone. */
   private enqueueBody(
-    { body, home, keys, mayBePlanned }: Pick<JobOf<'body'>, 'body' | 'home' | 'keys' | 'mayBePlanned'>,
+    run: Omit<BodyRun, 'retried' | 'deadline'> & { readonly primary: number },
     locks: Queued['locks'],
     call: Call,
     deadline: number,
     steps: readonly Step[] | null,
   ): Promise<CallResult> {
     const { operations, bytes } = sizeOf(steps ?? [], call)
+    const { body, primary, keys = [], mayBePlanned = false } = run
+    const session = retriedSessionOf(call)
     return new Promise((resolve, reject) =>
-      this.queue.add({
+      this.scheduler.add({
         kind: 'body',
-        body,
-        home,
-        keys,
-        mayBePlanned,
+        run: { body, keys, mayBePlanned, retried: session && { session, primary }, deadline },
         locks,
-        batchKind: steps !== null && retriedSessionOf(call) === null ? 'body' : null,
+        batchKind: steps !== null && session === null ? 'body' : null,
         operations: operations + operationsPerBody,
         bytes,
         call,
-        deadline,
-        resolve,
-        reject,
+        settle: outcome => (outcome.status === 'applied' ? resolve(outcome.result) : reject(outcome.error)),
       }),
     )
-  }
-
-  private rejectIfOver({ call, deadline, reject }: Job): boolean {
-    if (call.signal?.aborted !== true && this.options.clock.now() < deadline) return false
-    reject(new RoundhouseError('NOT_READY', { why: 'the transaction timed out waiting for earlier calls' }))
-    return true
-  }
-
-  private async runJobs(queued: readonly Job[]): Promise<void> {
-    const jobs = queued.filter(job => !this.rejectIfOver(job))
-    if (jobs.length > 1) {
-      try {
-        const deadline = Math.min(...jobs.map(job => job.deadline))
-        if (jobs[0]!.kind === 'split') await this.runSplits(jobs as JobOf<'split'>[], deadline)
-        else await this.runBodies(jobs as JobOf<'body'>[], deadline)
-        return
-      } catch (error) {
-        if (isUnknown(error as Error)) return void jobs.map(job => job.reject(error as Error))
-        // Nothing was applied. One member must not fail the others, so each gets its own run.
-      }
-    }
-    for (const [i, job] of jobs.entries()) {
-      if (jobs.length > 1 && this.rejectIfOver(job)) continue
-      await this.runAlone(job, jobs.length > 1 && i === 0).catch(job.reject)
-    }
-  }
-
-  /** `isSessionSpent`: the job's session may have stored the rejection of its batch. */
-  private async runAlone(job: Job, isSessionSpent: boolean): Promise<void> {
-    const { call, deadline } = job
-    if (job.kind === 'split')
-      return job.resolve(
-        await this.coordinator.runSplit(isSessionSpent ? { ...job.run, session: null } : job.run),
-      )
-    const session = retriedSessionOf(call)
-    const retried = session && { session, home: job.home }
-    const { body, keys, mayBePlanned } = job
-    job.resolve(await this.coordinator.runBody({ body, keys, retried, mayBePlanned, deadline }))
-  }
-
-  /** Commits the transactions as one, under the first one's session. They take effect in order, at the same instant. */
-  private async runSplits(jobs: readonly JobOf<'split'>[], deadline: number): Promise<void> {
-    const steps = jobs.flatMap(({ run }) => run.split.steps)
-    const split = new Split(steps, this.options.shardCount()!)
-    const run = { ...jobs[0]!.run, split, isIndependent: true, takes: true, deadline }
-    const result = await this.coordinator.runSplit(run)
-    const left = result.replies && [...result.replies]
-    for (const job of jobs)
-      job.resolve({ ...result, replies: left?.splice(0, job.run.split.steps.length) ?? null })
-  }
-
-  private async runBodies(jobs: readonly JobOf<'body'>[], deadline: number): Promise<void> {
-    const body: Body = async trial => {
-      const replies: Reply[] = []
-      for (const job of jobs) replies.push(await job.body(trial))
-      return atomicReply(replies)
-    }
-    const result = await this.coordinator.runBody({ body, keys: jobs[0]!.keys, retried: null, deadline })
-    for (const [i, reply] of repliesOf(result.reply).entries()) jobs[i]!.resolve({ ...result, reply })
   }
 }
 

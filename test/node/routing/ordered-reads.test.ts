@@ -4,6 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
+import { applied, failureOf } from '../../../src/node/routing/call-outcome.ts'
 import { readInOrder } from '../../../src/node/routing/ordered-reads.ts'
 
 /** The reads of one stream. The test decides when each attempt is served. */
@@ -25,13 +26,11 @@ class Stream {
       this.attempts[position]!++
       await new Promise<void>(resolve => this.pending.push(resolve))
       this.seen[position] = new Map(shards.map(shard => [shard, this.revisions[shard]!]))
-      if (error !== null) throw error
-      return this.seen[position]
+      return error === null ? applied(this.seen[position]) : failureOf(error)
     }
     for (const { previous } of turns) if (previous !== null) await previous
-    await readInOrder(turns, attempt, (seen, i) => seen.get(shards[i]!)!).catch(each =>
-      assert.equal(each, error),
-    )
+    const outcome = await readInOrder(turns, attempt, (seen, i) => seen.get(shards[i]!)!)
+    assert.equal(outcome.status === 'applied' ? null : outcome.error, error)
     for (const turn of turns) turn.leave()
     this.settled++
   }

@@ -12,6 +12,7 @@ import { RoundhouseError } from '../../../src/errors.ts'
 import { type Bytes, fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../../../src/node/ports.ts'
+import { applied, failureOf } from '../../../src/node/routing/call-outcome.ts'
 import type { Part } from '../../../src/node/routing/parts.ts'
 import type { ShardCalls } from '../../../src/node/routing/shard-calls.ts'
 import type { TransactionOptions } from '../../../src/node/transactions/steps.ts'
@@ -59,7 +60,11 @@ class TwoShards {
       metadata: () => ({ level: 4, nodes: [] }),
       timeoutMsMax: 5_000,
     }
-    const shards = { run: async (part, call) => this.step(part, call) } as ShardCalls
+    const step = async (part: Part, call: Call) => this.step(part, call)
+    const shards = {
+      call: (part, call) => step(part, call).then(applied, failureOf),
+      isCutOff: _ => false,
+    } as ShardCalls
     this.transactions = new Transactions(options as unknown as TransactionOptions, shards)
   }
 

@@ -2,7 +2,7 @@
 import { RoundhouseError } from '../../../src/errors.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
-import { isRejectedEarly } from '../../../src/node/routing/failed-calls.ts'
+import { afterUnknown, failureOf } from '../../../src/node/routing/call-outcome.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import type { Sometimes } from '../sometimes.ts'
 import type { Trouble } from '../trouble.ts'
@@ -18,6 +18,7 @@ const sightingsByStep = {
 const downMsMax = 2_000
 const duplicateMsMax = 1_000
 const repeatRate = 0.7
+const copyInFlight = failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a copy is in flight' }))
 
 export class CoordinatorFaults {
   private readonly cluster: SimCluster
@@ -47,17 +48,14 @@ export class CoordinatorFaults {
     coordinator.onStage = step => this.strike(machine, step)
     repeatEarlierSteps(steps, () => this.duplicationRate > 0 && this.random.next() < repeatRate)
     // A step that is sent again leaves a copy in the network, which may arrive after its transaction has ended.
-    const send = steps.send.bind(steps)
-    steps.send = (shard, command, args, deadline, session) => {
+    const call = steps.call.bind(steps)
+    steps.call = async (shard, command, args, deadline, session = null) => {
       if (command.access !== 'write' || this.random.next() >= this.duplicationRate)
-        return send(shard, command, args, deadline, session)
+        return call(shard, command, args, deadline, session)
       const delayMs = this.random.next() ** 4 * duplicateMsMax
-      clock.soon(delayMs, () => void send(shard, command, args, undefined, session).catch(() => undefined))
-      return send(shard, command, args, deadline, session).catch((error: Error) => {
-        throw isRejectedEarly(error)
-          ? new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a copy is in flight' })
-          : error
-      })
+      clock.soon(delayMs, () => void call(shard, command, args, undefined, session))
+      const outcome = await call(shard, command, args, deadline, session)
+      return outcome.status === 'applied' ? outcome : afterUnknown(copyInFlight, outcome, session !== null)
     }
   }
 

@@ -1,0 +1,142 @@
+/** Runs the transactions that the queue releases (queue.ts), alone or as a batch, each within its own deadline. */
+import type { Reply } from '../../commands/command.ts'
+import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
+import { nil } from '../../commands/shared/replies.ts'
+import { Split } from '../../commands/transactions/split.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { Call } from '../ports.ts'
+import { applied, type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
+import type { ShardContext } from '../routing/context.ts'
+import type { Body, BodyRun, Coordinator, SplitResult, SplitRun } from './coordinator.ts'
+import { type Queued, TransactionQueue } from './queue.ts'
+
+interface SplitJob extends Queued {
+  readonly kind: 'split'
+  readonly call: Call
+  readonly run: SplitRun
+  /** Only the first call has an effect. */
+  readonly settle: (outcome: CallOutcome<SplitResult>) => void
+}
+
+interface BodyJob extends Queued {
+  readonly kind: 'body'
+  readonly call: Call
+  readonly run: BodyRun
+  readonly settle: (outcome: CallOutcome) => void
+}
+
+type Job = SplitJob | BodyJob
+
+export class Scheduler {
+  private readonly coordinator: Coordinator
+  private readonly options: Pick<ShardContext, 'clock' | 'shardCount'>
+  private readonly queue = new TransactionQueue<Job>(jobs =>
+    this.run(jobs).catch(error => failAll(jobs, error)),
+  )
+  /** The members of running batches that may reach their deadline before their batch ends. */
+  private readonly members = new Set<Job>()
+
+  constructor(coordinator: Coordinator, options: Scheduler['options']) {
+    this.coordinator = coordinator
+    this.options = options
+  }
+
+  get queued(): number {
+    return this.queue.size
+  }
+
+  add(job: Job): void {
+    this.queue.add(job)
+  }
+
+  /** Fails the transactions that are out of time. Must be called every few ticks. */
+  review(): void {
+    this.queue.prune(job => this.failIfOver(job))
+    const nowMs = this.options.clock.now()
+    for (const job of this.members) {
+      if (nowMs < job.run.deadline) continue
+      this.members.delete(job)
+      const why = 'the transaction did not commit in time'
+      // The batch continues for its other members, and may still apply this one.
+      job.settle(
+        failureOf(new RoundhouseError(job.batchKind === 'read' ? 'NOT_READY' : 'OUTCOME_UNKNOWN', { why })),
+      )
+    }
+  }
+
+  private failIfOver({ call, run, settle }: Job): boolean {
+    if (call.signal?.aborted !== true && this.options.clock.now() < run.deadline) return false
+    settle(
+      notSent(
+        new RoundhouseError('NOT_READY', { why: 'the transaction timed out waiting for earlier calls' }),
+      ),
+    )
+    return true
+  }
+
+  private async run(queued: readonly Job[]): Promise<void> {
+    const jobs = queued.filter(job => !this.failIfOver(job))
+    if (jobs.length <= 1) return jobs[0] && this.runAlone(jobs[0], false)
+    // The batch takes the deadline and the session of its most patient member. An earlier deadline would fail the others
+    // with it, and the session of a call that has returned may be acknowledged while the batch still needs it.
+    const owner = jobs.reduce((latest, job) => (job.run.deadline > latest.run.deadline ? job : latest))
+    for (const job of jobs) if (job !== owner) this.members.add(job)
+    const running =
+      owner.kind === 'split'
+        ? this.runSplits(jobs as SplitJob[], owner)
+        : this.runBodies(jobs as BodyJob[], owner)
+    const failure = await running.finally(() => {
+      for (const job of jobs) this.members.delete(job)
+    })
+    if (failure === null) return
+    for (const job of jobs) {
+      if (failure.status === 'unknown') job.settle(failure)
+      // Nothing was applied. One member must not fail the others, so each gets its own run.
+      else if (!this.failIfOver(job)) await this.runAlone(job, job === owner)
+    }
+  }
+
+  /** `isSessionSpent`: the job's session may have stored the rejection of its batch. */
+  private async runAlone(job: Job, isSessionSpent: boolean): Promise<void> {
+    if (job.kind === 'body') job.settle(await this.coordinator.runBody(job.run))
+    else job.settle(await this.coordinator.runSplit(isSessionSpent ? { ...job.run, session: null } : job.run))
+  }
+
+  /** Commits the transactions as one. They take effect in order, at the same instant. */
+  private async runSplits(jobs: readonly SplitJob[], owner: SplitJob): Promise<Failure | null> {
+    const steps = jobs.flatMap(({ run }) => run.split.steps)
+    const split = new Split(steps, this.options.shardCount()!)
+    const outcome = await this.coordinator.runSplit({ ...owner.run, split, isIndependent: true, takes: true })
+    if (outcome.status !== 'applied') return outcome
+    const { result } = outcome
+    const left = result.replies && [...result.replies]
+    for (const job of jobs)
+      job.settle(applied({ ...result, replies: left?.splice(0, job.run.split.steps.length) ?? null }))
+    return null
+  }
+
+  private async runBodies(jobs: readonly BodyJob[], owner: BodyJob): Promise<Failure | null> {
+    const body: Body = async trial => {
+      const replies: Reply[] = []
+      // All earlier attempts were aborted, so a member that is left out has definitely not been applied.
+      for (const job of jobs) replies.push(this.failIfOver(job) ? nil : await job.run.body(trial))
+      return atomicReply(replies)
+    }
+    const { keys = [] } = jobs[0]!.run
+    const outcome = await this.coordinator.runBody({
+      body,
+      keys,
+      retried: null,
+      deadline: owner.run.deadline,
+    })
+    if (outcome.status !== 'applied') return outcome
+    const { result } = outcome
+    for (const [i, reply] of repliesOf(result.reply).entries()) jobs[i]!.settle(applied({ ...result, reply }))
+    return null
+  }
+}
+
+/** Only a bug gets here. The queue must still release the keys. */
+function failAll(jobs: readonly Job[], error: Error): void {
+  for (const { settle } of jobs) settle(failureOf(error, false))
+}
