@@ -50,25 +50,27 @@ export class Sweeper {
     this.fences = fences
   }
 
-  /** Returns the log time at which a sweep next has work, which may be in the past, or null if nothing will expire. */
+  /** Returns the log time at which a sweep next has work, which may be in the past, or null if nothing will expire. Locked keys do not count. */
   nextDueMs(): number | null {
     const { rows } = this.keys
-    if (this.fences.unfinished().length > 0) return 0
-    for (const _ of rows.range(prefixes.garbage, endOf(prefixes.garbage), true)) return 0
+    if (this.fences.unfinished().some(({ namespace }) => !this.fences.isLocked(namespace))) return 0
+    if (this.nextGarbage(prefixes.garbage, true) !== undefined) return 0
     const receiptMs = this.sessions.receipts.nextDueMs()
     for (const [row] of rows.range(prefixes.due, endOf(prefixes.due), true))
-      return Math.min(readNumberKey(row, 1), receiptMs ?? Number.POSITIVE_INFINITY)
+      if (!this.isLocked(row)) return Math.min(readNumberKey(row, 1), receiptMs ?? Number.POSITIVE_INFINITY)
     return receiptMs
   }
 
   /**
    * Removes what has expired by the log clock in (expiry, key) order, then garbage. Returns the number of rows removed,
-   * which the last key may push slightly above `rowsMax`.
+   * which the last key may push slightly above `rowsMax`. Without `skipsLocked`, as in entries below feature level 5,
+   * locked keys use up the sweep or end it.
    */
-  sweep(rowsMax: number): number {
+  sweep(rowsMax: number, skipsLocked: boolean): number {
     const { keys } = this
     const due: string[] = []
     for (const [row] of keys.rows.range(...dueRange(keys.logNowMs), true)) {
+      if (skipsLocked && this.isLocked(row)) continue
       due.push(row)
       if (due.length >= rowsMax) break
     }
@@ -105,19 +107,32 @@ export class Sweeper {
       }
     }
     if (swept < rowsMax) swept += this.sessions.receipts.sweep(keys.logNowMs, rowsMax - swept)
-    if (swept < rowsMax) swept += this.geoObjects.beginFences(rowsMax - swept)
-    return swept < rowsMax ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes) : swept
+    if (swept < rowsMax) swept += this.geoObjects.beginFences(rowsMax - swept, skipsLocked)
+    return swept < rowsMax ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes, skipsLocked) : swept
   }
 
-  private sweepGarbage(rowsMax: number, bytesMax: number): number {
+  /** Whether a transaction's lock prevents the removal that a due row asks for. */
+  private isLocked(row: string): boolean {
+    const { kind, name } = parseDueKey(row)
+    if (kind === 'thing') return this.geoObjects.isLocked(name)
+    return (kind === 'key' || kind === 'fields') && this.keys.isLocked(name)
+  }
+
+  private nextGarbage(from: string, skipsLocked: boolean): readonly [row: string, value: Uint8Array] | undefined {
+    for (const garbage of this.keys.rows.range(from, endOf(prefixes.garbage), true))
+      if (!skipsLocked || !this.keys.isLocked(toLatin1(garbage[1]))) return garbage
+    return undefined
+  }
+
+  private sweepGarbage(rowsMax: number, bytesMax: number, skipsLocked: boolean): number {
     const { rows } = this.keys
     let swept = 0
     let bytes = 0
     const isSpent = () => swept >= rowsMax || bytes > bytesMax
-    while (!isSpent()) {
-      let garbage: readonly [row: string, value: Uint8Array] | undefined
-      for (garbage of rows.range(prefixes.garbage, endOf(prefixes.garbage), true)) break
+    for (let from: string = prefixes.garbage; !isSpent(); ) {
+      const garbage = this.nextGarbage(from, skipsLocked)
       if (garbage === undefined) return swept
+      if (skipsLocked) from = garbage[0]
       const name = toLatin1(garbage[1])
       if (this.keys.isLocked(name)) return swept
       const trimmed = name === '' ? undefined : this.keys.load(name)

@@ -67,6 +67,8 @@ export interface ReplicaOptions {
   readonly onHalt: (replica: Replica, why: string, isLasting: boolean) => void
   /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
   readonly clusterMs: (voters: readonly string[]) => number
+  /** The cluster's feature level as far as this node knows it. */
+  readonly level: () => number
   /** Whether the node reports its disk as nearly full. If absent, no disk is. */
   readonly isNearlyFull?: (node: string) => boolean
 }
@@ -440,7 +442,7 @@ export class Replica {
     this.withSweepTime(stampMs =>
       this.sweepDebt.pay(stampMs, rows => {
         const bytesBefore = this.raft.uncommittedBytes
-        if (budget.bytesLeft <= 0 || this.writes.proposeOwn(sweepEnvelope(stampMs, rows)) === null)
+        if (budget.bytesLeft <= 0 || this.writes.proposeOwn(sweepEnvelope(stampMs, rows, this.options.level())) === null)
           return false
         budget.bytesLeft -= this.raft.uncommittedBytes - bytesBefore
         return true
@@ -479,7 +481,7 @@ export class Replica {
   proposeSweep(rows: number): boolean {
     if (this.isSweeping || this.sweepBacklogMs() === null) return false
     this.lastSweep = { rows: 0, elapsedMs: 0 }
-    this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(this.stampMs()!, rows))
+    this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(this.stampMs()!, rows, this.options.level()))
     return this.isSweeping
   }
 

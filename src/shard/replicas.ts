@@ -132,6 +132,7 @@ export class Replicas {
       },
       snapshotFor,
       clusterMs,
+      level: host.level,
       ...(freeSpace?.isOfUsers(configuration.group)
         ? { isNearlyFull: node => freeSpace.isNearlyFull(node) }
         : {}),

@@ -23,7 +23,7 @@ import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { refusedReply } from '../server/exec.ts'
 import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
-import { sweep } from '../server/sweep.ts'
+import { skipLockedLevel, sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../shared/answer.ts'
 import { integerBytes } from '../shared/integer.ts'
@@ -52,7 +52,7 @@ export interface ReadOptions {
 }
 
 /** Namespaces of the rows that determine when a sweep has work. */
-const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence].map(prefix =>
+const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence, prefixes.prepared].map(prefix =>
   prefix.charCodeAt(0),
 )
 
@@ -414,8 +414,8 @@ function bytesOf(reply: Reply): number {
 }
 
 /** The entry to propose when `nextExpiry()` has passed. */
-export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax): Envelope {
-  const args = [integerBytes(rows)]
+export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax, level = 1): Envelope {
+  const args = (level >= skipLockedLevel ? [rows, 1] : [rows]).map(each => integerBytes(each))
   return { timestampMs, session: null, operations: [{ command: sweep.name, args }] }
 }
 

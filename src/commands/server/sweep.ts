@@ -2,19 +2,22 @@ import { assert } from '../../lib/assert.ts'
 import { write } from '../command.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
 
+/** The feature level from which sweeps pass over locked keys. */
+export const skipLockedLevel = 5
+
 /**
  * Removes expired rows and the elements of deleted collections. The row limit is in the entry, so that replicas of
- * different releases remove the same rows.
+ * different releases remove the same rows. From feature level 5, a second argument makes it pass over locked keys.
  */
 export const sweep = write({
   name: 'SWEEP',
   summary: 'Removes expired rows',
-  usage: 'rows',
+  usage: 'rows [skip-locked]',
   keys: 'none',
   isInternal: true,
-  run(keyspace, [rows]) {
+  run(keyspace, [rows, skipLocked]) {
     const rowsMax = parseSafeInteger(rows!)
     assert(rowsMax !== undefined && rowsMax > 0, 'SWEEP without a number of rows')
-    return { kind: 'count', count: keyspace.sweep(rowsMax) }
+    return { kind: 'count', count: keyspace.sweep(rowsMax, skipLocked !== undefined) }
   },
 })

@@ -4,7 +4,7 @@ import type { Position } from '../../geometry/cells.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
 import { numberKey, prefixes, readNumber, systemRows, writeNumber } from '../rows/rows.ts'
-import type { PartitionId, Partitions } from '../streams/partitions.ts'
+import { lockOf, type PartitionId, type Partitions } from '../streams/partitions.ts'
 import { encodeRecords } from '../streams/record.ts'
 
 /**
@@ -157,6 +157,11 @@ export class Fences {
       if (is) this.emit(fence, stays ? 'inside' : 'enter', id, position, logNowMs)
       else if (stays) this.emit(fence, 'exit', id, position ?? old.position, logNowMs)
     }
+  }
+
+  /** Whether a transaction has locked a partition that receives the events of these objects. */
+  isLocked(namespace: string): boolean {
+    return this.of(namespace).some(({ events }) => this.keys.isLocked(lockOf(events)))
   }
 
   /** True when the entry has used half of its event budget. Resumable work should then stop. */

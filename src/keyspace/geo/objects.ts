@@ -306,10 +306,11 @@ export class GeoObjects {
   }
 
   /** Emits the initial events of new fences for objects that already existed. Returns the number of objects visited. */
-  beginFences(objectsMax: number): number {
+  beginFences(objectsMax: number, skipsLocked = false): number {
     let visited = 0
     for (const fence of this.fences.unfinished()) {
       if (visited >= objectsMax || this.fences.isBusy) break
+      if (skipsLocked && this.fences.isLocked(fence.namespace)) continue
       visited += 1 + this.fences.begin(fence, this.behind(fence), objectsMax - visited)
     }
     return visited
@@ -326,9 +327,13 @@ export class GeoObjects {
 
   /** Removes an expired object. `name` comes from its due row. */
   sweep(name: string): void {
-    const end = 2 + name.charCodeAt(0) * 256 + name.charCodeAt(1)
-    const [namespace, id] = [name.slice(2, end), name.slice(end)]
+    const [namespace, id] = splitDueName(name)
     this.remove(namespace, id, this.loadToChange(namespace, id)!)
+  }
+
+  /** Whether `sweep` could have to append an event to a locked partition. */
+  isLocked(name: string): boolean {
+    return this.fences.isLocked(splitDueName(name)[0])
   }
 
   private remove(namespace: string, id: string, object: GeoObject): void {
@@ -385,4 +390,9 @@ export function byDistance(
   b: Pick<NearObject, 'id' | 'meters'>,
 ): number {
   return a.meters - b.meters || (a.id < b.id ? -1 : a.id > b.id ? 1 : 0)
+}
+
+function splitDueName(name: string): readonly [namespace: string, id: string] {
+  const end = 2 + name.charCodeAt(0) * 256 + name.charCodeAt(1)
+  return [name.slice(2, end), name.slice(end)]
 }

@@ -15,6 +15,7 @@ import type { Clock } from '../../lib/clock.ts'
 import type { Replica } from '../../shard/replica.ts'
 import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
 import type { LocatedCall } from '../routing/located-call.ts'
+import { awaitedBy, isOnAllKeys } from './all-keys.ts'
 
 /** A request at the leader, from its arrival until it is settled. */
 export interface GatedCall {
@@ -189,8 +190,7 @@ class ShardQueue {
     const { command } = waiter.located
     if (!isCaughtUp(this.replica) && (isOnAllKeys(command) || (isRead && isOnStream(command)))) return true
     if (isOnAllKeys(command)) {
-      // These include every transaction that was acknowledged before the request arrived. It need not see later ones.
-      waiter.awaited ??= [...locks.holders].filter(([, { hasWrites }]) => hasWrites).map(([each]) => each)
+      waiter.awaited ??= awaitedBy(waiter.located, locks)
       waiter.awaited = waiter.awaited.filter(each => locks.holders.has(each))
       return waiter.awaited.length > 0
     }
@@ -325,13 +325,6 @@ export function needsGate(command: Command): boolean {
 }
 
 const isOnStream = ({ name }: Command) => name.startsWith('STREAM.')
-
-/** SCAN, KEYS, DBSIZE, FLUSHALL and the like. */
-function isOnAllKeys({ keys, name }: Command): boolean {
-  return (
-    (keys === 'every-shard' || keys === 'shard-by-shard') && (!name.includes('.') || name.startsWith('KEY.'))
-  )
-}
 
 const noNeeds = (): Needs => ({ locks: new Map(), id: '', mayWait: true, touchesAnyKey: false })
 

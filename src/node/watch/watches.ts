@@ -7,10 +7,11 @@ import { type Clock, sleep } from '../../lib/clock.ts'
 import type { Host } from '../../shard/host.ts'
 import type { Replica } from '../../shard/replica.ts'
 import { callPeer } from '../peer-methods.ts'
-import { plainCall } from '../ports.ts'
+import { type Call, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
+import { positionRead, positionReadAfter } from '../routing/position-read.ts'
 import type { Router } from '../routing/router.ts'
 import {
   type ChangesJson,
@@ -68,6 +69,8 @@ export const watchLimits = {
   placesAtOnce: 32,
   /** How long a lenient watch waits for a shard's position. */
   lenientMs: 1_000,
+  /** How long a new watch waits for a transaction that has locked one of its keys. */
+  lockWaitMs: 1_000,
 } as const
 
 const everything: Target = { kind: 'prefix', prefix: '', database: 'all' }
@@ -134,7 +137,7 @@ export class Watches implements WatchService, WatchOwner {
       if (isOneShard)
         await this.options.router.execute({ ...plainCall('DBSIZE', [], this.options.timeoutMsMax), database })
       const places =
-        given === null ? await this.placesNow(shards, signal, isLenient) : await this.checked(given, signal)
+        given === null ? await this.placesNow(shards, signal, isLenient, isOneShard ? null : target) : await this.checked(given, signal)
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
       return this.begin(target, places)
     } finally {
@@ -187,23 +190,29 @@ export class Watches implements WatchService, WatchOwner {
   /**
    * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
    * respond gets the position of the local replica, or -1.
+   *
+   * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
+   * only briefly. A transaction that is stuck is reported as a change when it finishes.
    */
   private async placesNow(
     shards: readonly number[],
     signal?: AbortSignal,
     isLenient = false,
+    target: Target | null = null,
   ): Promise<Map<number, number>> {
     const timeoutMs = isLenient ? watchLimits.lenientMs : this.options.timeoutMsMax
     const places = new Map<number, number>()
     const left = [...shards]
+    const shardCount = requireJoined(this.options.shardCount())
+    const { clock, router } = this.options
+    const execute = (call: Call) => router.execute(signal === undefined ? call : { ...call, signal })
     const ask = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
-        // Any linearizable read returns the position, and this one reads a single row.
-        const asked = this.options.router.execute({
-          ...plainCall('DBSIZE', [], timeoutMs),
-          shard,
-          ...(signal === undefined ? {} : { signal }),
-        })
+        const deadline = clock.now() + timeoutMs
+        const withoutWaiting = () => execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
+        const waitMs = Math.min(watchLimits.lockWaitMs, timeoutMs / 2)
+        const asked =
+          target === null ? withoutWaiting() : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
         const { revision } = await (isLenient
           ? asked.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
           : asked)

@@ -8,9 +8,9 @@ import { toLatin1 } from '../../../src/lib/bytes.ts'
 import type { Steps } from '../../../src/node/transactions/steps.ts'
 
 export function repeatEarlierSteps(steps: Steps, isWanted: () => boolean): void {
-  const send = steps.send.bind(steps)
+  const send = steps.call.bind(steps)
   const sent = new Map<string, readonly (() => Promise<unknown>)[]>()
-  steps.send = (shard, command, args, ...rest) => {
+  steps.call = (shard, command, args, ...rest) => {
     const result = send(shard, command, args, ...rest)
     if (command !== prepare && command !== finish) return result
     const piece = `${shard} ${toLatin1(args[0]!.subarray(0, transactionIdBytes))}`
@@ -18,7 +18,7 @@ export function repeatEarlierSteps(steps: Steps, isWanted: () => boolean): void 
     sent.set(piece, [...earlier, () => send(shard, command, args)])
     if (command !== prepare || earlier.length === 0 || !isWanted()) return result
     return result.finally(() => {
-      for (const repeat of earlier) repeat().catch(() => undefined)
+      for (const repeat of earlier) void repeat()
     })
   }
 }

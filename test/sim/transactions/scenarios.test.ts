@@ -2,63 +2,18 @@
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
 import { sessionId } from '../../../src/api/sessions.ts'
-import { slotsOfShard, tagOfSlot } from '../../../src/api/slot.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Node } from '../../../src/node/node.ts'
 import { plainCall } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { textOf } from '../client.ts'
-import { SimCluster } from '../sim-cluster.ts'
 import { copyAll, valuesIn } from './backups.ts'
 import { valuesOf } from './calls.ts'
+import { keys, start } from './two-shards.ts'
 
-const shardCount = 2
-/** Shard 0 prepares, and shard 1 is home. */
-const keys = [0, 1].map(shard => `{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}key`)
 const { abandonedMs } = transactionLimits
 afterEach(() => Object.assign(transactionLimits, { abandonedMs }))
-
-async function start(nodes: number) {
-  // The journal retains nothing, so a new replica needs a snapshot.
-  const hostLimits = { entriesKept: 0, entriesBetweenCheckpointsMax: 1 }
-  const cluster = new SimCluster(3, { isWatched: true, shardCount, hostLimits })
-  const { world } = cluster
-  assert.ok(await cluster.boot(nodes))
-  const first = cluster.machines[0]!.node!
-  async function finished<T>(work: Promise<T>): Promise<T> {
-    let isSettled = false
-    void Promise.allSettled([work]).then(() => (isSettled = true))
-    assert.ok(await world.run(world.nowMs + 20_000, () => isSettled), 'no response')
-    return await work
-  }
-  const call = (node: Node, command: string, ...args: string[]) =>
-    node.execute(plainCall(command, args.map(fromUtf8), 5_000))
-  const mset = (value: string) => call(first, 'MSET', ...keys.flatMap(key => [key, value]))
-  await finished(mset('old'))
-  await world.run(world.nowMs + 100)
-  return {
-    cluster,
-    first,
-    finished,
-    call,
-    mset,
-    read: (node: Node) =>
-      finished(Promise.all(keys.map(async key => textOf((await call(node, 'GET', key)).reply)))),
-    /** Starts an MSET whose coordinator stops at the step. Returns a function that lets it continue. */
-    async strand(at: 'prepared' | 'committed') {
-      const { coordinator } = first.router.transactions
-      const resume = await finished(
-        new Promise<() => void>(reached => {
-          coordinator.onStage = step => (step === at ? new Promise<void>(reached) : undefined)
-          mset('new').catch(() => undefined)
-        }),
-      )
-      coordinator.onStage = () => undefined
-      return resume
-    },
-  }
-}
 
 for (const [step, value] of [
   ['prepared', 'old'],

@@ -1,0 +1,164 @@
+/** What a slow or stuck transaction may delay, and what it may not. */
+import assert from 'node:assert/strict'
+import { afterEach, describe, it } from 'node:test'
+import { sessionId } from '../../../src/api/sessions.ts'
+import { commands } from '../../../src/commands/table.ts'
+import { commit } from '../../../src/commands/transactions/commands.ts'
+import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
+import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { sleep } from '../../../src/lib/clock.ts'
+import type { Node } from '../../../src/node/node.ts'
+import { plainCall } from '../../../src/node/ports.ts'
+import { textOf } from '../client.ts'
+import { keys, start } from './two-shards.ts'
+
+const [locked, other] = keys as [string, string]
+const free = locked.replace('key', 'free')
+const { abandonedMs } = transactionLimits
+afterEach(() => Object.assign(transactionLimits, { abandonedMs }))
+
+/** Makes every COMMIT of the node take this much longer, as on an overloaded machine. */
+function delayCommits({ router }: Node, ms: number): void {
+  const { shards, transactions } = router
+  const begin = shards.start.bind(shards)
+  shards.start = (part, call, done) => {
+    if (part.command !== commit) return begin(part, call, done)
+    const late = { ...call, timeoutMs: Math.max(1, call.timeoutMs - ms) }
+    void sleep(transactions.steps.options.clock, ms).then(() => begin(part, late, done))
+  }
+}
+
+describe('a slow transaction', () => {
+  it('is not aborted while its coordinator is at work, whichever node leads its shards', async () => {
+    const { cluster, finished, call, read } = await start(3)
+    for (const { node, nodeId } of cluster.machines) {
+      delayCommits(node!, 1.75 * abandonedMs)
+      await finished(call(node!, 'MSET', locked, nodeId, other, nodeId))
+      assert.deepEqual(await read(node!), [nodeId, nodeId])
+      assert.equal(node!.stats().transactions_retried, 0)
+    }
+  })
+
+  it('is aborted once its coordinator is cut off', async () => {
+    const { cluster, first, mset, read } = await start(3)
+    const { world, network, machines } = cluster
+    delayCommits(first, 60_000)
+    void mset('new').catch(() => undefined)
+    await world.run(world.nowMs + 1.5 * abandonedMs)
+    network.isolate(machines[0]!.address)
+    await world.run(world.nowMs + abandonedMs)
+    assert.deepEqual(await read(machines[1]!.node!), ['old', 'old'])
+  })
+
+  for (const words of [
+    ['MSET', locked, 'new', other, 'new'],
+    ['COPY', locked, other, 'REPLACE'],
+  ])
+    it(`fails only the impatient member of a batch of ${words[0]}, at its own deadline`, async () => {
+      const { cluster, first, finished } = await start(3)
+      const { world } = cluster
+      delayCommits(first, 600)
+      const id = sessionId(first.status().timeMs)
+      const startedMs = world.nowMs
+      const endedMs: number[] = []
+      // The first transaction runs alone, and the others form a batch behind it.
+      const outcomes = [5_000, 800, 5_000].map((timeoutMs, i) => {
+        const session = { id, sequence: i + 1, ackedBelow: 1 }
+        return first
+          .execute({ ...plainCall(words[0]!, words.slice(1).map(fromUtf8), timeoutMs), session, isSessionOwn: true })
+          .then(() => 'done', error => error.code)
+          .finally(() => (endedMs[i] = world.nowMs - startedMs))
+      })
+      assert.deepEqual(await finished(Promise.all(outcomes)), ['done', 'OUTCOME_UNKNOWN', 'done'])
+      assert.ok(endedMs[1]! < 1_000, `after ${endedMs[1]} ms`)
+    })
+})
+
+describe('a lock that is not released', () => {
+  async function startStuck() {
+    const scene = await start(3)
+    transactionLimits.abandonedMs = Number.MAX_SAFE_INTEGER
+    const { world, machines } = scene.cluster
+    return {
+      ...scene,
+      leader: () => machines.map(({ node }) => node!.host.group(0)!).find(({ isLeader }) => isLeader)!,
+      async durationOf(work: Promise<unknown>): Promise<number> {
+        const startedMs = world.nowMs
+        await scene.finished(work)
+        return world.nowMs - startedMs
+      },
+    }
+  }
+
+  it('does not delay watches, scans and counts of other keys, and delays a watch of its own only briefly', async () => {
+    const { cluster, strand, call, durationOf } = await startStuck()
+    await strand('committed')
+    for (const { node } of cluster.machines) {
+      const watch = (key: string | null, prefix: string | null, database = 0) =>
+        node!.watches.open({ key: key === null ? null : fromUtf8(key), prefix: prefix === null ? null : fromUtf8(prefix), from: null, database })
+      const inDatabases = [1, 2].flatMap(database => [
+        watch(locked, null, database),
+        node!.execute({ ...plainCall('DBSIZE', [], 5_000), database }),
+      ])
+      const unrelated = [
+        watch(free, null),
+        watch(null, 'fr[*'),
+        call(node!, 'KEYS', `${free}*`),
+        call(node!, 'SCAN', '0', 'MATCH', `${free}*`),
+      ]
+      assert.ok((await durationOf(Promise.all([...unrelated, ...inDatabases]))) < 100)
+      for (const [key, prefix] of [[locked, null], [null, locked], [null, '']] as const) {
+        const ms = await durationOf(watch(key, prefix))
+        assert.ok(ms > 900 && ms < 1_300, `${key ?? prefix}: ${ms} ms`)
+      }
+    }
+  })
+
+  it('still hides no acknowledged write from a scan', async () => {
+    const { cluster, first, strand, call, finished } = await startStuck()
+    const resume = await strand('committed', () => call(first, 'MSET', free, 'new', other, 'new'))
+    const scans = Promise.all([call(first, 'KEYS', `${free}*`), call(first, 'SCAN', '0', 'MATCH', free)])
+    await cluster.world.run(cluster.world.nowMs + 300)
+    resume()
+    for (const { reply } of await finished(scans)) assert.equal(reply.kind === 'list' && reply.items.length, 1)
+  })
+
+  it('lets sweeps remove other keys and garbage, and then causes no further sweeps', async () => {
+    const { cluster, first, strand, call, finished, leader } = await startStuck()
+    const { world } = cluster
+    const expiring = Array.from({ length: 100 }, (_, i) => `${locked}${i}`)
+    const elements = Array.from({ length: 3_000 }, (_, i) => String(i))
+    const [trimmed, deleted] = [`${locked}:list`, `${free}:list`]
+    for (const list of [trimmed, deleted]) await finished(call(first, 'RPUSH', list, ...elements))
+    await finished(Promise.all(expiring.map(key => call(first, 'SET', key, 'x', 'PX', '2000'))))
+    await finished(call(first, 'SET', free, 'x', 'PX', '2500'))
+    const resume = await strand('prepared', () => {
+      void call(first, 'LTRIM', trimmed, '0', '0')
+      return call(first, 'DEL', ...expiring, trimmed, other)
+    })
+    await finished(call(first, 'DEL', deleted))
+    await world.run(world.nowMs + 6_000)
+    assert.equal(textOf(leader().peek(commands.get('DBSIZE')!, [])!), '102')
+    assert.ok([...leader().state.range('', '\u00ff')].length < elements.length + 1_000)
+    const { appliedIndex } = leader()
+    await world.run(world.nowMs + 3_000)
+    assert.equal(leader().appliedIndex, appliedIndex)
+
+    resume()
+    await world.run(world.nowMs + 5_000)
+    assert.ok([...leader().state.range('', '\u00ff')].length < 50)
+  })
+
+  it('makes FLUSHALL wait without writing entries, also if the lock is shared', async () => {
+    const { cluster, first, strand, call, finished, leader, read } = await startStuck()
+    const { world } = cluster
+    const resume = await strand('committed', () => call(first, 'ATOMIC', locked, 'GET', '1', locked, 'INCR', '1', `${other}:count`))
+    const { appliedIndex } = leader()
+    const flushed = call(first, 'FLUSHALL')
+    await world.run(world.nowMs + 1_000)
+    assert.equal(leader().appliedIndex, appliedIndex)
+    resume()
+    await finished(flushed)
+    assert.deepEqual(await read(first), [null, null])
+  })
+})
