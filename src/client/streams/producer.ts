@@ -211,7 +211,7 @@ class PartitionLine {
     for (let batch = this.next(); batch.length > 0; batch = this.next()) {
       const outcome = await this.send(batch)
       if (outcome.ok) this.onResponse(batch, outcome.response)
-      else if (batch.length > 1 && isRejection(outcome.tried))
+      else if (batch.length > 1 && isDefiniteFailure(outcome.tried))
         for (const unit of batch) await this.alone(unit)
       else this.failed(batch, outcome.tried)
     }
@@ -325,7 +325,7 @@ class PartitionLine {
 const untried: AttemptResult = { command: name, startedMs: 0, attempts: 0, last: null, undecided: null }
 
 /** True if it is certain that nothing was appended. */
-function isRejection({ last, undecided }: AttemptResult): boolean {
+function isDefiniteFailure({ last, undecided }: AttemptResult): boolean {
   return last !== null && last.retry === 'never' && (undecided === null || last.isFromStateMachine)
 }
 

@@ -28,7 +28,7 @@ import { verify } from '../server/verify.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../shared/answer.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { Participant } from '../transactions/participant.ts'
-import { isContention } from '../transactions/piece.ts'
+import { isContention, isRejection } from '../transactions/piece.ts'
 import { decodeEntry, type Envelope, type Operation } from './envelope.ts'
 import { InnerCalls, Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
@@ -303,7 +303,7 @@ export class StateMachine {
       this.rows.discard()
       if (error instanceof Withdrawal)
         return { kind: 'replies', replies: [error.reply], revision, isDuplicate: false, isWithdrawn: true }
-      if (!isRejection(error) || isOfLaterRelease(error)) throw error
+      if (!(isRejection(error) || isContention(error)) || isOfLaterRelease(error)) throw error
       return {
         kind: 'refused',
         error: this.participant.met ?? error,
@@ -327,7 +327,7 @@ export class StateMachine {
     try {
       return command.run(keyspace, args, this.inner)
     } catch (error) {
-      if (!isRejection(error) || command.isGuard === true) throw error
+      if (!(isRejection(error) || isContention(error)) || command.isGuard === true) throw error
       if (keyspace.level >= limitsRejectAllLevel && isLimitError(error)) throw error
       this.rows.rollBack(savepoint)
       this.events.refused(position)
@@ -393,11 +393,6 @@ export class StateMachine {
     if (this.knownExpiry === undefined) this.knownExpiry = this.keyspace.nextDueMs()
     return this.knownExpiry
   }
-}
-
-/** A storage error is local to this replica, so it cannot be the command's result. The replica must stop instead. */
-function isRejection(error: unknown): error is RoundhouseError {
-  return isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED'
 }
 
 /** A transaction's piece has an unknown command. Other replicas apply it, so this one must stop instead of rejecting it. */

@@ -137,13 +137,13 @@ export function addLock(locks: Map<string, boolean>, key: string, isExclusive: b
 }
 
 /** True for the errors that ask for another attempt. They are never the result of a command, and no session stores them. */
-export function isContention(error: unknown): boolean {
+export function isContention(error: unknown): error is RoundhouseError<'LOCKED' | 'CONFLICT'> {
   return isError(error, 'LOCKED') || isError(error, 'CONFLICT')
 }
 
 /** True for an error that is the result of a command. A storage error is local to one replica, which must stop. */
 export function isRejection(error: unknown): error is RoundhouseError {
-  return isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED' && !isContention(error)
+  return !isContention(error) && isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED'
 }
 
 /** Runs the operations of pieces on a keyspace and records the keys that they access. */

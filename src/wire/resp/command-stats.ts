@@ -13,7 +13,7 @@ const errorCodesMax = 128
 const upperBoundUs = (bucket: number): number => 2 ** (bucket / bucketsPerDoubling)
 
 /** Whether a request was turned away before it ran: by access rules, for its number of arguments, or to another node. */
-export function isRejection(error: Error): boolean {
+export function failedBeforeExecution(error: Error): boolean {
   if (error instanceof RespError) return error.message.startsWith('MOVED ')
   return hasCode(error) && ['DENIED', 'UNAUTHENTICATED', 'WRONG_ARITY'].includes(error.code)
 }
@@ -22,7 +22,7 @@ export class CommandStat {
   calls = 0
   /** The calls that have a duration: all but those that blocked or were queued in a transaction. */
   timedCalls = 0
-  /** Calls that returned an error, and requests that never became calls (`isRejection`). */
+  /** Calls that returned an error, and requests that never became calls (`failedBeforeExecution`). */
   failures = 0
   rejections = 0
   totalUs = 0

@@ -13,7 +13,7 @@ import {
   type PipelineProtocol,
   pipelineLimits,
 } from '../shared/pipeline.ts'
-import { isRejection } from './command-stats.ts'
+import { failedBeforeExecution } from './command-stats.ts'
 import { KeyCall } from './key-call.ts'
 import { laneOf } from './lanes.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
@@ -273,7 +273,7 @@ export class Conversation implements PipelineProtocol<Request> {
     if (stat === null) return
     this.showCommand()
     if (result instanceof Error) {
-      if (isRejection(result)) {
+      if (failedBeforeExecution(result)) {
         stat.rejections++
         return
       }
