@@ -90,6 +90,20 @@ const all: readonly Mutation[] = [
     replace: 'false',
   },
   {
+    name: 'unsent-commit-keeps-locks',
+    why: 'A transaction whose COMMIT never reached its primary shard keeps keys in healthy shards locked for the whole outage.',
+    file: 'src/node/transactions/next-steps.ts',
+    find: "return { state: failed(outcome), finish: 'abort' }",
+    replace: "return { state: failed(outcome), finish: 'resolve' }",
+  },
+  {
+    name: 'unknown-commit-drops-pieces',
+    why: 'A coordinator takes a COMMIT without a response for one that was never sent, and the transaction is half applied.',
+    file: 'src/node/transactions/next-steps.ts',
+    find: "    case 'notSent':",
+    replace: "    case 'notSent':\n    case 'unknown':",
+  },
+  {
     name: 'rejection-bypasses-session',
     why: 'A retry reports a failed guard although an earlier attempt has committed or still will.',
     file: 'src/node/transactions/coordinator.ts',

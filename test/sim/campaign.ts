@@ -25,6 +25,7 @@ import {
   withTransactions,
 } from './swarm.ts'
 import { CoordinatorFaults } from './transactions/coordinators.ts'
+import { runOutage } from './transactions/outage.ts'
 import { checkRaces } from './transactions/races.ts'
 import { timeLimits } from './transactions/transactions.ts'
 import { duplicationOf, Trouble } from './trouble.ts'
@@ -96,6 +97,9 @@ const eventsOfHealingMax = 1_500_000
 const pollMs = 250
 /** One seed in this many also plays an operator accident (accidents.ts). */
 const seedsPerAccident = 4
+/** Every second seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
+const seedsPerOutage = 16
+const firstOutageSeed = 9
 /**
  * The elections per minute and group under one-way partitions alone. PreVote and CheckQuorum must keep them this low.
  */
@@ -125,17 +129,28 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(transactionLimits, timeLimits[swarm.transactions ?? 'usual'])
   // Simulated clusters have few shards.
   transactionLimits.checkedPiecesMin = 2
+  let result: RunResult
   try {
-    const result = await run(seed, swarm, faults, logs)
-    const isPlain = options.only === undefined && kept === undefined && result.violations.length === 0
-    const wrong = isPlain && seed % seedsPerAccident === 0 ? await runAccident(seed / seedsPerAccident) : null
-    return wrong === null ? result : { ...result, violations: [wrong] }
+    result = await run(seed, swarm, faults, logs)
+    const wrong =
+      isPlain(options, result) && seed % seedsPerAccident === 0
+        ? await runAccident(seed / seedsPerAccident)
+        : null
+    if (wrong !== null) return { ...result, violations: [wrong] }
   } finally {
     Object.assign(limits, defaultLimits)
     Object.assign(changeLimits, { changesMax })
     Object.assign(clockLimits, clocks)
     Object.assign(transactionLimits, usualTransactions)
   }
+  const wrong =
+    isPlain(options, result) && seed % seedsPerOutage === firstOutageSeed ? await runOutage(seed) : null
+  return wrong === null ? result : { ...result, violations: [wrong] }
+}
+
+/** Whether a seed has passed with its own faults, so that its separate scenarios run too. */
+function isPlain({ only, faults }: RunOptions, { violations }: RunResult): boolean {
+  return only === undefined && faults === undefined && violations.length === 0
 }
 
 const pulledBytes = ({ machines }: SimCluster) =>
