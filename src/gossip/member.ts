@@ -33,6 +33,14 @@ export interface Leadership {
   readonly term: number
 }
 
+/** Keys of a shard that transactions have locked for much longer than a transaction takes. */
+export interface OverdueLocks {
+  readonly shard: number
+  readonly keys: number
+  /** The shard that decides the oldest of these transactions. */
+  readonly primary: number
+}
+
 /** The details that a node reports about itself. They may change while it runs. */
 export interface MemberDetails {
   /** The host:port for peers. `clientAddress` is the one advertised to clients. */
@@ -58,6 +66,8 @@ export interface MemberDetails {
   readonly duplicateAddress?: string
   /** The number of its replicas that held committed entries which the cluster has lost. */
   readonly divergedReplicas?: number
+  /** One item for each shard that it leads and that has such locks. */
+  readonly overdueLocks?: readonly OverdueLocks[]
 }
 
 export interface MemberRecord extends MemberDetails {
@@ -99,7 +109,7 @@ export function isSuspected(state: MemberState): boolean {
 }
 
 export function isWellFormed(record: MemberRecord): boolean {
-  const { load, leads } = record
+  const { load, leads, overdueLocks = [] } = record
   return (
     [record.nodeId, record.storeId].every(text => text.length > 0) &&
     [record.nodeId, record.storeId, record.peerAddress, record.clientAddress, record.zone].every(
@@ -119,9 +129,15 @@ export function isWellFormed(record: MemberRecord): boolean {
     (record.duplicateAddress ?? '').length <= textCharsMax &&
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
+    overdueLocks.length <= leadsMax &&
+    overdueLocks.every(({ shard, keys, primary }) => [shard, keys, primary].every(isUint32)) &&
     leads.length <= leadsMax &&
     leads.every(({ shard, term }) => isCount(shard) && isCount(term))
   )
+}
+
+export function isUint32(value: number): boolean {
+  return isCount(value) && value < 2 ** 32
 }
 
 function isCount(value: number): boolean {
@@ -150,9 +166,14 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.certificateExpiresMs ?? 0) - (b.certificateExpiresMs ?? 0) ||
     (a.releaseLevel ?? 0) - (b.releaseLevel ?? 0) ||
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
+    compareTexts(locksText(a), locksText(b)) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.rules ?? '', b.rules ?? '')
   )
+}
+
+function locksText({ overdueLocks = [] }: MemberRecord): string {
+  return overdueLocks.map(({ shard, keys, primary }) => `${shard} ${keys} ${primary}`).join()
 }
 
 export function compareLeads(a: readonly Leadership[], b: readonly Leadership[]): number {

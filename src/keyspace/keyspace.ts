@@ -289,7 +289,8 @@ export class Keyspace {
   /** Removes about `rowsMax` unreachable rows of all databases and returns how many. */
   sweep(rowsMax: number, skipsLocked = false): number {
     let swept = 0
-    for (const each of this.everyDatabase()) if (swept < rowsMax) swept += each.sweeper.sweep(rowsMax - swept, skipsLocked)
+    for (const each of this.everyDatabase())
+      if (swept < rowsMax) swept += each.sweeper.sweep(rowsMax - swept, skipsLocked)
     return swept
   }
 }

@@ -108,7 +108,9 @@ export class Sweeper {
     }
     if (swept < rowsMax) swept += this.sessions.receipts.sweep(keys.logNowMs, rowsMax - swept)
     if (swept < rowsMax) swept += this.geoObjects.beginFences(rowsMax - swept, skipsLocked)
-    return swept < rowsMax ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes, skipsLocked) : swept
+    return swept < rowsMax
+      ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes, skipsLocked)
+      : swept
   }
 
   /** Whether a transaction's lock prevents the removal that a due row asks for. */
@@ -118,7 +120,10 @@ export class Sweeper {
     return (kind === 'key' || kind === 'fields') && this.keys.isLocked(name)
   }
 
-  private nextGarbage(from: string, skipsLocked: boolean): readonly [row: string, value: Uint8Array] | undefined {
+  private nextGarbage(
+    from: string,
+    skipsLocked: boolean,
+  ): readonly [row: string, value: Uint8Array] | undefined {
     for (const garbage of this.keys.rows.range(from, endOf(prefixes.garbage), true))
       if (!skipsLocked || !this.keys.isLocked(toLatin1(garbage[1]))) return garbage
     return undefined

@@ -256,6 +256,7 @@ export class Node implements Service, PeerService {
       membership: this.membership,
       clusterClock: this.clusterClock,
       view: this.view,
+      overdueLocks: () => this.router.transactions.resolver.overdueLocks(),
     })
     this.administration = new Administration(options, this.controller, nodes, this.verifier)
     this.router = new Router({

@@ -320,6 +320,8 @@ export interface ShardStatus {
   readonly leader: string | null
   /** How long this node has known no leader. Absent while it knows one. */
   readonly leaderlessMs?: number
+  /** The keys that have been locked for over 3 s, and the shard that decides the oldest of their transactions. */
+  readonly locked?: { readonly keys: number; readonly primary: number }
   readonly voters: readonly string[]
   readonly learners: readonly string[]
   readonly applied: number

@@ -13,12 +13,14 @@
 import type { Node } from '../gen/clusterpb/cluster.ts'
 import {
   diskStates,
+  isUint32,
   type Leadership,
   leadsMax,
   type MemberDetails,
   type MemberRecord,
   memberStates,
   noLoad,
+  type OverdueLocks,
   rulesCharsMax,
   textCharsMax,
 } from '../gossip/member.ts'
@@ -50,6 +52,9 @@ export function writeMember(record: MemberRecord): Node {
       expires: record.certificateExpiresMs,
       duplicate: record.duplicateAddress || undefined,
       diverged: record.divergedReplicas || undefined,
+      locks: record.overdueLocks?.length
+        ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
+        : undefined,
     }),
   }
 }
@@ -107,7 +112,17 @@ function readHints(text: string): Omit<MemberDetails, 'peerAddress' | 'clientAdd
     ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
     ...(isAddress(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
     ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
+    ...readLocks(hints?.locks),
   }
+}
+
+function readLocks(value: unknown): Pick<MemberDetails, 'overdueLocks'> {
+  const flat = numbers(value, 3, 3 * leadsMax)
+  if (flat === null || !flat.every(isUint32)) return {}
+  const overdueLocks: OverdueLocks[] = []
+  for (let i = 0; i + 2 < flat.length; i += 3)
+    overdueLocks.push({ shard: flat[i]!, keys: flat[i + 1]!, primary: flat[i + 2]! })
+  return { overdueLocks }
 }
 
 function isAddress(value: unknown): value is string {

@@ -25,6 +25,13 @@ describe('an encoded member', () => {
       plain,
       { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12 } as const,
       { ...plain, duplicateAddress: 'copy:1', divergedReplicas: 3 },
+      {
+        ...plain,
+        overdueLocks: [
+          { shard: 0, keys: 2, primary: 5 },
+          { shard: 3, keys: 1, primary: 0 },
+        ],
+      },
       { ...plain, leads: [] },
     ])
       assert.deepEqual(readMember(writeMember(record)), record)

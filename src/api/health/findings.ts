@@ -35,6 +35,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   unavailableShards,
   restore,
   nodesDown,
+  lockedKeys,
   metaShard,
   disks,
   missingReplicas,
@@ -81,6 +82,29 @@ function unavailableShards(status: StatusResponse): Finding[] {
           command: ['shards', '--leaderless'],
         },
       ],
+    },
+  ]
+}
+
+function lockedKeys(status: StatusResponse): Finding[] {
+  const locked = status.shards.filter(shard => shard.lockedKeys !== undefined)
+  if (locked.length === 0) return []
+  const count = locked.reduce((sum, { lockedKeys = 0 }) => sum + lockedKeys, 0)
+  const down = downNodes(status)
+  const primaries = new Set(locked.map(shard => shard.lockPrimaryShard))
+  const awaited = status.shards.filter(
+    shard => primaries.has(shard.shardId) && !isAvailable(shardState(shard, down)),
+  )
+  const text =
+    awaited.length === 0
+      ? 'The transactions are slow or are waiting for a shard. Check the load on the nodes.'
+      : `Calls on these keys time out until ${amount(awaited.length, 'unavailable shard')} can decide the transactions.`
+  return [
+    {
+      code: 'keys_locked',
+      severity: 'degraded',
+      message: `${amount(count, 'key')} in ${amount(locked.length, 'shard')} ${count === 1 ? 'has' : 'have'} been locked by transactions for over 3 s`,
+      actions: [{ text }, { text: 'See which shards hold the locks:', command: ['status', '--shards'] }],
     },
   ]
 }

@@ -56,6 +56,9 @@ export function shardJson(shard: ShardStatus): Record<string, unknown> {
     voters: shard.voters,
     learners: shard.learners,
     applied: Number(shard.applied),
+    ...(shard.lockedKeys === undefined
+      ? {}
+      : { locked_keys: shard.lockedKeys, lock_primary_shard: shard.lockPrimaryShard }),
   }
 }
 

@@ -164,9 +164,19 @@ export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): strin
 }
 
 export function shardsTable(colors: Colors, shards: readonly ShardStatus[]): string {
+  const hasLocks = shards.some(({ lockedKeys }) => lockedKeys !== undefined)
   return table(
     colors,
-    ['SHARD', 'SLOTS', 'LEADER', 'TERM', 'APPLIED', 'VOTERS', 'LEARNERS'],
+    [
+      'SHARD',
+      'SLOTS',
+      'LEADER',
+      'TERM',
+      'APPLIED',
+      'VOTERS',
+      'LEARNERS',
+      ...(hasLocks ? ['LOCKED KEYS'] : []),
+    ],
     shards.map(shard => [
       shard.shardId,
       `${shard.slotFrom}-${shard.slotTo - 1}`,
@@ -175,6 +185,11 @@ export function shardsTable(colors: Colors, shards: readonly ShardStatus[]): str
       String(shard.applied),
       shard.voters.join(' '),
       shard.learners.length === 0 ? '-' : shard.learners.join(' '),
+      ...(hasLocks ? [locksText(colors, shard)] : []),
     ]),
   )
+}
+
+function locksText(colors: Colors, { lockedKeys, lockPrimaryShard }: ShardStatus): string {
+  return lockedKeys === undefined ? '-' : colors.red(`${lockedKeys} (primary shard ${lockPrimaryShard})`)
 }

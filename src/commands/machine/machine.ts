@@ -52,8 +52,8 @@ export interface ReadOptions {
 }
 
 /** Namespaces of the rows that determine when a sweep has work. */
-const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence, prefixes.prepared].map(prefix =>
-  prefix.charCodeAt(0),
+const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence, prefixes.prepared].map(
+  prefix => prefix.charCodeAt(0),
 )
 
 const noOperation = [null] as const

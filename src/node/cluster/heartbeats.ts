@@ -1,5 +1,11 @@
 import type { Detector } from '../../gossip/detector.ts'
-import { isSuspected, type Leadership, type Load, type MemberDetails } from '../../gossip/member.ts'
+import {
+  isSuspected,
+  type Leadership,
+  type Load,
+  type MemberDetails,
+  type OverdueLocks,
+} from '../../gossip/member.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/host.ts'
 import type { NodeOptions } from '../node-options.ts'
@@ -24,6 +30,7 @@ interface HeartbeatsOptions {
   readonly processGuard: ProcessGuard
   readonly clusterClock: ClusterClock
   readonly view: ClusterView
+  readonly overdueLocks: () => readonly OverdueLocks[]
 }
 
 /**
@@ -48,7 +55,15 @@ export class Heartbeats {
     const rules = node.rules?.() ?? ''
     const tls = node.certificateExpiresMs && { certificateExpiresMs: node.certificateExpiresMs() }
     nodes.logChanges(
-      detector.update({ load: this.load(), leads: this.leads(), disk, rules, ...tls, ...this.accidents() }),
+      detector.update({
+        load: this.load(),
+        leads: this.leads(),
+        disk,
+        rules,
+        overdueLocks: this.options.overdueLocks(),
+        ...tls,
+        ...this.accidents(),
+      }),
     )
     view.checkLeaders()
     const { probe, changes } = detector.tick(node.clock.now())

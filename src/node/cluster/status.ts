@@ -159,6 +159,8 @@ export class ClusterView {
     const isMeta = group === metaGroup || metadata === null
     const { from, to } = isMeta ? { from: 0, to: 0 } : slotsOfShard(group, metadata.settings.shardCount)
     const configuration = this.configurationOf(group)
+    const locked =
+      leader && this.detector.view.member(leader.nodeId)?.overdueLocks?.find(({ shard }) => shard === group)
     return {
       shardId: group,
       slots: [from, to],
@@ -167,6 +169,7 @@ export class ClusterView {
       ...(since === undefined
         ? {}
         : { leaderlessMs: Math.min(Math.round(this.clock.now() - since), leaderlessMsMax) }),
+      ...(locked ? { locked: { keys: locked.keys, primary: locked.primary } } : {}),
       voters: this.votersOf(group),
       learners:
         configuration === null

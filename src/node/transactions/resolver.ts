@@ -1,5 +1,6 @@
 import { forget, list } from '../../commands/transactions/commands.ts'
 import { decodeIds, encodeIds } from '../../commands/transactions/messages.ts'
+import type { OverdueLocks } from '../../gossip/member.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { deadlineOf, outcomesIn } from '../../keyspace/transactions/rows.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
@@ -11,6 +12,8 @@ import type { Steps } from './steps.ts'
 /** The outcomes that one entry removes. */
 const outcomesPerEntryMax = 1_000
 const resolutionsInFlightMax = 1_000
+/** The age from which the status shows a lock. That of a crashed coordinator has normally been resolved by then. */
+const overdueMs = 3_000
 
 interface PieceAge {
   /** When the piece was first seen, on the monotonic clock. */
@@ -43,6 +46,23 @@ export class Resolver {
   get oldestMs(): number {
     const nowMs = this.steps.options.clock.now()
     return [...this.pieces.values()].reduce((oldest, { seenMs }) => Math.max(oldest, nowMs - seenMs), 0)
+  }
+
+  /** Reports the keys that stay locked in the shards that this node leads. */
+  overdueLocks(): OverdueLocks[] {
+    const { clock, host } = this.steps.options
+    const beforeMs = clock.now() - overdueMs
+    return [...host.all()].flatMap(({ group: shard, isLeader, locks }) => {
+      const keys = new Set<string>()
+      let oldest: { readonly seenMs: number; readonly primary: number } | null = null
+      for (const [id, holder] of isLeader ? locks.holders : []) {
+        const seenMs = this.pieces.get(`${shard} ${id}`)?.seenMs
+        if (seenMs === undefined || seenMs > beforeMs) continue
+        for (const key of holder.locks.keys()) keys.add(key)
+        if (oldest === null || seenMs < oldest.seenMs) oldest = { seenMs, primary: holder.home }
+      }
+      return oldest === null || keys.size === 0 ? [] : [{ shard, keys: keys.size, primary: oldest.primary }]
+    })
   }
 
   renew(ids: readonly string[]): void {

@@ -137,7 +137,9 @@ export class Watches implements WatchService, WatchOwner {
       if (isOneShard)
         await this.options.router.execute({ ...plainCall('DBSIZE', [], this.options.timeoutMsMax), database })
       const places =
-        given === null ? await this.placesNow(shards, signal, isLenient, isOneShard ? null : target) : await this.checked(given, signal)
+        given === null
+          ? await this.placesNow(shards, signal, isLenient, isOneShard ? null : target)
+          : await this.checked(given, signal)
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
       return this.begin(target, places)
     } finally {
@@ -209,10 +211,13 @@ export class Watches implements WatchService, WatchOwner {
     const ask = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
         const deadline = clock.now() + timeoutMs
-        const withoutWaiting = () => execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
+        const withoutWaiting = () =>
+          execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
         const waitMs = Math.min(watchLimits.lockWaitMs, timeoutMs / 2)
         const asked =
-          target === null ? withoutWaiting() : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
+          target === null
+            ? withoutWaiting()
+            : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
         const { revision } = await (isLenient
           ? asked.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
           : asked)

@@ -213,6 +213,8 @@ function writeShard(shard: ShardStatus): WireShard {
     term: BigInt(shard.term),
     leader: shard.leader ?? '',
     leaderlessMs: shard.leaderlessMs,
+    lockedKeys: shard.locked?.keys,
+    lockPrimaryShard: shard.locked?.primary,
     voters: [...shard.voters],
     learners: [...shard.learners],
     applied: BigInt(shard.applied),

@@ -37,6 +37,20 @@ describe('the verdict', () => {
     assert.equal(verdict().summary, '3 of 3 nodes up, 2 of 2 shards available, 3 voters per shard')
   })
 
+  it('reports keys that stay locked, and the shards that their transactions wait for', () => {
+    const locked = { lockedKeys: 3, lockPrimaryShard: 1 }
+    assert.deepEqual(verdict([], [locked]).brief, [
+      'degraded',
+      '3 keys in 1 shard have been locked by transactions for over 3 s',
+    ])
+    const { findings } = verdict([], [locked, { leader: '' }])
+    assert.deepEqual(
+      findings.map(({ code }) => code),
+      ['no_leader', 'keys_locked'],
+    )
+    assert.match(findings[1]!.actions[0]!.text, /until 1 unavailable shard can decide/)
+  })
+
   it('reports lost entries and a rejected duplicate', () => {
     const { state, findings } = verdict([{ duplicateAddress: 'b:1' }, { divergedReplicas: 2 }])
     assert.deepEqual(

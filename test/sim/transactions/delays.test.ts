@@ -65,8 +65,15 @@ describe('a slow transaction', () => {
       const outcomes = [5_000, 800, 5_000].map((timeoutMs, i) => {
         const session = { id, sequence: i + 1, ackedBelow: 1 }
         return first
-          .execute({ ...plainCall(words[0]!, words.slice(1).map(fromUtf8), timeoutMs), session, isSessionOwn: true })
-          .then(() => 'done', error => error.code)
+          .execute({
+            ...plainCall(words[0]!, words.slice(1).map(fromUtf8), timeoutMs),
+            session,
+            isSessionOwn: true,
+          })
+          .then(
+            () => 'done',
+            error => error.code,
+          )
           .finally(() => (endedMs[i] = world.nowMs - startedMs))
       })
       assert.deepEqual(await finished(Promise.all(outcomes)), ['done', 'OUTCOME_UNKNOWN', 'done'])
@@ -95,7 +102,12 @@ describe('a lock that is not released', () => {
     await strand('committed')
     for (const { node } of cluster.machines) {
       const watch = (key: string | null, prefix: string | null, database = 0) =>
-        node!.watches.open({ key: key === null ? null : fromUtf8(key), prefix: prefix === null ? null : fromUtf8(prefix), from: null, database })
+        node!.watches.open({
+          key: key === null ? null : fromUtf8(key),
+          prefix: prefix === null ? null : fromUtf8(prefix),
+          from: null,
+          database,
+        })
       const inDatabases = [1, 2].flatMap(database => [
         watch(locked, null, database),
         node!.execute({ ...plainCall('DBSIZE', [], 5_000), database }),
@@ -107,11 +119,29 @@ describe('a lock that is not released', () => {
         call(node!, 'SCAN', '0', 'MATCH', `${free}*`),
       ]
       assert.ok((await durationOf(Promise.all([...unrelated, ...inDatabases]))) < 100)
-      for (const [key, prefix] of [[locked, null], [null, locked], [null, '']] as const) {
+      for (const [key, prefix] of [
+        [locked, null],
+        [null, locked],
+        [null, ''],
+      ] as const) {
         const ms = await durationOf(watch(key, prefix))
         assert.ok(ms > 900 && ms < 1_300, `${key ?? prefix}: ${ms} ms`)
       }
     }
+  })
+
+  it('is shown by the status of every node until it is released', async () => {
+    const { cluster, strand } = await startStuck()
+    const { world, machines } = cluster
+    const shown = () => machines.map(({ node }) => node!.status().shards.map(shard => shard.locked))
+    const resume = await strand('prepared')
+    await world.run(world.nowMs + 2_000)
+    assert.deepEqual(shown(), Array(3).fill([undefined, undefined]))
+    await world.run(world.nowMs + 5_000)
+    assert.deepEqual(shown(), Array(3).fill([{ keys: 1, primary: 1 }, undefined]))
+    resume()
+    await world.run(world.nowMs + 4_000)
+    assert.deepEqual(shown(), Array(3).fill([undefined, undefined]))
   })
 
   it('still hides no acknowledged write from a scan', async () => {
@@ -120,7 +150,8 @@ describe('a lock that is not released', () => {
     const scans = Promise.all([call(first, 'KEYS', `${free}*`), call(first, 'SCAN', '0', 'MATCH', free)])
     await cluster.world.run(cluster.world.nowMs + 300)
     resume()
-    for (const { reply } of await finished(scans)) assert.equal(reply.kind === 'list' && reply.items.length, 1)
+    for (const { reply } of await finished(scans))
+      assert.equal(reply.kind === 'list' && reply.items.length, 1)
   })
 
   it('lets sweeps remove other keys and garbage, and then causes no further sweeps', async () => {
@@ -152,7 +183,9 @@ describe('a lock that is not released', () => {
   it('makes FLUSHALL wait without writing entries, also if the lock is shared', async () => {
     const { cluster, first, strand, call, finished, leader, read } = await startStuck()
     const { world } = cluster
-    const resume = await strand('committed', () => call(first, 'ATOMIC', locked, 'GET', '1', locked, 'INCR', '1', `${other}:count`))
+    const resume = await strand('committed', () =>
+      call(first, 'ATOMIC', locked, 'GET', '1', locked, 'INCR', '1', `${other}:count`),
+    )
     const { appliedIndex } = leader()
     const flushed = call(first, 'FLUSHALL')
     await world.run(world.nowMs + 1_000)

@@ -51,4 +51,3 @@ export async function start(nodes: number) {
     },
   }
 }
-

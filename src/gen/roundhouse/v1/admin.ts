@@ -95,7 +95,15 @@ export interface ShardStatus {
   learners: string[];
   applied: bigint;
   /** How long the responding node has known no leader. Absent while it knows one. */
-  leaderlessMs?: number | undefined;
+  leaderlessMs?:
+    | number
+    | undefined;
+  /** The keys that transactions have locked for over 3 s. Absent if there are none. */
+  lockedKeys?:
+    | number
+    | undefined;
+  /** The shard that decides the oldest of those transactions. */
+  lockPrimaryShard?: number | undefined;
 }
 
 export interface RebalanceStatus {
@@ -787,6 +795,8 @@ function createBaseShardStatus(): ShardStatus {
     learners: [],
     applied: 0n,
     leaderlessMs: undefined,
+    lockedKeys: undefined,
+    lockPrimaryShard: undefined,
   };
 }
 
@@ -824,6 +834,12 @@ export const ShardStatus: MessageFns<ShardStatus> = {
     }
     if (message.leaderlessMs !== undefined) {
       writer.uint32(72).uint32(message.leaderlessMs);
+    }
+    if (message.lockedKeys !== undefined) {
+      writer.uint32(80).uint32(message.lockedKeys);
+    }
+    if (message.lockPrimaryShard !== undefined) {
+      writer.uint32(88).uint32(message.lockPrimaryShard);
     }
     return writer;
   },
@@ -913,6 +929,22 @@ export const ShardStatus: MessageFns<ShardStatus> = {
             message.leaderlessMs = reader.uint32();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.lockedKeys = reader.uint32();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.lockPrimaryShard = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -939,6 +971,8 @@ export const ShardStatus: MessageFns<ShardStatus> = {
     message.learners = object.learners?.map((e) => e) || [];
     message.applied = (object.applied !== undefined && object.applied !== null) ? BigInt(object.applied) : 0n;
     message.leaderlessMs = object.leaderlessMs ?? undefined;
+    message.lockedKeys = object.lockedKeys ?? undefined;
+    message.lockPrimaryShard = object.lockPrimaryShard ?? undefined;
     return message;
   },
 };
