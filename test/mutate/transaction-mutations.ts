@@ -98,10 +98,10 @@ const all: readonly Mutation[] = [
   },
   {
     name: 'unknown-commit-drops-pieces',
-    why: 'A coordinator takes a COMMIT without a response for one that was never sent, and the transaction is half applied.',
+    why: 'A coordinator drops the pieces after a COMMIT without a response, and the transaction is half applied.',
     file: 'src/node/transactions/next-steps.ts',
-    find: "    case 'notSent':",
-    replace: "    case 'notSent':\n    case 'unknown':",
+    find: "? { state: { name: 'resolving', cause: outcome } }",
+    replace: "? { state: failed(outcome), finish: 'abort' }",
   },
   {
     name: 'rejection-bypasses-session',

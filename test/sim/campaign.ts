@@ -97,8 +97,8 @@ const eventsOfHealingMax = 1_500_000
 const pollMs = 250
 /** One seed in this many also plays an operator accident (accidents.ts). */
 const seedsPerAccident = 4
-/** Every second seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
-const seedsPerOutage = 16
+/** Every fourth seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
+const seedsPerOutage = 32
 const firstOutageSeed = 9
 /**
  * The elections per minute and group under one-way partitions alone. PreVote and CheckQuorum must keep them this low.

@@ -145,8 +145,13 @@ export class Coordinator {
     // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
     const isChecked =
       split.mayOverflow && (run.isRetried || split.steps.some(({ command }) => isWriting(command)))
-    const replies = await attempt
-      .prepare(isChecked ? pieces : others, { step: 1, mayWait: true, isDry: false, frees, unless })
+    const replies = await attempt.prepare(isChecked ? pieces : others, {
+      step: 1,
+      mayWait: true,
+      isDry: false,
+      frees,
+      unless,
+    })
     try {
       checkTotal(replies)
       if (isChecked) combine(split, replies).forEach(checkNoLimitError)

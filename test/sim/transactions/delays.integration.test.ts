@@ -22,7 +22,7 @@ function delayCommits({ router }: Node, ms: number): void {
   const { shards, transactions } = router
   const begin = shards.start.bind(shards)
   shards.start = (part, call, done) => {
-    if (part.command !== commit) return begin(part, call, done)
+    if (part.command !== commit || call.hops > 0) return begin(part, call, done)
     const late = { ...call, timeoutMs: Math.max(1, call.timeoutMs - ms) }
     void sleep(transactions.steps.options.clock, ms).then(() => begin(part, late, done))
   }
@@ -186,6 +186,7 @@ describe('a lock that is not released', () => {
     const resume = await strand('committed', () =>
       call(first, 'ATOMIC', locked, 'GET', '1', locked, 'INCR', '1', `${other}:count`),
     )
+    await world.run(world.nowMs + 1_000)
     const { appliedIndex } = leader()
     const flushed = call(first, 'FLUSHALL')
     await world.run(world.nowMs + 1_000)
