@@ -442,7 +442,10 @@ export class Replica {
     this.withSweepTime(stampMs =>
       this.sweepDebt.pay(stampMs, rows => {
         const bytesBefore = this.raft.uncommittedBytes
-        if (budget.bytesLeft <= 0 || this.writes.proposeOwn(sweepEnvelope(stampMs, rows, this.options.level())) === null)
+        if (
+          budget.bytesLeft <= 0 ||
+          this.writes.proposeOwn(sweepEnvelope(stampMs, rows, this.options.level())) === null
+        )
           return false
         budget.bytesLeft -= this.raft.uncommittedBytes - bytesBefore
         return true

@@ -1,6 +1,7 @@
 /**
  * A failure stays in its shard: while some shards have no quorum, calls that involve only the other shards succeed, except on
- * keys that a transaction in flight had locked. A transaction is no longer in flight once it has reported a definite failure.
+ * keys that a transaction in flight had locked. A transaction is no longer in flight once a surviving node has reported its definite
+ * failure.
  *
  * The clusters of a campaign rarely have both kinds of shards for long, so this runs on its own one of five to seven nodes.
  */
@@ -20,6 +21,7 @@ const healMs = 60_000
 interface Mixed {
   readonly key: string
   readonly failingKey: string
+  readonly coordinator: SimMachine
   readonly sent: Sent
 }
 
@@ -82,8 +84,11 @@ class Outage {
     this.sendMixed('early', survivors)
     await wait(noticeMs)
     const late = this.sendMixed('late', survivors)
-    const exempt = this.mixed.filter(each => each.sent.outcome !== 'rejected' && !late.includes(each))
-    const keys = this.mixed.filter(each => !exempt.includes(each)).map(({ key }) => key)
+    // A coordinator that is partitioned can report a failure, but cannot release its locks.
+    const ended = this.mixed.filter(
+      ({ sent, coordinator }) => sent.outcome === 'rejected' && survivors.includes(coordinator),
+    )
+    const keys = [...ended, ...late].map(({ key }) => key)
     const wrong = await this.checkAvailable([...keys, ...this.healthy.map(shard => keyOf(shard, 'new'))])
     if (wrong !== null) return wrong
     if (late.some(({ sent }) => sent.outcome !== 'rejected'))
@@ -106,7 +111,8 @@ class Outage {
         random.next() < 0.5
           ? callOf('MSET', key, 'value', failingKey, 'value')
           : callOf('MSETNX', key, 'value', failingKey, 'value')
-      return { key, failingKey, sent: send(oneOf(random, through), call) }
+      const coordinator = oneOf(random, through)
+      return { key, failingKey, coordinator, sent: send(coordinator, call) }
     })
     this.mixed.push(...started)
     return started
