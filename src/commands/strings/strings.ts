@@ -263,6 +263,8 @@ const substr: Command = {
   redis: { ...getrange.redis!, since: '1.0.0' },
 }
 
+const redisValueBytesMax = 2n ** 29n
+
 const setrange = write({
   name: 'SETRANGE',
   summary: 'Overwrites part of a string, padding it with zeros if needed, and returns its length',
@@ -278,8 +280,11 @@ const setrange = write({
     const length = old?.length ?? 0
     if (part!.length === 0) return count(length)
     const offset = parseAmount(offsetText!)
-    if (offset + BigInt(part!.length) > BigInt(keyspace.limits.valueBytesMax))
-      rejectOverLimit('string exceeds maximum allowed size (proto-max-bulk-len)')
+    const end = offset + BigInt(part!.length)
+    if (end > BigInt(keyspace.limits.valueBytesMax)) {
+      const reject = end > redisValueBytesMax ? rejectOptions : rejectOverLimit
+      reject('string exceeds maximum allowed size (proto-max-bulk-len)')
+    }
     const value = new Uint8Array(Math.max(length, Number(offset) + part!.length))
     if (old !== undefined) value.set(old)
     value.set(part!, Number(offset))

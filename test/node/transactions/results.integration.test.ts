@@ -53,7 +53,7 @@ describe('a limit', () => {
           await assert.rejects(multi(...lines, line), message)
           assert.equal(await redis.exists('{a}n', '{b}n'), 0)
         }
-        const replies = await multi(...lines, ['SETBIT', '{a}k', -1, 1], ['LPUSH', '{a}n', 'x'])
+        const replies = await multi(...lines, ['SETRANGE', '{a}k', 2 ** 29, 'x'], ['LPUSH', '{a}n', 'x'])
         assert.deepEqual(
           replies.map(reply => reply instanceof Error),
           [...lines.map(() => false), true, true],
