@@ -173,6 +173,12 @@ export const table = {
     1,
     'Number of partitions of a topic that a Kafka client creates without giving a number.',
   ),
+  kafkaGroupDelayMs: setting(
+    'kafka_group_delay',
+    duration('1ms', '5m', 'no delay'),
+    500,
+    'How long the first rebalance of an empty Kafka group waits for another member.',
+  ),
   httpAllowedHost: setting(
     'http_allowed_host',
     hostNames,

@@ -358,6 +358,7 @@ async function bind(
     kafka: {
       autoCreatesTopics: settings.kafkaAutoCreateTopics,
       defaultPartitions: settings.kafkaDefaultPartitions,
+      groupDelayMs: settings.kafkaGroupDelayMs,
     },
     measured: {
       commands: node.router.durations,

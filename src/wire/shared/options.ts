@@ -57,9 +57,15 @@ export interface ProtocolOptions {
 export interface KafkaSettings {
   readonly autoCreatesTopics: boolean
   readonly defaultPartitions: number
+  /** How long the first rebalance of an empty group waits for another member. */
+  readonly groupDelayMs: number
 }
 
-export const kafkaSettings: KafkaSettings = { autoCreatesTopics: true, defaultPartitions: 1 }
+export const kafkaSettings: KafkaSettings = {
+  autoCreatesTopics: true,
+  defaultPartitions: 1,
+  groupDelayMs: 500,
+}
 
 /** The limits of each Loggerhead port. */
 export interface LoggerheadLimits {

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import type { Joined, JoinRequest, JoinResult, NeedsRights } from '../../../keyspace/groups/kafka/messages.ts'
 import { limits } from '../../../keyspace/limits.ts'
+import { kafkaSettings } from '../../shared/options.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf } from '../codec/message.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
@@ -10,8 +11,6 @@ import { joinGroupSchema } from './schemas.ts'
 
 /** Clients of this version or later expect MEMBER_ID_REQUIRED. */
 const reservingVersion = 4
-/** How long an empty group waits for further members. */
-const groupDelayMs = 500
 /** The length of a client ID or instance ID within a member ID. */
 const prefixLengthMax = 200
 /** The group's streams can change between two attempts to prove the rights to them. */
@@ -89,7 +88,7 @@ function joinRequestOf(request: RequestOf<typeof joinGroupSchema>, context: Requ
     sessionMs,
     rebalanceMs:
       rebalanceTimeoutMs < 0 ? sessionMs : Math.max(rebalanceTimeoutMs, limits.kafkaRebalanceMsMin),
-    delayMs: groupDelayMs,
+    delayMs: (context.options.kafka ?? kafkaSettings).groupDelayMs,
     protocolType,
     protocols: protocols.map(({ name, metadata }) => ({ name, metadata: metadata.toString('base64') })),
     reads: context.service.streams
