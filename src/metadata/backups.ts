@@ -64,6 +64,7 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'GEO.FENCE.CREATE',
   'GEO.FENCE.DELETE',
   'GROUP.RESET',
+  'GROUP.KAFKA.COMMIT',
   'DBSIZE',
   'DATABASE.CHECK',
   'DATABASE.SIZES',

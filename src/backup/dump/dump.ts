@@ -118,10 +118,11 @@ export function* dump(
   }
   for (const { name } of choice.hasOthers ? keyspace.groups.list(null) : []) {
     counts.groups++
-    const offsets = keyspace.groups.offsets(name, null).flatMap(({ stream, partition, offset }) => {
+    const offsets = keyspace.groups.offsets(name, null).flatMap(({ stream, partition, offset, metadata }) => {
       const named = streams.get(stream)
-      return named === undefined ? [] : [{ stream: named, partition, offset }]
+      return named === undefined ? [] : [{ stream: named, partition, offset, metadata }]
     })
+    if (offsets.some(({ metadata }) => metadata !== undefined)) counts.format = 4
     yield JSON.stringify({ group: jsonOf(name), offsets } satisfies GroupLine)
   }
 }

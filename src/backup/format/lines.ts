@@ -90,6 +90,8 @@ export interface GroupLine {
     readonly stream: string
     readonly partition: number
     readonly offset: number
+    /** What a Kafka client has stored with the offset. It needs format 4. */
+    readonly metadata?: string | undefined
   }[]
 }
 
@@ -133,8 +135,8 @@ const record = { stream: name, ...Object.fromEntries(recordFields.map(each => [e
 const keyWith = (value: Form, more = flag): Forms => ({ key: bytes, type: name, value, more, ...expiry })
 
 function isOffset(each: unknown): boolean {
-  const { stream, partition, offset } = (each ?? {}) as Record<string, unknown>
-  return isName(stream) && isCount(partition) && isCount(offset)
+  const { stream, partition, offset, metadata = '' } = (each ?? {}) as Record<string, unknown>
+  return isName(stream) && isCount(partition) && isCount(offset) && typeof metadata === 'string'
 }
 
 function isStreamItem(each: unknown): boolean {

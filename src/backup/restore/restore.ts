@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { bytesOfJson } from '../../api/json/bytes.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
+import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
 import { databasesOf, type Manifest, type StreamEntry } from '../format/manifest.ts'
 import { readLines } from '../format/shard-file.ts'
@@ -283,6 +284,9 @@ async function makeStreams(
   return ids
 }
 
+/** Even with the longest metadata in JSON escapes, they fit into one call. */
+const offsetsPerCallMax = 250
+
 /**
  * A group and its partitions were copied at different moments. An offset beyond a partition's end is lowered to the end,
  * because the next records would otherwise be skipped silently.
@@ -293,15 +297,33 @@ export async function restoreGroup(
   ids: ReadonlyMap<string, number>,
   ends: ReadonlyMap<string, number>,
 ): Promise<void> {
-  const args = offsets.flatMap(({ stream, partition, offset }) => {
+  const restored = offsets.flatMap(({ stream, partition, offset, metadata = '' }) => {
     const id = ids.get(stream)
     const end = ends.get(`${stream}/${partition}`) ?? 0
-    return id === undefined ? [] : [String(id), String(partition), String(Math.min(offset, end))]
+    return id === undefined ? [] : [{ stream: id, partition, offset: Math.min(offset, end), metadata }]
   })
   const name = typeof group === 'string' ? group : Buffer.from(group.base64, 'base64')
-  const argsMax = 3 * 1_000
-  for (let from = 0; from < args.length; from += argsMax)
-    await target.run('GROUP.RESET', [name, 'FORCE', ...args.slice(from, from + argsMax)])
+  for (let from = 0; from < restored.length; from += offsetsPerCallMax) {
+    const batch = restored.slice(from, from + offsetsPerCallMax)
+    const args = batch.flatMap(({ stream, partition, offset }) => [stream, partition, offset].map(String))
+    await target.run('GROUP.RESET', [name, 'FORCE', ...args])
+    // Only a Kafka commit carries metadata, and without membership it needs a group without members.
+    const commit = {
+      member: '',
+      instance: null,
+      generation: -1,
+      offsets: batch.filter(each => each.metadata !== ''),
+    }
+    if (commit.offsets.length === 0) continue
+    const outcome: Outcome = JSON.parse(
+      String(await target.run('GROUP.KAFKA.COMMIT', [name, JSON.stringify(commit)])),
+    )
+    if (outcome.kind !== 'done')
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `group ${JSON.stringify(group)}, which has active members`,
+        accepted: 'a group without members; stop its consumers and repeat the command',
+      })
+  }
 }
 
 /**

@@ -129,6 +129,7 @@ describe('a restore', () => {
     const copied = join(home, 'copied')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
+    assert.ok((await linesOf(copied)).some(line => line.includes('"metadata":"of a Kafka client"')))
     assert.deepEqual(await target.geo.fences('bikes'), await source.geo.fences('bikes'))
     assert.equal((await target.streams.describe('yard')).parts.length, 8, 'one in each shard')
   })
@@ -363,6 +364,9 @@ async function fill(client: Client): Promise<void> {
   )
   const orders = (await client.streams.list()).find(({ name }) => name === 'orders')!
   await client.run('GROUP.RESET', 'billing', String(orders.id), '1', '20')
+  const offsets = [{ stream: orders.id, partition: 0, offset: 3, metadata: 'of a Kafka client' }]
+  const commit = { member: '', instance: null, generation: -1, offsets }
+  await client.run('GROUP.KAFKA.COMMIT', 'billing', JSON.stringify(commit))
 }
 
 async function clear(client: Client): Promise<void> {
