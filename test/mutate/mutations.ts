@@ -1,3 +1,4 @@
+import { kafkaGroupMutations } from './kafka-group-mutations.ts'
 import { rollbackMutations } from './rollback-mutations.ts'
 import { transactionMutations } from './transaction-mutations.ts'
 
@@ -19,6 +20,7 @@ export interface Mutation {
 export const mutations: readonly Mutation[] = [
   ...transactionMutations,
   ...rollbackMutations,
+  ...kafkaGroupMutations,
   // --- Geo objects ------------------------------------------------------------------------------------------------------
   {
     name: 'moved-thing-stays-behind',

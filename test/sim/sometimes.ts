@@ -110,6 +110,9 @@ export const sometimes = {
   offsetCommitted: 'an offset was committed',
   commitFenced: 'a consumer request from an old generation was rejected',
   memberTakenOut: 'a silent consumer was removed',
+  kafkaGroupStable: 'several members of a Kafka group completed a rebalance',
+  kafkaMemberReplaced: 'a static Kafka member restarted without a rebalance',
+  kafkaOffsetCommitted: 'a member of a Kafka group committed an offset',
   historyChecked: 'a history with unknown outcomes was found linearizable',
 } as const
 

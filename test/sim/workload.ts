@@ -18,6 +18,7 @@ import { type CallCounters, Client, History, itemsOf, type Outcome, Session } fr
 import { CompactedStream } from './compacted.ts'
 import { Databases } from './databases.ts'
 import { ConsumerGroups } from './groups.ts'
+import { KafkaGroup } from './kafka-groups.ts'
 import { Pipelines } from './pipelines.ts'
 import { StreamKey } from './redis-streams.ts'
 import { nextCommand, nextRelease } from './releases.ts'
@@ -95,6 +96,7 @@ export class Workload {
   private readonly compacted: CompactedStream
   private readonly backups: Backups
   private readonly groups: ConsumerGroups
+  private readonly kafkaGroup: KafkaGroup
   private readonly things: Things
   private readonly watchers: Watchers
   private readonly databases = new Databases(text => this.violated(text))
@@ -113,6 +115,7 @@ export class Workload {
     this.compacted = new CompactedStream(cluster, text => this.violated(text))
     this.backups = new Backups(cluster, text => this.violated(text))
     this.groups = new ConsumerGroups(cluster, options.isTimely, text => this.violated(text))
+    this.kafkaGroup = new KafkaGroup(cluster, options.isTimely, text => this.violated(text))
     this.things = new Things(cluster, options.isTimely, text => this.violated(text))
     this.watchers = new Watchers(cluster, text => this.violated(text))
     const pipelines = new Pipelines(cluster, text => this.violated(text))
@@ -131,6 +134,7 @@ export class Workload {
       client => this.streams.act(client),
       client => this.compacted.act(client),
       client => this.groups.act(client),
+      client => this.kafkaGroup.act(client),
       client => this.things.act(client),
       client => this.backups.act(client),
       client => pipelines.act(client),
@@ -688,6 +692,7 @@ export class Workload {
       await this.compacted.finish(client)
       await this.things.finish(client)
       await this.groups.finish(client)
+      await this.kafkaGroup.finish(client)
       // Every member now runs the next release and knows that all others do.
       const isRefused = this.options.hasNext && !(await this.young(client, true))
       // A shard at its session limit accepts no new session, whatever the command.
