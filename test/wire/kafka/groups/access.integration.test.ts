@@ -1,0 +1,107 @@
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { lineFor } from '../../../../src/cli/server/user-add.ts'
+import { connect } from '../../../../src/client/entry.ts'
+import { type Cluster, startCluster } from '../../../../src/testing.ts'
+import {
+  deleteGroupsSchema,
+  describeGroupsSchema,
+  listGroupsSchema,
+} from '../../../../src/wire/kafka/groups/schemas.ts'
+import { RawKafkaClient } from '../raw-client.ts'
+import { errorName, RawMember } from './raw-member.ts'
+
+const rules = `
+p, anonymous, cluster, read
+p, ops, stream:*, admin
+p, ops, stream:*, consume
+p, alice, stream:orders, consume
+p, alice, stream:events, produce
+p, bob, stream:orders, produce
+`
+const password = 'correct horse'
+const users = ['ops', 'alice', 'bob'] as const
+const [groupDenied, topicDenied] = ['GROUP_AUTHORIZATION_FAILED', 'TOPIC_AUTHORIZATION_FAILED']
+
+describe('access rules for Kafka groups', () => {
+  const home = mkdtempSync(join(tmpdir(), 'roundhouse-kafka-groups-'))
+  const clients = new Map<string, RawKafkaClient>()
+  let cluster: Cluster
+  before(async () => {
+    const write = (name: string, text: string) => {
+      writeFileSync(join(home, name), text)
+      return join(home, name)
+    }
+    const hash = lineFor('', password)
+    const settings = {
+      users_file: write('users', users.map(name => `${name}${hash}`).join('\n')),
+      acl_policy_file: write('policy.csv', rules),
+      peer_secret_file: write('secret', 'a secret that only nodes know'),
+      kafka_group_delay: '0',
+    }
+    cluster = await startCluster({ settings, nodes: 1, shardCount: 2 })
+    const ops = await connect({ addresses: cluster.addresses, user: 'ops', password, timeout: '20s' })
+    for (const name of ['orders', 'events', 'salaries']) await ops.streams.create(name)
+    await ops.close()
+    for (const user of users) {
+      clients.set(user, await RawKafkaClient.connect(cluster.addresses[0]!))
+      assert.equal(await clients.get(user)!.login(user, password), 0)
+    }
+  })
+  after(async () => {
+    for (const client of clients.values()) client.close()
+    await cluster.stop()
+    rmSync(home, { recursive: true, force: true })
+  })
+  const as = (user: (typeof users)[number], group: string, ...topics: string[]) =>
+    new RawMember(clients.get(user)!, group, topics)
+
+  it('let only a consumer of its topics join a group', async () => {
+    assert.equal(errorName(await as('bob', 'billing', 'orders').join()), groupDenied)
+    const alice = as('alice', 'billing', 'orders')
+    assert.equal(errorName(await alice.join()), 'NONE')
+    assert.equal(errorName(await alice.sync({ [alice.memberId]: [0] })), 'NONE')
+    assert.deepEqual(
+      [await alice.heartbeat(), await alice.commit(0, 1), await alice.leave()],
+      Array(3).fill('NONE'),
+    )
+  })
+
+  it('keep a caller out of a group that reads other topics, even under the instance ID of a member', async () => {
+    const [ops, alice] = [as('ops', 'payroll', 'salaries'), as('alice', 'payroll', 'orders')]
+    ops.groupInstanceId = 'pod-0'
+    await ops.join()
+    assert.equal(errorName(await alice.join()), groupDenied)
+    alice.groupInstanceId = 'pod-0'
+    assert.deepEqual([errorName(await alice.join()), await alice.leave()], [groupDenied, groupDenied])
+    assert.equal(await ops.heartbeat(), 'NONE')
+  })
+
+  it('apply to each topic of a commit and of a fetch of offsets', async () => {
+    const topics = ['orders', 'events', 'salaries']
+    assert.equal(await as('ops', 'mixed', ...topics).commit(0, 1), 'NONE NONE NONE')
+    const alice = as('alice', 'mixed', ...topics)
+    assert.equal(await alice.commit(0, 2), `NONE ${topicDenied} ${topicDenied}`)
+    assert.equal(await alice.offsets([0]), `orders/0=2 events/0=${topicDenied} salaries/0=${topicDenied}`)
+    assert.equal(await alice.offsets(), 'orders/0=2')
+    assert.equal(await as('ops', 'mixed').offsets(), 'events/0=1 orders/0=2 salaries/0=1')
+  })
+
+  it('list the groups of the caller’s topics, and require all topics to describe or delete one', async () => {
+    const alice = clients.get('alice')!
+    const { groups } = await alice.call(listGroupsSchema, {})
+    assert.deepEqual(
+      groups.map(({ groupId }) => groupId),
+      ['billing', 'mixed'],
+    )
+    const described = await alice.call(describeGroupsSchema, { groups: ['payroll'] })
+    const deleted = await alice.call(deleteGroupsSchema, { groupsNames: ['mixed'] })
+    assert.deepEqual(
+      [errorName(described.groups[0]!), errorName(deleted.results[0]!)],
+      [groupDenied, groupDenied],
+    )
+  })
+})
