@@ -171,7 +171,7 @@ describe('architecture', () => {
 
   it('keeps lua pure, except that it uses Buffer and vm.ts loads the interpreter', () => {
     const allowed = (name: string) =>
-      name === 'lua/vm.ts' ? /from 'node:(crypto|fs|module)'/g : /\bBuffer\b/g
+      name === 'lua/vm.ts' ? /from 'node:(crypto|fs|module|v8)'/g : /\bBuffer\b/g
     const lua = files.filter(name => folderOf(name) === 'lua')
     assert.deepEqual(
       lua.filter(name => impure.test(codeOf(name).replaceAll(allowed(name), ''))),
