@@ -1,6 +1,5 @@
 import { thisRelease } from '../commands/machine/release.ts'
 import { withoutLongKeys } from '../commands/shared/long-keys.ts'
-import { stepsByName } from '../commands/transactions/commands.ts'
 import { hasCode, RoundhouseError } from '../errors.ts'
 import { Detector, defaultSettings } from '../gossip/detector.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -28,6 +27,7 @@ import { dueCheckMs, Verifier } from './cluster/verifier.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
+import { type PeerCommands, peerCommands } from './peer-commands.ts'
 import { callPeer } from './peer-methods.ts'
 import { PeerRequests } from './peer-requests.ts'
 import type {
@@ -46,15 +46,12 @@ import type {
 import { Channels } from './pubsub/channels.ts'
 import { executeOnNode } from './pubsub/commands.ts'
 import { KeyNotifications } from './pubsub/key-notifications.ts'
-import { deliverCommand } from './pubsub/peer-outbox.ts'
 import { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { WaitingPops } from './pubsub/waiting-pops.ts'
 import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
-import { partsCommand } from './routing/parts.ts'
 import { Router } from './routing/router.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
-import { batchCommand } from './routing/write-batch.ts'
 import { Scripts } from './scripts/scripts.ts'
 import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
@@ -107,6 +104,7 @@ export class Node implements Service, PeerService {
   private readonly membership: Membership
   private readonly heartbeats: Heartbeats
   private readonly administration: Administration
+  private readonly peerCommands: PeerCommands
   private readonly peerRequests: PeerRequests
   private readonly verifier: Verifier
   private readonly sessionPressure: SessionPressure
@@ -325,6 +323,7 @@ export class Node implements Service, PeerService {
       cacheBytesMax: memory?.scanCursorsBytes,
       execute: call => this.router.execute(call),
     })
+    this.peerCommands = peerCommands(this.router, this.channels)
     this.peerRequests = new PeerRequests({
       processGuard,
       host,
@@ -480,10 +479,8 @@ export class Node implements Service, PeerService {
     } catch (error) {
       return Promise.reject(error)
     }
-    if (call.hops > 0 && call.command === deliverCommand) return Promise.resolve(this.channels.received(call))
-    if (call.hops > 0 && call.command === partsCommand) return this.router.serveParts(call)
-    if (call.hops > 0 && call.command === batchCommand) return this.router.shards.serveBatch(call)
-    if (call.hops > 0 && stepsByName.has(call.command)) return this.router.transactions.steps.serve(call)
+    const serve = call.hops > 0 ? this.peerCommands.get(call.command) : undefined
+    if (serve !== undefined) return serve(call)
     const fitted = this.withoutLongKeys(call)
     return executeOnNode(this, fitted) ?? this.scripts.execute(fitted) ?? this.router.execute(fitted)
   }

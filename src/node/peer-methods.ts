@@ -1,6 +1,6 @@
 /**
  * The JSON methods that nodes call on each other, with their request and response types. `peer-requests.ts` has a handler for
- * each; `callPeer` is the client side.
+ * each; `callPeer` is the client side. Calls with binary arguments are in `peer-commands.ts`.
  *
  * Names and fields are a protocol between releases: never rename one, and make a new field optional. A node of an earlier
  * release rejects a method that it does not know with UNKNOWN_COMMAND.
