@@ -19,6 +19,7 @@ import { serverCommands } from './server/server.ts'
 import { setCommands } from './sets/sets.ts'
 import { usesDatabase } from './shared/databases.ts'
 import { checkOneSlot, maySpanShards } from './shared/one-slot.ts'
+import { ResolvedCall } from './shared/resolved-call.ts'
 import { keysOf } from './shared/scatter.ts'
 import { sortedSetCommands } from './sorted-sets/sorted-sets.ts'
 import { streamCommands } from './streams/streams.ts'
@@ -47,11 +48,6 @@ export const commands: CommandTable = new Map(
   ].map(command => [command.name, command]),
 )
 
-export interface ParsedCall {
-  readonly command: Command
-  readonly args: readonly Bytes[]
-}
-
 /**
  * The single entry point for calls from all protocols. It finds the command and validates everything that needs no
  * state. `isChecked` skips the command's `check` for arguments that this node built itself. In a `database` other
@@ -64,9 +60,9 @@ export function parseCall(
   table: CommandTable = commands,
   isChecked = false,
   database = 0,
-): ParsedCall {
+): ResolvedCall {
   const parsed = parseSpanningCall(name, args, table, isChecked, database)
-  if (database === 0 && !isChecked) checkSlots(parsed, table)
+  if (database === 0 && !isChecked) checkSlots(parsed)
   return parsed
 }
 
@@ -77,7 +73,7 @@ export function parseSpanningCall(
   table: CommandTable = commands,
   isChecked = false,
   database = 0,
-): ParsedCall {
+): ResolvedCall {
   const command = table.get(name) ?? table.get(name.toUpperCase())
   if (command === undefined || (command.isInternal === true && command.isRouted !== true))
     throw unknownCommand(name, table)
@@ -106,50 +102,49 @@ export function parseSpanningCall(
   }
   checkSize('command', bytes, limits.argumentBytesMax)
   if (!isChecked) command.check?.(args, database)
-  if (command.operations !== undefined) {
-    const maySpan = checkOperations(command.operations(args), table, database)
-    if (!maySpan && database === 0) checkSlots({ command, args }, table)
-  }
-  return { command, args }
+  if (command.operations === undefined) return new ResolvedCall(command, args, keyArgs)
+  const operations = parseOperations(command.operations(args), table, database)
+  const call = new ResolvedCall(command, args, keyArgs, operations)
+  if (database === 0 && !operations.every(each => maySpanShards(each.command))) checkSlots(call)
+  return call
 }
 
 /** Throws CROSS_SHARD if the call needs a transaction across shards. */
-export function checkSlots({ command, args }: ParsedCall, table: CommandTable): void {
-  if (command.operations !== undefined) {
-    for (const operation of command.operations(args))
-      for (const key of keysOf(table.get(operation.command)!, operation.args)) checkOneSlot(args[0]!, key)
-  } else if (command.keys !== 'first' && command.gather === undefined && command.across === undefined) {
-    const keys = keysOf(command, args)
-    for (const key of keys) checkOneSlot(keys[0]!, key)
+export function checkSlots(call: ResolvedCall): void {
+  const { keys, gather, across, operations } = call.command
+  if (operations === undefined && (keys === 'first' || gather !== undefined || across !== undefined)) return
+  for (const step of call.steps) {
+    const other = step.slots.findIndex(slot => slot !== call.slots[0])
+    if (other !== -1) checkOneSlot(call.keys[0]!, step.keys[other]!)
   }
 }
 
-/** Each operation must be a valid call on keys. Returns whether they may be in several shards. */
-function checkOperations(operations: readonly Operation[], table: CommandTable, database: number): boolean {
+/** Each operation must be a valid call on keys. */
+function parseOperations(
+  operations: readonly Operation[],
+  table: CommandTable,
+  database: number,
+): ResolvedCall[] {
   if (operations.length > limits.operationsMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${operations.length} commands`,
       accepted: `at most ${limits.operationsMax}`,
     })
-  let maySpan = true
-  for (const { command: name, args } of operations) {
-    const { command } = parseSpanningCall(name, args, table, false, database)
-    maySpan &&= maySpanShards(command)
-    const keys = keysOf(command, args)
+  return operations.map(({ command: name, args }) => {
+    const call = parseSpanningCall(name, args, table, false, database)
+    const { command, keys } = call
     if (keys.length === 0 || command.operations !== undefined || command.mayBeAtomic === false)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `${name} in an atomic entry`,
         accepted: 'commands on keys, STREAM.APPEND or STREAM.TRIM',
       })
-    if (database !== 0) {
-      if (usesDatabase(command)) continue
+    if (database !== 0 && !usesDatabase(command))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `${name} in an atomic entry of database ${database}`,
         accepted: 'commands on keys; use database 0 to combine them with streams or geo objects',
       })
-    }
-  }
-  return maySpan
+    return call
+  })
 }
 
 /** Throws what `parseCall` throws. */

@@ -17,6 +17,7 @@ import type { KeyEvents } from '../machine/key-events.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { refusedReply } from '../server/exec.ts'
 import { checkNoLimitError, errorReply, limitsRejectAllLevel } from '../server/limit-errors.ts'
+import type { ResolvedCall } from '../shared/resolved-call.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { partitionOf } from '../shared/stream-arguments.ts'
 
@@ -125,11 +126,18 @@ export function addLocksOf(
 ): Map<string, boolean> {
   for (const { command: name, args } of operations) {
     const command = table.get(name)!
-    if (command.keys === 'first' && name.startsWith('STREAM.'))
-      addLock(locks, lockOf(partitionOf(args)), isWriting(command))
-    else for (const key of keysOf(command, args)) addLock(locks, toLatin1(key), isWriting(command))
+    addLocksOfCall({ command, args, keys: keysOf(command, args) }, locks)
   }
   return locks
+}
+
+export function addLocksOfCall(
+  { command, args, keys }: Pick<ResolvedCall, 'command' | 'args' | 'keys'>,
+  locks: Map<string, boolean>,
+): void {
+  if (command.keys === 'first' && command.name.startsWith('STREAM.'))
+    addLock(locks, lockOf(partitionOf(args)), isWriting(command))
+  else for (const key of keys) addLock(locks, toLatin1(key), isWriting(command))
 }
 
 export function addLock(locks: Map<string, boolean>, key: string, isExclusive: boolean): void {

@@ -13,7 +13,7 @@ import { integerBytes } from '../shared/integer.ts'
 import { checkOneSlot } from '../shared/one-slot.ts'
 import { rejectNoSuchKey } from '../shared/refusals.ts'
 import { count, done, nil } from '../shared/replies.ts'
-import { argsOfPart, keysOf } from '../shared/scatter.ts'
+import { argsOfPart } from '../shared/scatter.ts'
 import { keysByShard, type Step } from './split.ts'
 import { dumpKey, putKey } from './transfer.ts'
 
@@ -51,7 +51,7 @@ export function sequenceOf(step: Step, shardCount: number): Sequence {
     case 'SMOVE':
       return moveMember(source, destination, args[2]!)
     default:
-      return rejectSpan(keysOf(command, args))
+      return rejectSpan(step.keys)
   }
 }
 
@@ -116,7 +116,7 @@ function* scatter(step: Step, name: string, shardCount: number): Sequence {
 }
 
 function* setIfAllMissing(step: Step, shardCount: number): Sequence {
-  const keys = keysOf(step.command, step.args)
+  const { keys } = step
   for (const positions of keysByShard(step, shardCount).values())
     if (!isZero(yield* send({ command: 'EXISTS', args: positions.map(at => keys[at]!) }))) return count(0)
   yield* scatter(step, 'MSET', shardCount)

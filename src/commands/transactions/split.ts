@@ -1,21 +1,19 @@
 /** Splits a transaction without data flow between shards into one piece per shard, and combines the pieces' replies. */
-import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import type { Bytes } from '../../lib/bytes.ts'
-import type { Command, Reply } from '../command.ts'
+import { shardOfSlot } from '../../api/slot.ts'
+import type { Reply } from '../command.ts'
 import { refusedReply, rejectionIn } from '../server/exec.ts'
-import { argsOfPart, keysOf, placeItems } from '../shared/scatter.ts'
+import type { ResolvedCall } from '../shared/resolved-call.ts'
+import { argsOfPart, placeItems } from '../shared/scatter.ts'
 import { isRejection, type PieceOperation } from './piece.ts'
 
-export interface Step {
-  readonly command: Command
-  readonly args: readonly Bytes[]
-}
+/** One command of a transaction. */
+export type Step = ResolvedCall
 
 /** Returns the positions of a call's keys, by shard. */
-export function keysByShard({ command, args }: Step, shardCount: number): Map<number, number[]> {
+export function keysByShard({ slots }: Step, shardCount: number): Map<number, number[]> {
   const byShard = new Map<number, number[]>()
-  for (const [position, key] of keysOf(command, args).entries()) {
-    const shard = shardOfSlot(slotOf(key), shardCount)
+  for (const [position, slot] of slots.entries()) {
+    const shard = shardOfSlot(slot, shardCount)
     const positions = byShard.get(shard)
     if (positions === undefined) byShard.set(shard, [position])
     else positions.push(position)

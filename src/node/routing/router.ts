@@ -1,11 +1,13 @@
 import { shardOfDatabase } from '../../api/databases.ts'
-import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '../../api/slot.ts'
+import { shardOfSlot, slotCount, slotsOfShard } from '../../api/slot.ts'
 import type { Command, GatherPart, Plan, Reply } from '../../commands/command.ts'
 import { planAcross } from '../../commands/shared/across.ts'
 import { checkDatabase, usesDatabase } from '../../commands/shared/databases.ts'
-import { argsOfPart, keysOf } from '../../commands/shared/scatter.ts'
-import { checkSlots, type ParsedCall, parseCall, parseSpanningCall } from '../../commands/table.ts'
+import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
+import { argsOfPart } from '../../commands/shared/scatter.ts'
+import { checkSlots, parseCall, parseSpanningCall } from '../../commands/table.ts'
 import { unwrapCommitted } from '../../commands/transactions/messages.ts'
+import { keysByShard, Split } from '../../commands/transactions/split.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
@@ -41,7 +43,8 @@ export const callBytesMax = 256 * 1024 * 1024
 
 const empty = new Keyspace(new MemoryRows())
 
-interface AdmittedCall extends ParsedCall {
+interface AdmittedCall {
+  readonly command: Command
   readonly call: Call
   readonly bytes: number
   readonly beganMs: number
@@ -84,10 +87,11 @@ export class Router {
 
   /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. With `run`, the caller validates and runs it. */
   async execute(call: Call, run?: () => Promise<CallResult>): Promise<CallResult> {
-    const command = run && this.options.commands.get(call.command.toUpperCase())
-    const admitted = this.admit(call, null, command && { command, args: call.args })
+    const parsed = run === undefined ? this.parse(call) : null
+    const command = parsed?.command ?? this.options.commands.get(call.command.toUpperCase())!
+    const admitted = this.admit(command, call, null)
     try {
-      return await (run?.() ?? this.run(admitted, call))
+      return await (run?.() ?? this.run(parsed!, call))
     } catch (error) {
       this.countFailure(admitted.command, call, error)
       throw error
@@ -102,8 +106,8 @@ export class Router {
     const shardCount = this.options.shardCount()
     if (command === undefined || !isOnOneKey(command) || shardCount === null) return false
     if (call.shard !== null || (call.database ?? 0) !== 0) return false
-    const admitted = this.admit(call, receiver)
-    const slot = slotOf(call.args[0]!)
+    const slot = this.parse(call).slots[0]!
+    const admitted = this.admit(command, call, receiver)
     this.slotCalls[slot]!++
     const done = (outcome: CallOutcome) => {
       if (admitted.outcome !== null) return
@@ -131,21 +135,22 @@ export class Router {
     }
   }
 
-  /** Validates a call and counts it as in flight until `release`. */
-  private admit(call: Call, receiver: CallReceiver | null, parsed?: ParsedCall): AdmittedCall {
-    const { commands, clock } = this.options
-    const { command, args } =
-      parsed ?? parseSpanningCall(call.command, call.args, commands, call.isChecked, call.database)
+  private parse({ command, args, isChecked, database }: Call): ResolvedCall {
+    return parseSpanningCall(command, args, this.options.commands, isChecked, database)
+  }
+
+  /** Counts a call as in flight until `release`. */
+  private admit(command: Command, call: Call, receiver: CallReceiver | null): AdmittedCall {
     checkSession(call)
     let bytes = 0
-    for (const { length } of args) bytes += length
+    for (const { length } of call.args) bytes += length
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
     this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
-    return { command, args, call, bytes, beganMs: clock.now(), receiver, outcome: null }
+    return { command, call, bytes, beganMs: this.options.clock.now(), receiver, outcome: null }
   }
 
   private release({ command, call, bytes, beganMs }: AdmittedCall, nowMs: number): void {
@@ -180,9 +185,10 @@ export class Router {
     throw new RoundhouseError('OVERLOADED', { what, max })
   }
 
-  private run({ command, args }: ParsedCall, call: Call): Promise<CallResult> | CallResult {
+  private run(parsed: ResolvedCall, call: Call): Promise<CallResult> | CallResult {
+    const { command, args } = parsed
     if (call.database !== undefined && call.database !== 0)
-      return this.runInDatabase({ command, args }, call, call.database)
+      return this.runInDatabase(parsed, call, call.database)
     if (command.keys === 'catalogue') return this.options.catalog(command, args)
     if (command.keys === 'none') return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
     const shardCount = requireJoined(this.options.shardCount())
@@ -205,29 +211,19 @@ export class Router {
     }
     if (command.plan !== undefined)
       return this.follow(command, command.plan(args, shardCount, this.options.random), call)
-    const keys = keysOf(command, args)
-    if (keys.length > 1 || command.operations !== undefined) {
-      if (this.isTransactional(command, call)) return this.runTransaction({ command, args }, call, shardCount)
-      checkSlots({ command, args }, this.options.commands)
+    const { slots } = parsed
+    if (slots.length > 1 || command.operations !== undefined) {
+      if (this.isTransactional(command, call)) return this.runTransaction(parsed, call, shardCount)
+      checkSlots(parsed)
     }
-    const slot = slotOf(keys[0]!)
-    this.slotCalls[slot]!++
-    const first = shardOfSlot(slot, shardCount)
-    if (keys.length === 1) return this.shards.run({ shard: first, command, args }, call)
-    const places = new Map<number, number[]>()
-    for (const [position, key] of keys.entries()) {
-      const slot = slotOf(key)
-      if (position > 0) this.slotCalls[slot]!++
-      const shard = shardOfSlot(slot, shardCount)
-      const positions = places.get(shard)
-      if (positions === undefined) places.set(shard, [position])
-      else positions.push(position)
-    }
-    if (places.size === 1) return this.shards.run({ shard: first, command, args }, call)
+    for (const slot of slots) this.slotCalls[slot]!++
+    const first = shardOfSlot(slots[0]!, shardCount)
+    if (slots.every(slot => shardOfSlot(slot, shardCount) === first))
+      return this.shards.run({ shard: first, command, args }, call)
     if (command.across !== undefined) return this.follow(command, planAcross(command, args, shardCount), call)
     if (isScatteredWrite(command) && retriedSessionOf(call) !== null)
-      return this.transactions.execute({ command, args }, call)
-    const parts = [...places].map(([shard, positions]) => ({
+      return this.transactions.execute(parsed, call)
+    const parts = [...keysByShard(parsed, shardCount)].map(([shard, positions]) => ({
       shard,
       positions,
       args: argsOfPart(command, args, positions),
@@ -242,18 +238,17 @@ export class Router {
     return command.redis !== undefined || command.operations !== undefined
   }
 
-  private runTransaction(parsed: ParsedCall, call: Call, shardCount: number): Promise<CallResult> {
-    const split = this.transactions.splitOf(parsed)
-    for (const { command, args } of split.steps)
-      for (const key of keysOf(command, args)) this.slotCalls[slotOf(key)]!++
+  private runTransaction(parsed: ResolvedCall, call: Call, shardCount: number): Promise<CallResult> {
+    const split = new Split(parsed.steps, shardCount)
+    for (const { slots } of split.steps) for (const slot of slots) this.slotCalls[slot]!++
     if (split.pieces.size > 1) return this.transactions.execute(parsed, call, split)
-    const [shard = shardOfSlot(slotOf(parsed.args[0]!), shardCount)] = split.pieces.keys()
-    return this.shards.run({ shard, ...parsed }, call)
+    const [shard = shardOfSlot(parsed.slots[0]!, shardCount)] = split.pieces.keys()
+    return this.shards.run({ shard, command: parsed.command, args: parsed.args }, call)
   }
 
   /** A database other than 0 has one shard, which runs the whole call. */
   private runInDatabase(
-    { command, args }: ParsedCall,
+    { command, args }: ResolvedCall,
     call: Call,
     database: number,
   ): Promise<CallResult> | CallResult {

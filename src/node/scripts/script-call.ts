@@ -4,7 +4,6 @@ import type { Operation } from '../../commands/machine/envelope.ts'
 import { detourIn } from '../../commands/scripts/outcome.ts'
 import { type Evaluation, evaluationOf, isEvaluation } from '../../commands/scripts/scripts.ts'
 import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
-import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
 import { committedIn, unwrapCommitted } from '../../commands/transactions/messages.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -34,8 +33,8 @@ export class ScriptCall {
     const keys: Bytes[] = []
     this.steps = (operations ?? [{ command: command.name, args: call.args }]).map(
       ({ command: name, args }) => {
-        const { command } = parseSpanningCall(name, args, table, false, call.database)
-        for (const key of keysOf(command, args)) keys.push(key)
+        const { command, keys: own } = parseSpanningCall(name, args, table, false, call.database)
+        for (const key of own) keys.push(key)
         return { command: name, args, script: isEvaluation(command) ? evaluationOf(command, args) : null }
       },
     )

@@ -3,6 +3,7 @@ import type { Reply } from '../../commands/command.ts'
 import { refusedReply } from '../../commands/server/exec.ts'
 import { checkNoLimitError } from '../../commands/server/limit-errors.ts'
 import { nil } from '../../commands/shared/replies.ts'
+import { ResolvedCall } from '../../commands/shared/resolved-call.ts'
 import { committedIn, unwrapCommitted } from '../../commands/transactions/messages.ts'
 import { conflict } from '../../commands/transactions/participant.ts'
 import {
@@ -251,7 +252,7 @@ export class Coordinator {
     const attempt = begin([shard])
     await this.lock(attempt, new Map([[shard, new Map([[toLatin1(keys[0]!), true]])]]))
     const command = this.steps.options.commands.get('EXISTS')!
-    const others = this.piecesOf(new Split([{ command, args: keys }], shardCount), true).filter(
+    const others = this.piecesOf(new Split([new ResolvedCall(command, keys, keys)], shardCount), true).filter(
       each => each.shard !== shard,
     )
     await readRevisions(this.steps, attempt.progress, others)

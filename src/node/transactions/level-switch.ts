@@ -15,7 +15,7 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
 import { destinationOf } from '../../commands/shared/across.ts'
-import type { ParsedCall } from '../../commands/table.ts'
+import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
 import { committedIn } from '../../commands/transactions/messages.ts'
 import type { Split } from '../../commands/transactions/split.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
@@ -28,7 +28,7 @@ export function isScatteredWrite({ access, redis, gather, since = 1 }: Command):
 }
 
 /** Returns the shard that a STORE command writes, or null for any other command. */
-export function plannedShardOf({ command, args }: ParsedCall, shardCount: number): number | null {
+export function plannedShardOf({ command, args }: ResolvedCall, shardCount: number): number | null {
   if (command.across !== 'stored' && command.across !== 'updated') return null
   return shardOfSlot(slotOf(destinationOf(command, args)), shardCount)
 }

@@ -4,8 +4,8 @@ import { atomicReply } from '../../commands/server/atomic.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
 import { checkNoLimitError } from '../../commands/server/limit-errors.ts'
 import { done } from '../../commands/shared/replies.ts'
-import type { ParsedCall } from '../../commands/table.ts'
-import { addLocksOf, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
+import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
+import { addLocksOfCall, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
 import { Split, type Step } from '../../commands/transactions/split.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
@@ -84,17 +84,12 @@ export class Transactions {
     this.scheduler.review()
   }
 
-  /** Returns the commands of a call, by shard. */
-  splitOf({ command, args }: ParsedCall): Split {
-    const { commands, shardCount } = this.options
-    const steps = command
-      .operations?.(args)
-      .map(each => ({ command: commands.get(each.command)!, args: each.args }))
-    return new Split(steps ?? [{ command, args }], shardCount()!)
-  }
-
   /** Runs ATOMIC, KEY.EXEC or one command on several keys as a transaction, or else as level-switch.ts describes. */
-  async execute(parsed: ParsedCall, call: Call, split = this.splitOf(parsed)): Promise<CallResult> {
+  async execute(
+    parsed: ResolvedCall,
+    call: Call,
+    split = new Split(parsed.steps, this.options.shardCount()!),
+  ): Promise<CallResult> {
     // A leader checks the level of a step, but not that of the commands in its piece.
     rejectAbove(this.options.metadata(), operationsOf(split.steps), this.options.commands)
     const deadline = this.deadlineOf(call)
@@ -206,7 +201,7 @@ export class Transactions {
   }
 
   private runInteractively(
-    parsed: ParsedCall,
+    parsed: ResolvedCall,
     { steps, home }: Split,
     call: Call,
     deadline: number,
@@ -224,7 +219,9 @@ export class Transactions {
   }
 
   private locksOf(steps: readonly Step[]): Map<string, boolean> {
-    return addLocksOf(operationsOf(steps), this.options.commands)
+    const locks = new Map<string, boolean>()
+    for (const step of steps) addLocksOfCall(step, locks)
+    return locks
   }
 
   /** `steps` is null if the body must run alone. */

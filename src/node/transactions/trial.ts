@@ -295,8 +295,7 @@ export function usableReplica({ options }: Steps, shard: number, mayApply = true
   return replica === null || replica.isInstalling || !replica.isFresh ? null : replica
 }
 
-function checkAllowed({ command, args }: Step): void {
-  const keys = keysOf(command, args)
+function checkAllowed({ command, keys }: Step): void {
   const isPlain = command.operations === undefined && command.mayBeAtomic !== false && !command.touchesAnyKey
   if (keys.length > 0 && isPlain && maySpanShards(command)) return
   for (const key of keys) checkOneSlot(keys[0]!, key)
