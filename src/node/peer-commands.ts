@@ -2,13 +2,13 @@
  * The calls between nodes that have binary arguments. They travel as forwarded commands, unlike the JSON methods of
  * `peer-methods.ts`, but no client can call them. Each name is defined next to the encoding of its arguments.
  *
- * Names and encodings are a protocol between releases. A node that lacks one rejects it with UNKNOWN_COMMAND.
+ * Names and encodings are a protocol between releases. A node that lacks one rejects it with UNKNOWN_COMMAND. The name
+ * SHARD.PARTS is retired: earlier releases still send it, and then read each shard with a call of its own.
  */
 import { stepsByName } from '../commands/transactions/commands.ts'
 import type { Call, CallResult } from './ports.ts'
 import type { Channels } from './pubsub/channels.ts'
 import { deliverCommand } from './pubsub/peer-outbox.ts'
-import { partsCommand } from './routing/parts.ts'
 import type { Router } from './routing/router.ts'
 import { batchCommand } from './routing/write-batch.ts'
 
@@ -20,7 +20,6 @@ export function peerCommands(router: Router, channels: Channels): PeerCommands {
   const serveStep: Handler = call => router.transactions.steps.serve(call)
   return new Map<string, Handler>([
     [deliverCommand, call => Promise.resolve(channels.received(call))],
-    [partsCommand, call => router.serveParts(call)],
     [batchCommand, call => router.shards.serveBatch(call)],
     ...[...stepsByName.keys()].map(name => [name, serveStep] as const),
   ])

@@ -37,13 +37,6 @@ export const mutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'answers-of-parts-swapped',
-    why: 'Every shard of a multi-shard request gets the result of the first shard.',
-    file: 'src/node/routing/router.ts',
-    find: 'answer.then(found => found[i] ?? null)',
-    replace: 'answer.then(found => found[0] ?? null)',
-  },
-  {
     name: 'deleted-thing-stays-in-fence',
     why: 'Deletion and expiry emit no exit event, so a consumer believes that the object is still inside.',
     file: 'src/keyspace/geo/objects.ts',

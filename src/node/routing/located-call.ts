@@ -1,7 +1,15 @@
+import type { Command } from '../../commands/command.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import type { Call } from '../ports.ts'
 import type { CallOutcome, Failure } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
-import type { Part } from './parts.ts'
+
+/** The part of a call that runs in one shard. */
+export interface Part {
+  readonly shard: number
+  readonly command: Command
+  readonly args: readonly Bytes[]
+}
 
 /** A call routed to one shard, with its deadline and the results of its attempts. */
 export interface LocatedCall extends Part {

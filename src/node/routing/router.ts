@@ -16,13 +16,13 @@ import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
 import { rejectEarlyDatabase } from '../../metadata/feature-level.ts'
-import { type Call, type CallReceiver, type CallResult, plainCall } from '../ports.ts'
+import type { Call, CallReceiver, CallResult } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
 import { type CallOutcome, failureOf, mayResend, partlyFailed } from './call-outcome.ts'
-import { encodePart, type Part, partsCommand, readParts, serveParts } from './parts.ts'
+import type { Part } from './located-call.ts'
 import { ShardCalls } from './shard-calls.ts'
 
 /**
@@ -329,83 +329,13 @@ export class Router {
     return { reply: step, revision, lagMs }
   }
 
-  /** Runs the parts concurrently, except those outside of `call.shards`. */
+  /** Runs the parts, except those outside of `call.shards`. All start now, so that an ordered call keeps its position. */
   private runParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
-    const { shards } = call
-    if (shards === undefined) return this.sendParts(parts, call)
-    const results = this.sendParts(
-      parts.filter(({ shard }) => shards.has(shard)),
-      call,
-    )
-    let next = 0
-    return parts.map(async ({ shard, command, args }) => {
-      if (shards.has(shard)) return results[next++]!
-      assert(command.access === 'read', 'only a read can be limited to some shards')
-      return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
+    return parts.map(async part => {
+      if (call.shards?.has(part.shard) !== false) return await this.shards.run(part, call)
+      assert(part.command.access === 'read', 'only a read can be limited to some shards')
+      return { reply: part.command.run(empty, part.args), revision: 0, lagMs: 0 }
     })
-  }
-
-  /** Reads of shards led by the same remote node are sent in one request (parts.ts). */
-  private sendParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
-    const { clock, candidates } = this.options
-    const isTogether = (part: Part) =>
-      part.command.access === 'read' &&
-      !this.shards.leadsHere(part.shard) &&
-      !this.shards.readsAtFollower(part, call)
-    const byNode = new Map<string, Part[]>()
-    if (call.read === 'linearizable' && call.forward && call.order === undefined)
-      for (const part of parts.filter(isTogether)) {
-        const [node] = candidates(part.shard)
-        if (node === undefined) continue
-        if (!byNode.has(node)) byNode.set(node, [])
-        byNode.get(node)!.push(part)
-      }
-    const untilMs = clock.now() + Math.min(call.timeoutMs, this.options.timeoutMsMax)
-    const answers = new Map<Part, Promise<CallResult | null>>()
-    for (const [node, several] of byNode) {
-      if (several.length === 1) continue
-      const answer = this.sendTogether(node, several, call).catch(() => [])
-      for (const [i, part] of several.entries())
-        answers.set(
-          part,
-          answer.then(found => found[i] ?? null),
-        )
-    }
-    const runAlone = (part: Part) => {
-      const timeoutMs = Math.max(1, untilMs - clock.now())
-      return this.shards.run(part, { ...call, ...signalOf(call), timeoutMs })
-    }
-    // Unbatched parts start synchronously, so that an ordered call takes its position in the queue now.
-    return parts.map(
-      part => answers.get(part)?.then(found => found ?? runAlone(part)) ?? this.shards.run(part, call),
-    )
-  }
-
-  private async sendTogether(
-    node: string,
-    parts: readonly Part[],
-    call: Call,
-  ): Promise<readonly (CallResult | null)[]> {
-    const address = this.options.addressOf(node)
-    if (address === null) return []
-    this.counters.forwarded++
-    const request = {
-      ...plainCall(partsCommand, parts.map(encodePart), call.timeoutMs),
-      hops: 1,
-      forward: false,
-    }
-    const { shard } = parts[0]!
-    const answer = this.options.peers.execute(address, request)
-    const { reply } = await this.shards.forwarded.waitFor(answer, shard, node, node)
-    return readParts(reply)
-  }
-
-  /** Serves a combined request from another node's `sendParts`. */
-  serveParts(call: Call): Promise<CallResult> {
-    const { read, hops, timeoutMs } = call
-    return serveParts(call.args, ({ command, args, shard }) =>
-      this.execute({ command, args, session: null, read, forward: false, hops, shard, timeoutMs }),
-    )
   }
 
   private partly(command: Command, error: Error, parts: number): Error {

@@ -28,9 +28,8 @@ import {
 } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
 import { ForwardedCalls } from './forwarded-calls.ts'
-import { type LocatedCall, locate } from './located-call.ts'
+import { type LocatedCall, locate, type Part } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
-import type { Part } from './parts.ts'
 import {
   batchCommand,
   batchOf,
@@ -138,7 +137,7 @@ export class ShardCalls {
   }
 
   /** Whether the local follower can serve the call. A caller that routes by itself is sent to the leader instead. */
-  readsAtFollower({ shard, command, args }: Part, call: Call): boolean {
+  private readsAtFollower({ shard, command, args }: Part, call: Call): boolean {
     if (command.access !== 'read' || call.read !== 'linearizable' || !call.forward || call.hops > 0)
       return false
     return (

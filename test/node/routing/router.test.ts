@@ -348,22 +348,16 @@ describe('a call for several shards', () => {
       replies: [{ kind: 'count', count: 5 }],
       index: 1,
     }))
-    const other = new Bench()
-    for (const shard of [1, 2])
-      other.lead(shard, () => ({ ok: true, replies: [{ kind: 'count', count: shard * 10 }], index: 7 }))
-    bench.forwarded = async (_, call) =>
-      call.command === 'SHARD.PARTS'
-        ? other.router.serveParts(call)
-        : { reply: { kind: 'count', count: call.shard! * 10 }, revision: 1, lagMs: 0 }
+    bench.forwarded = async (_, call) => ({
+      reply: { kind: 'count', count: call.shard! * 10 },
+      revision: 7,
+      lagMs: 0,
+    })
     const { reply, revision } = await bench.run('DBSIZE', [])
     assert.deepEqual([reply, revision], [{ kind: 'count', count: 65 }, 7])
     assert.deepEqual(
-      bench.there.map(({ call }) => [call.command, call.shard]),
-      [
-        ['SHARD.PARTS', null],
-        ['DBSIZE', 3],
-      ],
-      'one request a node; what it does not answer is asked for by itself',
+      bench.there.map(({ call }) => call.shard),
+      [1, 2, 3],
     )
   })
 
