@@ -1,5 +1,6 @@
 import type { Api } from '../api.ts'
 import { deleteGroups, describeGroups, listGroups } from './admin.ts'
+import { consumerGroupHeartbeat } from './consumer-group-heartbeat.ts'
 import { joinGroup } from './join-group.ts'
 import { findCoordinator, heartbeat, leaveGroup, syncGroup } from './membership.ts'
 import { offsetCommit, offsetFetch } from './offsets.ts'
@@ -16,4 +17,5 @@ export const groupApis: readonly Api[] = [
   describeGroups,
   listGroups,
   deleteGroups,
+  consumerGroupHeartbeat,
 ]
