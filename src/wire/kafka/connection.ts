@@ -21,7 +21,7 @@ import {
 } from './codec/message.ts'
 import { KafkaReader } from './codec/reader.ts'
 import { errorCodes, expectedFailure, type Failure, KafkaError, type Resource } from './errors.ts'
-import { Login, saslAuthenticate } from './sasl.ts'
+import { Login } from './sasl.ts'
 
 export const requestBytesMax = 100 * 1024 * 1024
 /** The memory that a queued request holds besides its bytes. */
@@ -126,7 +126,7 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
       const response = api.reject({}, { errorCode: errorCodes.UNSUPPORTED_VERSION, errorMessage }, context)
       return encodeResponse(schema, { ...header, version: 0 }, response)
     }
-    if (this.sasl.state === 'token' && api !== saslAuthenticate && api.isPublic !== true)
+    if (this.sasl.state === 'token' && api.isPublic !== true)
       throw new KafkaError('ILLEGAL_SASL_STATE', `${schema.name} was sent in the middle of a SASL exchange`)
     const request = readRequest(reader, schema, header.version)
     const { clock, measured } = this.options
