@@ -5,6 +5,7 @@ import { forwardingFamilies } from './forwarding-families.ts'
 import { httpFamilies } from './http-families.ts'
 import { http2Families } from './http2-families.ts'
 import { importFamilies } from './import-families.ts'
+import { kafkaBatchFamilies } from './kafka-batch-families.ts'
 import { kafkaRequestFamilies } from './kafka-request-families.ts'
 import { loggerheadFamilies } from './loggerhead-families.ts'
 import { respFamilies } from './resp-families.ts'
@@ -21,6 +22,7 @@ export const families: readonly Family[] = [
   ...forwardingFamilies,
   ...http2Families,
   ...httpFamilies,
+  ...kafkaBatchFamilies,
   ...kafkaRequestFamilies,
   ...loggerheadFamilies,
   ...respFamilies,

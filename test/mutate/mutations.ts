@@ -1,4 +1,5 @@
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
+import { producerMutations } from './producer-mutations.ts'
 import { rollbackMutations } from './rollback-mutations.ts'
 import { transactionMutations } from './transaction-mutations.ts'
 
@@ -21,6 +22,7 @@ export const mutations: readonly Mutation[] = [
   ...transactionMutations,
   ...rollbackMutations,
   ...kafkaGroupMutations,
+  ...producerMutations,
   // --- Geo objects ------------------------------------------------------------------------------------------------------
   {
     name: 'moved-thing-stays-behind',

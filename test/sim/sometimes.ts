@@ -86,6 +86,8 @@ export const sometimes = {
   staleExpired: 'a stale read found that a key had expired',
   staleRefused: 'a stale read was rejected because its replica had not caught up',
   outcomeUnknown: 'a client received an unknown outcome',
+  batchRepeated: 'an idempotent producer got a second acknowledgment for a batch',
+  batchOutOfOrder: 'a batch of an idempotent producer was rejected for its sequence or epoch',
   recordsRead: 'records of a stream were read',
   streamTrimmed: 'a partition of a stream was trimmed',
   shardRestored: 'a shard was backed up and restored alongside the original',

@@ -20,6 +20,7 @@ import { Databases } from './databases.ts'
 import { ConsumerGroups } from './groups.ts'
 import { KafkaGroup } from './kafka-groups.ts'
 import { Pipelines } from './pipelines.ts'
+import { Producers } from './producers.ts'
 import { StreamKey } from './redis-streams.ts'
 import { nextCommand, nextRelease } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
@@ -93,6 +94,7 @@ export class Workload {
   private readonly families: (readonly [weight: number, act: Act])[]
   private readonly weights: number
   private readonly streams: Streams
+  private readonly producers: Producers
   private readonly compacted: CompactedStream
   private readonly backups: Backups
   private readonly groups: ConsumerGroups
@@ -112,6 +114,7 @@ export class Workload {
     this.options = options
     this.random = cluster.world.random.fork()
     this.streams = new Streams(cluster, options.keys, text => this.violated(text))
+    this.producers = new Producers(cluster, options.isTimely, text => this.violated(text))
     this.compacted = new CompactedStream(cluster, text => this.violated(text))
     this.backups = new Backups(cluster, text => this.violated(text))
     this.groups = new ConsumerGroups(cluster, options.isTimely, text => this.violated(text))
@@ -140,6 +143,7 @@ export class Workload {
       client => pipelines.act(client),
       client => this.streamKey.act(client),
       client => this.databases.act(client),
+      client => this.producers.act(client),
     ]
     // Each run has its own mix and omits some families. Registers and counters are always included.
     this.families = all.map(
@@ -687,6 +691,7 @@ export class Workload {
       }
       const set = await this.run(client, 'SMEMBERS', ['s'], true)
       await this.streams.finish(client)
+      await this.producers.finish(client)
       await this.streamKey.finish(client)
       await this.databases.finish(client)
       await this.compacted.finish(client)

@@ -17,6 +17,7 @@ import { expiry } from './expiry.ts'
 import { factsNow } from './facts.ts'
 import { floor } from './floor.ts'
 import { keys, nodes, shards, values } from './growth.ts'
+import { kafka } from './kafka.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
 import { svgOf } from './plot.ts'
@@ -35,6 +36,7 @@ const suites: readonly Suite[] = [
   ...[
     quick,
     streams,
+    kafka,
     transactions,
     queues,
     etcd,

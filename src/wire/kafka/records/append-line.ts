@@ -1,6 +1,6 @@
 /** The batches that one connection produces. They start in the order of their requests, and then run concurrently. */
 import { setImmediate } from 'node:timers/promises'
-import { hasCode, isTransient } from '../../../errors.ts'
+import { hasCode } from '../../../errors.ts'
 import { producerCreatedMs } from '../../../keyspace/streams/producers.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
 import type { EncodedBatch, StreamService } from '../../../node/ports.ts'
@@ -12,23 +12,24 @@ import { compressionOf, decodeBatch } from './decode-batch.ts'
 export const appendLineLimits = {
   /** The size of the converted batches in flight. Beyond it the next one waits, because a small request can expand a lot. */
   bytesMax: 32 * 1024 * 1024,
-  /** The partitions whose last failure is remembered. */
+  /** The partitions whose failed first batch is remembered. */
   failedMax: 10_000,
 } as const
 
+type Connection = Pick<ClientConnection, 'order' | 'charge'>
 type Target = Pick<EncodedBatch, 'stream' | 'partition' | 'timeoutMs' | 'signal'>
 type Appended = Awaited<ReturnType<StreamService['produceEncoded']>>
 
 export class AppendLine {
-  private readonly connection: ClientConnection
+  private readonly connection: Connection
   /** Resolves when every earlier batch has started or failed. */
   private started: Promise<void> = Promise.resolve()
   private bytes = 0
   private released: Deferred<void> | null = null
-  /** The partitions where a batch has failed in a way that the client retries, and none has succeeded since. */
+  /** The partitions where the batch with sequence 0 has failed, and none has succeeded since. */
   private readonly failed = new Set<string>()
 
-  constructor(connection: ClientConnection) {
+  constructor(connection: Connection) {
     this.connection = connection
   }
 
@@ -69,8 +70,8 @@ export class AppendLine {
       this.failed.delete(name)
       return appended
     } catch (error) {
-      const isRetried = isTransient(error) || hasCode(error, 'NO_SUCH_STREAM', 'DISK_FULL')
-      if (isRetried && this.failed.size < appendLineLimits.failedMax) this.failed.add(name)
+      if (batch.sequence?.sequence === 0 && this.failed.size < appendLineLimits.failedMax)
+        this.failed.add(name)
       if (hasCode(error, 'PRODUCER_UNKNOWN') && !this.failed.has(name) && isOlderThanStream(streams, batch))
         throw new KafkaError('UNKNOWN_PRODUCER_ID', error.message)
       if (hasCode(error, 'INVALID_ARGUMENT')) throw new KafkaError('INVALID_RECORD', error.message)
@@ -89,7 +90,7 @@ export class AppendLine {
 
 /**
  * Such a producer may have sent its earlier batches to a stream that was since re-created or restored. UNKNOWN_PRODUCER_ID
- * makes it start again at sequence 0. If one of its batches has failed instead, it must get OUT_OF_ORDER_SEQUENCE_NUMBER,
+ * makes it start again at sequence 0. If its first batch has failed instead, it must get OUT_OF_ORDER_SEQUENCE_NUMBER,
  * after which it repeats them in order.
  */
 function isOlderThanStream(streams: StreamService, { stream, sequence }: EncodedBatch): boolean {

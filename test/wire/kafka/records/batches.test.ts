@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
+import { RoundhouseError } from '../../../../src/errors.ts'
 import {
   decodeRecord,
   encodeRecord,
@@ -11,8 +13,12 @@ import {
   sumAt,
 } from '../../../../src/keyspace/streams/record.ts'
 import { RecordPositions } from '../../../../src/keyspace/streams/record-positions.ts'
+import { deferred } from '../../../../src/lib/deferred.ts'
 import { unpack } from '../../../../src/lib/packed.ts'
+import type { StreamService } from '../../../../src/node/ports.ts'
+import { CallOrder } from '../../../../src/node/routing/call-order.ts'
 import { errorCodes, type KafkaErrorName } from '../../../../src/wire/kafka/errors.ts'
+import { AppendLine, appendLineLimits } from '../../../../src/wire/kafka/records/append-line.ts'
 import { decompress, loadCodec } from '../../../../src/wire/kafka/records/compression.ts'
 import { decodeBatch } from '../../../../src/wire/kafka/records/decode-batch.ts'
 import { encodeBatch } from '../../../../src/wire/kafka/records/encode-batch.ts'
@@ -132,6 +138,52 @@ describe('a record batch', () => {
     ]
     for (const [i, [name, batch]] of cases.entries())
       assert.throws(() => decodeBatch(batch), failure(name), `case ${i}`)
+  })
+})
+
+describe('the batches of a connection', () => {
+  const target = { stream: 's', partition: 0, timeoutMs: 1_000 }
+  function lineOf(produceEncoded: StreamService['produceEncoded']) {
+    const held = { bytes: 0 }
+    const charge = (bytes: number) => {
+      held.bytes += bytes
+    }
+    const line = new AppendLine({ order: new CallOrder(), charge })
+    const streams = { produceEncoded, list: () => [{ name: 's', createdMs: 5 }] } as unknown as StreamService
+    return { held, append: (batch: Buffer) => line.append(streams, target, batch) }
+  }
+
+  it('overlap until their expanded size reaches the limit', async () => {
+    const gate = deferred<void>()
+    let started = 0
+    const { held, append } = lineOf(async () => {
+      const offset = started++
+      await gate.promise
+      return { offset, start: 0 }
+    })
+    const batch = batchOf(['x'.repeat(1_000_000)], { attributes: 1, compress: gzipSync })
+    const appended = Array.from({ length: 36 }, () => append(batch))
+    while (held.bytes <= appendLineLimits.bytesMax) await setImmediate()
+    for (let turn = 0; turn < 5; turn++) await setImmediate()
+    assert.equal(started, 34)
+    gate.resolve()
+    assert.deepEqual(
+      (await Promise.all(appended)).map(({ offset }) => offset),
+      [...appended.keys()],
+    )
+    assert.equal(held.bytes, 0)
+  })
+
+  it('tell a producer to start over only if its first batch has not failed', async () => {
+    const { append } = lineOf(async ({ sequence }) => {
+      throw sequence!.sequence === 0
+        ? new RoundhouseError('NO_LEADER', { shard: 0 })
+        : new RoundhouseError('PRODUCER_UNKNOWN', sequence!)
+    })
+    const send = (sequence: number) => append(batchOf(['a'], { producer: 1, sequence }))
+    await assert.rejects(send(1), failure('UNKNOWN_PRODUCER_ID'))
+    await assert.rejects(send(0), { code: 'NO_LEADER' })
+    await assert.rejects(send(1), { code: 'PRODUCER_UNKNOWN' })
   })
 })
 
