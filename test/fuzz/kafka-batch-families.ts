@@ -1,5 +1,6 @@
 /** Fuzzes Kafka's record batches and their compression. */
 import assert from 'node:assert/strict'
+import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { keepRecord, recordStamp, validateRecord } from '../../src/keyspace/streams/record.ts'
 import { unpack } from '../../src/lib/packed.ts'
@@ -57,8 +58,9 @@ const batches: Family = {
       encodeBatch({ stored: unpack(packed).map(each => keepRecord(each, stamp)), offsets: null }, 0, false)
         .bytes
     return {
-      run: random =>
-        attempt(() => {
+      run: async random => {
+        await setImmediate()
+        return attempt(() => {
           const input = Buffer.from(mutator.next(random))
           // Otherwise nearly every input would fail at the checksum.
           if (input.length >= batchAt.records && random.below(16) > 0) sealed(input)
@@ -67,7 +69,8 @@ const batches: Family = {
           unpack(bytes).forEach(validateRecord)
           const first = fetched(bytes)
           assert.doesNotThrow(() => assert.deepEqual(fetched(decodeBatch(first).records.bytes), first))
-        }),
+        })
+      },
     }
   },
 }
@@ -80,7 +83,9 @@ const compression: Family = {
     await loadCodec(zstd)
     const mutators = compressedTexts.map(([, codec, bytes]) => [codec, new Mutator([bytes])] as const)
     return {
-      run: random => {
+      run: async random => {
+        // Node.js releases a zlib stream only in a later turn.
+        await setImmediate()
         const [codec, mutator] = mutators[random.below(mutators.length)]!
         const input = Buffer.from(mutator.next(random))
         return attempt(() => assert.ok(decompress(codec, input, outputBytesMax).length <= outputBytesMax))

@@ -5,7 +5,7 @@ import { ConsumeResponse, ProduceRequest, ProduceResponse } from '../../../src/g
 import { encodeRecord, keepRecord, recordStamp } from '../../../src/keyspace/streams/record.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import { decodeMessage } from '../../../src/net/grpc/proto-io.ts'
-import { produceLimits } from '../../../src/node/streams/batch.ts'
+import { encodeBatch, produceLimits } from '../../../src/node/streams/batch.ts'
 import {
   encodeBatchResponse,
   encodeProduced,
@@ -55,6 +55,9 @@ describe('log.v1 records', () => {
           const stored = encoded.map(each => keepRecord(each, recordStamp(timestampMs, term)))
           const expected = given.map((each, i) => ({
             ...each,
+            headers: each.headers.map(header => ({ ...header, isNull: undefined })),
+            producerTimestampMs: undefined,
+            isNull: undefined,
             offset: BigInt(1_000 + i),
             term: BigInt(term),
             timestampMs: BigInt(timestampMs),
@@ -75,6 +78,29 @@ describe('log.v1 records', () => {
         },
       ),
     )
+  })
+
+  it('carry timestamps and nulls in both directions, under the checksum of the other fields', () => {
+    const empty = Buffer.alloc(0)
+    const base = { value: empty, key: null, type: 0, headers: [{ name: 'h', value: empty }] }
+    const crc = crc32(encodeRecord(base).subarray(4))
+    for (const isNull of [true, false]) {
+      const given = {
+        ...base,
+        headers: [{ name: 'h', value: empty, isNull: true }],
+        isNull,
+        producerTimestampMs: 0,
+      }
+      const stored = keepRecord(encodeRecord(given), recordStamp(1, 1))
+      const { records } = decodeMessage(
+        ConsumeResponse,
+        encodeBatchResponse([stored], () => 0, { start: 0, end: 1, lagMs: 0, streamId: 1 }),
+      )
+      const request = Buffer.from(ProduceRequest.encode(ProduceRequest.fromPartial({ records })).finish())
+      const arrived = decodeMessage(produceRequestType, request).records
+      assert.deepEqual(arrived, [{ ...given, crc }])
+      assert.deepEqual(encodeBatch(arrived), [encodeRecord(given)])
+    }
   })
 
   it('are decoded as the generated code writes them', () => {

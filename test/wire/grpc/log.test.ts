@@ -239,7 +239,18 @@ describe('log.v1.Log', () => {
     const found = await consume({ partition: 1, offset })
     const encoded = encodeRecord({ ...sent })
     const crc = crc32(encoded.subarray(4))
-    assert.deepEqual(found.record, { ...sent, offset, term: 3n, timestampMs: found.record!.timestampMs, crc })
+    const headers = sent.headers.map(header => ({ ...header, isNull: undefined }))
+    const { timestampMs } = found.record!
+    assert.deepEqual(found.record, {
+      ...sent,
+      headers,
+      offset,
+      term: 3n,
+      timestampMs,
+      crc,
+      producerTimestampMs: undefined,
+      isNull: undefined,
+    })
     assert.ok(found.record!.timestampMs >= 1_000n)
     await produce({ partition: 1, record: { ...sent, crc } })
     const wrong = await refused(produce({ partition: 1, record: { ...sent, crc: crc - 1 } }))
