@@ -24,7 +24,8 @@ const help = `Usage: npm run compare-redis -- [--calls N] [--seed S] [--only NAM
   --port PORT    our side is what listens there on 127.0.0.1, in place of a machine in memory; its keys are deleted
 
 redis-server must be installed: Debian's package redis-server, or conda-forge's. The commands for the expiry of hash
-fields need Redis 8: put conda-forge's first on PATH.`
+fields, XSETID and the lag of stream groups need Redis 8: put conda-forge's first on PATH. The lag still differs where
+ENTRIESREAD or ENTRIESADDED makes Redis report one below 0 or above the stream's length.`
 
 const values = parseCommandLine(help, {
   calls: { type: 'string', default: '100000' },
