@@ -104,23 +104,24 @@ function select(): readonly Mutation[] {
   return values.sample === undefined ? wanted : sample(wanted, hints, positiveInteger('sample'), values.key)
 }
 
-/** The first seed from `first` up to but excluding `last` that fails only with the mutation. */
-async function search(program: string, first: number, last: number, step = 1): Promise<Failure | null> {
-  const failure = first < last ? await firstFailure(program, first, last - first, step) : null
+/** Returns the first of the seeds that fails only with the mutation. */
+async function search(program: string, seeds: readonly number[]): Promise<Failure | null> {
+  const failure = await firstFailure(program, seeds)
   if (failure === null) return null
   const { seed } = failure
-  if (!controls.has(seed)) controls.set(seed, await firstFailure(unmodified, seed, 1))
-  return controls.get(seed) === null ? failure : search(program, seed + step, last, step)
+  if (!controls.has(seed)) controls.set(seed, await firstFailure(unmodified, [seed]))
+  return controls.get(seed) === null ? failure : search(program, seeds.slice(seeds.indexOf(seed) + 1))
 }
 
 async function verdictOf(mutation: Mutation): Promise<Verdict> {
   const startMs = performance.now()
   const program = await compileSimulator(mutation)
   const hint = hints[mutation.name]
-  const hinted = hint === undefined ? null : await search(program, hint, hint + 1)
+  const seeds = hint === undefined ? [] : [hint]
   const step = mutation.needsTransactions ? seedsPerTransactionRun : 1
-  const first = mutation.needsTransactions ? nextTransactionSeed(from) : from
-  const failure = hinted ?? (await search(program, first, end, step))
+  for (let seed = mutation.needsTransactions ? nextTransactionSeed(from) : from; seed < end; seed += step)
+    if (seed !== hint) seeds.push(seed)
+  const failure = await search(program, seeds)
   return {
     name: mutation.name,
     caughtBy: failure?.message ?? null,

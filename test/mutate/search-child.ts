@@ -1,17 +1,12 @@
 /**
- * The program that search.ts runs: one seed after another until one fails. For each seed it prints `{"begin":7}` and then
+ * The program that search.ts runs: the seeds in its arguments, until one fails. For each seed it prints `{"begin":7}` and then
  * `{"seed":7,"failure":null}`, or the first line of the violation. A process that dies between the two has failed too.
  */
 import { writeSync } from 'node:fs'
-import { parseArgs } from 'node:util'
 import { Worker } from 'node:worker_threads'
 import { runSeed } from '../sim/campaign.ts'
 
-const { values } = parseArgs({
-  options: { from: { type: 'string' }, seeds: { type: 'string' }, step: { type: 'string' } },
-})
-const from = Number(values.from ?? 1)
-const seeds = Number(values.seeds ?? 1)
+const seeds = process.argv.slice(2).map(Number)
 
 /** A seed that computes for this long is stuck in a loop. This is CPU time, so that a busy machine cannot fake a catch. */
 const seedCpuSecondsMax = 120
@@ -41,7 +36,7 @@ function summarize(error: unknown): string {
   return `${error.name}: ${error.message.split('\n')[0]}${at}`
 }
 
-let seed = from
+let seed = 0
 const fail = (error: unknown) => {
   say({ seed, failure: summarize(error) })
   process.exit(0)
@@ -49,7 +44,7 @@ const fail = (error: unknown) => {
 process.on('uncaughtException', fail)
 process.on('unhandledRejection', fail)
 
-for (; seed < from + seeds; seed += Number(values.step ?? 1)) {
+for (seed of seeds) {
   say({ begin: seed })
   watchdog.postMessage(seed)
   let failure: string | null = null

@@ -9,15 +9,10 @@ export interface Failure {
   readonly message: string
 }
 
-/** Returns the first seed that fails in the `count` from `from` on, taken in steps of `step`, or null if all pass. */
-export function firstFailure(
-  program: string,
-  from: number,
-  count: number,
-  step = 1,
-): Promise<Failure | null> {
+/** Returns the first of the seeds that fails, or null if all pass. One process runs them, because warming up is slow. */
+export function firstFailure(program: string, seeds: readonly number[]): Promise<Failure | null> {
   const flags = ['--max-old-space-size=2048', '--max-semi-space-size=64', '--enable-source-maps']
-  const args = [...flags, program, '--from', String(from), '--seeds', String(count), '--step', String(step)]
+  const args = [...flags, program, ...seeds.map(String)]
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
   const kill = () => child.kill('SIGKILL')
   process.on('exit', kill)
