@@ -1,0 +1,113 @@
+/** Three nodes of a built checkout in this process, on the simulated clock, network and disk latency. */
+import { syncBuiltinESMExports } from 'node:module'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { whyNotSettled } from '../../src/api/cluster-readiness.ts'
+import type { readSettings } from '../../src/config.ts'
+import { StatusResponse } from '../../src/gen/roundhouse/v1/admin.ts'
+import { silentLogger } from '../../src/lib/logger.ts'
+import { framePrefixBytes } from '../../src/net/grpc/frame.ts'
+import type { GrpcPeers } from '../../src/peer/transport.ts'
+import type { startNode } from '../../src/server/start-node.ts'
+import type { Checkpointer } from '../../src/shard/checkpointer.ts'
+import { grpcConnection, grpcRequest, responseTo } from './clients.ts'
+import { diskCounters, simulateDisk } from './disk.ts'
+import { networkCounters, simulateNetwork } from './network.ts'
+import { elapse, nowMs, simulateTime } from './world.ts'
+
+export const ports = [8081, 8082, 8083] as const
+/** Spreads clients evenly over the nodes. */
+export const portOf = (client: number): number => ports[client % ports.length]!
+const ids = ports.map((_, i) => `node${i + 1}`)
+const pollMs = 250
+const settleMsMax = 120_000
+
+export interface Cluster {
+  /** The totals of all nodes. A message is a Raft message, a frame of a read round, or a forwarded call. */
+  counters(): { readonly messages: number; readonly socketWrites: number; readonly syncs: number }
+  /** Moves all rows from the memtables to LMDB. */
+  checkpoint(): Promise<void>
+}
+
+export async function startCluster(checkout: string, directory: string): Promise<Cluster> {
+  simulateTime()
+  simulateNetwork()
+  simulateDisk()
+  syncBuiltinESMExports()
+  const load = <Exports>(path: string) =>
+    import(pathToFileURL(join(checkout, 'dist', path)).href) as Promise<Exports>
+  const config = await load<{ readSettings: typeof readSettings }>('config.js')
+  const server = await load<{ startNode: typeof startNode }>('server/start-node.js')
+  const transport = await load<{ GrpcPeers: typeof GrpcPeers }>('peer/transport.js')
+  const shard = await load<{ Checkpointer: typeof Checkpointer }>('shard/checkpointer.js')
+  const messages = countMessages(transport.GrpcPeers.prototype)
+  const checkpointers = new Set<Checkpointer>()
+  const { startNext } = shard.Checkpointer.prototype
+  shard.Checkpointer.prototype.startNext = function (...args) {
+    checkpointers.add(this)
+    startNext.apply(this, args)
+  }
+
+  for (const [i, port] of ports.entries()) {
+    const flags = {
+      'node-id': ids[i]!,
+      host: '127.0.0.1',
+      port: String(port),
+      'data-dir': join(directory, ids[i]!),
+      'disk-reserve': '0',
+      'journal-budget': '256MiB',
+      'scrub-interval': '0',
+      ...(i === 0 ? { bootstrap: 'true' } : { seed: `127.0.0.1:${ports[0]}` }),
+    }
+    await server.startNode(config.readSettings(flags, {}), silentLogger, new AbortController().signal)
+  }
+  await settle()
+  shard.Checkpointer.prototype.startNext = startNext
+  return {
+    counters: () => ({ messages: messages(), ...networkCounters, syncs: diskCounters.syncs }),
+    async checkpoint() {
+      for (const each of checkpointers) each.checkpointSoon()
+      await untilNoWorkerIsBusy()
+    },
+  }
+}
+
+function countMessages(peers: GrpcPeers): () => number {
+  let count = 0
+  const { send, sendRound, execute } = peers
+  peers.send = function (node, lane, frame) {
+    count += frame.length
+    send.call(this, node, lane, frame)
+  }
+  peers.sendRound = function (node, frame) {
+    count++
+    sendRound.call(this, node, frame)
+  }
+  peers.execute = function (address, call) {
+    count++
+    return execute.call(this, address, call)
+  }
+  return () => count
+}
+
+async function settle(): Promise<void> {
+  const connection = grpcConnection(ports[0])
+  for (;;) {
+    await elapse(pollMs)
+    const response = await responseTo(connection, grpcRequest('/roundhouse.v1.Admin/Status', Buffer.alloc(0)))
+    const status = StatusResponse.decode(response.subarray(framePrefixBytes))
+    const why = whyNotSettled(status, ids) ?? whyLeadersAreUneven(status)
+    if (why === null) return untilNoWorkerIsBusy()
+    if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${why}`)
+  }
+}
+
+async function untilNoWorkerIsBusy(): Promise<void> {
+  for (let before = -1; before !== diskCounters.workerRequests; await elapse(pollMs))
+    before = diskCounters.workerRequests
+}
+
+function whyLeadersAreUneven({ shards }: StatusResponse): string | null {
+  const counts = ids.map(id => shards.filter(({ leader }) => leader === id).length)
+  return Math.max(...counts) - Math.min(...counts) > 4 ? `the nodes lead ${counts.join(', ')} shards` : null
+}

@@ -1,0 +1,98 @@
+/** The program that runs one workload in a process of its own. It receives a `Job` as JSON and writes a `Measurement`. */
+import { writeFileSync } from 'node:fs'
+import { Session } from 'node:inspector/promises'
+import { join } from 'node:path'
+import { GCProfiler, getHeapStatistics } from 'node:v8'
+import koffi from 'koffi'
+import type { Client, Request } from './clients.ts'
+import { startCluster } from './cluster.ts'
+import { allocationsByFunction, type Profile } from './profiles.ts'
+import { workloads } from './workloads.ts'
+import { elapse, nowMs, reseed } from './world.ts'
+
+export interface Job {
+  readonly checkout: string
+  readonly workload: string
+  /** An empty directory for the nodes' data and the result. */
+  readonly directory: string
+  /** The compiled callgrind.c, if the process runs under Callgrind. */
+  readonly callgrindLibrary: string | null
+  readonly samplesAllocations: boolean
+}
+
+/** The totals of the measured part. */
+export interface Measurement {
+  readonly operations: number
+  readonly counters: Readonly<Record<'bytes' | 'messages' | 'socketWrites' | 'syncs', number>>
+  readonly allocations: Profile | null
+}
+
+const warmUpRounds = 3
+const sampleBytes = 2_048
+
+const job = JSON.parse(process.argv[2]!) as Job
+const workload = workloads[job.workload]!
+const library = job.callgrindLibrary === null ? null : koffi.load(job.callgrindLibrary)
+const startCounting = library?.func('void start_counting()')
+const stopCounting = library?.func('void stop_counting()')
+const collectGarbage = globalThis.gc as unknown as (options?: { readonly type: 'minor' }) => void
+
+const cluster = await startCluster(job.checkout, job.directory)
+const clients = await workload.setUp(cluster)
+
+/** Every round starts on a whole second, so that it contains the same ticks and heartbeats. */
+async function prepare(round: number): Promise<Request[][]> {
+  await elapse(1_000 - (nowMs() % 1_000))
+  reseed(round)
+  return clients.map(({ next }) => Array.from({ length: workload.requests / clients.length }, next))
+}
+
+function sendAll({ connection }: Client, requests: readonly Request[]): Promise<void> {
+  return new Promise(resolve => {
+    let sent = 0
+    const sendNext = () => (sent === requests.length ? resolve() : connection(requests[sent++]!, sendNext))
+    sendNext()
+  })
+}
+
+const run = (round: readonly Request[][]) => Promise.all(clients.map((each, i) => sendAll(each, round[i]!)))
+
+for (let round = 0; round < warmUpRounds; round++) await run(await prepare(round))
+const measured = await prepare(warmUpRounds)
+// Two collections empty the young generation. The one at the end charges the run for the objects that it leaves there.
+collectGarbage({ type: 'minor' })
+collectGarbage({ type: 'minor' })
+
+const sampler = job.samplesAllocations ? new Session() : null
+sampler?.connect()
+await sampler?.post('HeapProfiler.startSampling', {
+  samplingInterval: sampleBytes,
+  includeObjectsCollectedByMajorGC: true,
+  includeObjectsCollectedByMinorGC: true,
+} as object)
+const collections = new GCProfiler()
+collections.start()
+const before = { ...cluster.counters(), heapBytes: getHeapStatistics().used_heap_size }
+startCounting?.()
+await run(measured)
+collectGarbage({ type: 'minor' })
+stopCounting?.()
+const after = { ...cluster.counters(), heapBytes: getHeapStatistics().used_heap_size }
+
+let bytes = after.heapBytes - before.heapBytes
+for (const { beforeGC, afterGC } of collections.stop().statistics)
+  bytes += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize
+const sampled = await sampler?.post('HeapProfiler.stopSampling')
+const measurement: Measurement = {
+  operations: workload.requests * workload.operationsPerRequest,
+  counters: {
+    bytes,
+    messages: after.messages - before.messages,
+    socketWrites: after.socketWrites - before.socketWrites,
+    syncs: after.syncs - before.syncs,
+  },
+  allocations: sampled === undefined ? null : allocationsByFunction(sampled.profile.head),
+}
+writeFileSync(join(job.directory, 'measurement.json'), JSON.stringify(measurement))
+// The nodes are not stopped: their data is discarded.
+process.kill(process.pid, 'SIGKILL')

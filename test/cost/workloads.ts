@@ -1,0 +1,122 @@
+/** The fixed workloads of the cost meter. Clients are spread evenly over the nodes, and keys over all shards. */
+import { CommandRequest } from '../../src/gen/clusterpb/cluster.ts'
+import {
+  type Client,
+  grpcConnection,
+  grpcRequest,
+  type Request,
+  respConnection,
+  responseTo,
+  respRequest,
+} from './clients.ts'
+import { type Cluster, portOf, ports } from './cluster.ts'
+import { jobClients } from './jobs.ts'
+import { grpcProducers, kafkaConsumers, kafkaProducers } from './streams.ts'
+import { after, random } from './world.ts'
+
+export interface Workload {
+  /** What one operation is. */
+  readonly operation: string
+  readonly operationsPerRequest: number
+  /** The measured requests of all clients together. Three times as many warm up the compiler. */
+  readonly requests: number
+  readonly setUp: (cluster: Cluster) => Promise<readonly Client[]>
+}
+
+const keyCount = 10_000
+const value = 'v'.repeat(128)
+const times = <Item>(count: number, create: (i: number) => Item) =>
+  Array.from({ length: count }, (_, i) => create(i))
+const anyKey = () => `key:${random.below(keyCount)}`
+
+type Words = readonly string[]
+
+const respClients = (next: () => readonly Words[]) =>
+  times(48, i => ({ connection: respConnection(portOf(i)), next: () => respRequest(next()) }))
+
+/** One connection per node, which the clients share. */
+function grpcClients(count: number, next: () => Request): Client[] {
+  const connections = ports.map(grpcConnection)
+  return times(count, i => ({ connection: connections[i % connections.length]!, next }))
+}
+
+/** Stores every key in LMDB. */
+async function loadKeys(cluster: Cluster): Promise<void> {
+  const commands = times(keyCount, i => ['SET', `key:${i}`, value])
+  await responseTo(respConnection(ports[0]), respRequest(commands))
+  await cluster.checkpoint()
+}
+
+function overResp(operation: string, requests: number, next: () => readonly Words[]): Workload {
+  return { operation, operationsPerRequest: 1, requests, setUp: async () => respClients(next) }
+}
+
+function pipelined(name: 'SET' | 'GET', depth: number, requests: number): Workload {
+  return {
+    operation: `${name} over RESP${depth === 1 ? '' : `, in pipelines of ${depth}`}`,
+    operationsPerRequest: depth,
+    requests,
+    async setUp(cluster) {
+      if (name === 'GET') await loadKeys(cluster)
+      return respClients(() =>
+        times(depth, () => (name === 'GET' ? [name, anyKey()] : [name, anyKey(), value])),
+      )
+    },
+  }
+}
+
+function unary(command: 'SET' | 'GET', requests: number): Workload {
+  const args = command === 'SET' ? [Buffer.from(value)] : []
+  const message = () =>
+    CommandRequest.encode(CommandRequest.fromPartial({ command, key: anyKey(), args })).finish()
+  return {
+    operation: `${command} by unary gRPC`,
+    operationsPerRequest: 1,
+    requests,
+    async setUp(cluster) {
+      if (command === 'GET') await loadKeys(cluster)
+      return grpcClients(48, () => grpcRequest('/roundhouse.v1.ClusterNode/RunCommand', message()))
+    },
+  }
+}
+
+const perBatch = (operation: string, setUp: Workload['setUp']): Workload => ({
+  operation: `a batch of 100 records ${operation}`,
+  operationsPerRequest: 1,
+  requests: 480,
+  setUp,
+})
+
+const idle: Workload = {
+  operation: 'an idle second of all three nodes',
+  operationsPerRequest: 1,
+  requests: 10,
+  async setUp() {
+    const nothing = { bytes: Buffer.alloc(0), responses: 0 }
+    return [{ connection: (_, done) => after(1_000, () => done(nothing.bytes)), next: () => nothing }]
+  },
+}
+
+export const workloads: Readonly<Record<string, Workload>> = {
+  set: pipelined('SET', 1, 3_840),
+  'set-pipelined': pipelined('SET', 16, 480),
+  get: pipelined('GET', 1, 9_600),
+  'get-pipelined': pipelined('GET', 16, 1_440),
+  'grpc-set': unary('SET', 3_840),
+  'grpc-get': unary('GET', 7_680),
+  hset: overResp('HSET over RESP', 2_880, () => [['HSET', anyKey(), `field:${random.below(10)}`, value]]),
+  mset: overResp('MSET of ten keys over RESP', 384, () => [
+    ['MSET', ...times(10, () => [anyKey(), value]).flat()],
+  ]),
+  transfer: overResp('MULTI with DECRBY and INCRBY over RESP', 1_200, () => [
+    ['MULTI'],
+    ['DECRBY', anyKey(), '1'],
+    ['INCRBY', anyKey(), '1'],
+    ['EXEC'],
+  ]),
+  job: { operation: 'a BullMQ job in database 1', operationsPerRequest: 1, requests: 240, setUp: jobClients },
+  'grpc-produce': perBatch('by unary gRPC', grpcProducers),
+  'kafka-produce': perBatch('from an idempotent Kafka producer', kafkaProducers),
+  'kafka-fetch': perBatch('to a Kafka consumer', kafkaConsumers),
+  idle,
+}

@@ -1,0 +1,150 @@
+/**
+ * Simulated time for unmodified nodes. It replaces the timers, clocks and random numbers of the whole process, so that a
+ * run does the same work however slowly it executes.
+ *
+ * Time advances in slots. All events of a slot run in one turn of the real event loop, as the ready sockets of one poll do.
+ * Real asynchronous work, such as a worker's request, holds time still until it has finished.
+ */
+import { Prng } from '../../src/lib/prng.ts'
+
+const slotsPerMs = 10
+const epochMs = Date.UTC(2030, 0)
+/** Before a long jump, Node.js gets this many turns for callbacks that it schedules internally, as its HTTP/2 client does. */
+const quietTurnsMin = 3
+
+const nextTurn = setImmediate
+const realRequests = () => (process as unknown as { _getActiveRequests(): unknown[] })._getActiveRequests()
+
+/** The source of latencies and keys. The nodes have their own, so that a change in their code does not shift these. */
+export let random = new Prng(0)
+const nodesRandom = new Prng(1)
+
+/** Makes what follows independent of how many numbers were drawn before. */
+export function reseed(seed: number): void {
+  random = new Prng(seed)
+}
+
+const slots = new Map<number, (() => void)[]>()
+let slot = 0
+let holds = 0
+let quietTurns = 0
+let isTurnScheduled = false
+
+export const nowMs = (): number => slot / slotsPerMs
+
+/** Runs `event` after `ms`, and at least one slot from now. */
+export function after(ms: number, event: () => void): void {
+  const due = slot + Math.max(1, Math.ceil(ms * slotsPerMs))
+  const events = slots.get(due)
+  if (events === undefined) slots.set(due, [event])
+  else events.push(event)
+}
+
+export const elapse = (ms: number): Promise<void> => new Promise(resolve => after(ms, resolve))
+
+/** Stops time until the result is called. */
+export function hold(): () => void {
+  holds++
+  return () => {
+    holds--
+    scheduleTurn()
+  }
+}
+
+function scheduleTurn(): void {
+  if (!isTurnScheduled) nextTurn(turn)
+  isTurnScheduled = true
+}
+
+function turn(): void {
+  isTurnScheduled = false
+  if (holds > 0) return
+  if (realRequests().length === 0) advance()
+  scheduleTurn()
+}
+
+function advance(): void {
+  if (quietTurns++ < quietTurnsMin) slot++
+  else {
+    slot = Number.POSITIVE_INFINITY
+    for (const due of slots.keys()) slot = Math.min(slot, due)
+  }
+  const events = slots.get(slot)
+  if (events === undefined) return
+  slots.delete(slot)
+  quietTurns = 0
+  // One callback each, so that promises settle between them.
+  for (const event of events) nextTurn(event)
+}
+
+class Timer {
+  private readonly run: () => void
+  private readonly ms: number
+  private readonly isRepeated: boolean
+  private generation = 0
+
+  constructor(run: () => void, ms: number, isRepeated: boolean) {
+    this.run = run
+    this.ms = Math.max(1, ms)
+    this.isRepeated = isRepeated
+    this.refresh()
+  }
+
+  refresh(): this {
+    const generation = ++this.generation
+    // Timers fire on whole milliseconds, as those of Node.js do.
+    after(Math.floor(nowMs() + this.ms) - nowMs(), () => {
+      if (generation !== this.generation) return
+      if (this.isRepeated) this.refresh()
+      this.run()
+    })
+    return this
+  }
+
+  close(): void {
+    this.generation++
+  }
+
+  ref(): this {
+    return this
+  }
+
+  unref(): this {
+    return this
+  }
+}
+
+/** Call it before the nodes' code is loaded. */
+export function simulateTime(): void {
+  const timer =
+    (isRepeated: boolean) =>
+    (run: (...args: unknown[]) => void, ms = 1, ...args: unknown[]) =>
+      new Timer(args.length === 0 ? run : () => run(...args), ms, isRepeated)
+  const clear = (each?: Timer | null) => each?.close()
+  const wallMs = () => epochMs + Math.floor(nowMs())
+  Object.assign(globalThis, {
+    setTimeout: timer(false),
+    setInterval: timer(true),
+    clearTimeout: clear,
+    clearInterval: clear,
+    setImmediate(run: (argument: unknown) => void, argument: unknown) {
+      quietTurns = 0
+      return argument === undefined ? nextTurn(run as () => void) : nextTurn(run, argument)
+    },
+    Date: class extends Date {
+      static override now = wallMs
+
+      constructor(time: number = wallMs()) {
+        super(time)
+      }
+    },
+  })
+  performance.now = nowMs
+  process.hrtime.bigint = () => BigInt(Math.round(nowMs() * 1e6))
+  Math.random = () => nodesRandom.next()
+  crypto.getRandomValues = (bytes => {
+    ;(bytes as unknown as Uint8Array).set(nodesRandom.bytes((bytes as unknown as Uint8Array).length))
+    return bytes
+  }) as typeof crypto.getRandomValues
+  scheduleTurn()
+}
