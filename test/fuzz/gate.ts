@@ -31,6 +31,7 @@ export function callOf(method: RawMethod, bytes: Uint8Array): EventEmitter {
   return Object.assign(new EventEmitter(), {
     request: method.requestDeserialize(Buffer.from(bytes)),
     memory: uncounted,
+    connection: { addressKind: 'client' },
     isCancelled: false,
     deadlineMs: Number.POSITIVE_INFINITY,
   })
@@ -56,7 +57,10 @@ export function handlersOn(
   const bound = Object.entries(make(gateOptions(service))).map(([name, handler]) => [
     name,
     (call: object, respond: unknown) =>
-      handler(Object.assign(call, { principal, memory: uncounted }), respond),
+      handler(
+        Object.assign(call, { principal, memory: uncounted, connection: { addressKind: 'client' } }),
+        respond,
+      ),
   ])
   return Object.fromEntries(bound)
 }
