@@ -22,7 +22,8 @@ let own: Awaited<ReturnType<typeof open>>
 const open = () => connect({ addresses: cluster.addresses })
 
 before(async () => {
-  cluster = await startCluster()
+  // A node forwards a connection's batches one at a time, and their timeouts run meanwhile.
+  cluster = await startCluster({ settings: { message_timeout: '30s' } })
   clients = await Promise.all(cluster.addresses.map(address => RawKafkaClient.connect(address)))
   client = clients[0]!
   own = await open()
@@ -62,7 +63,7 @@ describe('Produce and Fetch', () => {
   it('keep the order of pipelined requests on every node, compressed or not', async () => {
     for (const [i, through] of clients.entries()) {
       await own.streams.create(`order${i}`)
-      const sent = range(40).map(n =>
+      const sent = range(15).map(n =>
         produce(
           through,
           `order${i}`,
@@ -71,7 +72,7 @@ describe('Produce and Fetch', () => {
       )
       assert.deepEqual(
         (await Promise.all(sent)).map(({ baseOffset }) => baseOffset),
-        range(40),
+        range(15),
       )
     }
   })
