@@ -173,7 +173,7 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.deepEqual([await remove(), await remove()], ['NONE', 'GROUP_ID_NOT_FOUND'])
   })
 
-  it('show a group in `stream groups` and the web UI, and let an operator reset it', async () => {
+  it('show a group in `stream groups`, the web UI and the lag metric, and let an operator reset it', async () => {
     await client.streams.create('shown', { partitions: 2 })
     await client.produce('shown', ['a', 'b', 'c'], { partition: 0 })
     const member = await stable(await memberOf('shown', ['shown']))
@@ -189,6 +189,13 @@ describe('the group APIs of the Kafka protocol', () => {
     const page = await fetch(`http://${cluster.addresses[0]}/page/streams/shown`)
     const { groups } = (await page.json()) as { groups: { parts: unknown[] }[] }
     assert.deepEqual(groups[0]!.parts[0], { committed: 1, lag: 2, member: member.memberId })
+    const scrape = async (address: string) => (await fetch(`http://${address}/metrics`)).text()
+    const hasLag = (text: string) => /^roundhouse_cluster_consumer_lag_records\{.*"shown".*\} 2$/m.test(text)
+    await until(
+      'a lag metric',
+      async () => (await Promise.all(cluster.addresses.map(scrape))).some(hasLag),
+      waitMs,
+    )
     assert.match(await run('--group', 'shown', '--reset', 'earliest'), /has active members/)
     assert.equal(await member.heartbeat(), 'NONE')
     assert.match(await run('--group', 'shown', '--reset', 'earliest', '--force'), /^shown: empty.* lag 3\n/)
