@@ -91,8 +91,6 @@ export const limits = {
   kafkaRebalanceMsMin: 100,
   /** How long a Kafka group without members and offsets is retained. */
   kafkaUnusedGroupMs: 600_000,
-  /** Like `groupSweepLateMs`. Kafka clients may have only three seconds between a heartbeat and the end of their session. */
-  kafkaSweepLateMs: 2_000,
 } as const
 
 /**

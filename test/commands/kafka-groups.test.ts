@@ -284,13 +284,10 @@ describe('the session of a Kafka member', () => {
     assert.equal(shard.state, 'PreparingRebalance a')
   })
 
-  it('starts over after the shard has stalled, but not twice in a row', () => {
-    const shard = stable('a')
-    for (const expected of ['Stable a', 'Empty']) {
-      shard.nowMs += 60_000
-      shard.sweep()
-      assert.equal(shard.state, expected)
-    }
+  it('ends at the next heartbeat of another member, without waiting for a sweep', () => {
+    const shard = stable('a', 'b')
+    shard.nowMs += sessionMs
+    assert.deepEqual([shard.beat('a', 1), shard.state], ['REBALANCE_IN_PROGRESS', 'PreparingRebalance a'])
   })
 })
 

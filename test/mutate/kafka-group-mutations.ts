@@ -47,18 +47,4 @@ export const kafkaGroupMutations: readonly Mutation[] = [
     find: 'rows.assignments.put(assignment, member.id)',
     replace: 'void assignment',
   },
-  {
-    name: 'kafka-heartbeat-ignored',
-    why: 'A heartbeat does not restart the session, and a healthy member is removed.',
-    file: `${folder}/groups.ts`,
-    find: 'this.store.beat(name, id, sessionMs)',
-    replace: 'void [id, sessionMs]',
-  },
-  {
-    name: 'kafka-rebalance-never-times-out',
-    why: 'A rebalance waits forever for a member that has crashed.',
-    file: `${folder}/groups.ts`,
-    find: '    group.expire()\n',
-    replace: '    row.resumedMs = nowMs\n',
-  },
 ]

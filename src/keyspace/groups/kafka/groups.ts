@@ -15,7 +15,6 @@
 import { RoundhouseError } from '../../../errors.ts'
 import { type Bytes, quote, toLatin1 } from '../../../lib/bytes.ts'
 import type { Keys } from '../../keys.ts'
-import { limits } from '../../limits.ts'
 import type { GroupRow } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
 import { KafkaGroup, kafkaExpiryMs, noteTerm } from './group.ts'
@@ -91,11 +90,22 @@ export class KafkaGroups {
     return waiting
   }
 
+  /**
+   * Also applies the deadlines that have passed, whoever sends it. The shard's own sweeps are seconds apart, which is too
+   * slow for the members that wait.
+   */
   heartbeat(groupName: Bytes, request: InGeneration): Outcome {
     const name = toLatin1(groupName)
-    const found = this.current(name, request)
+    let found = this.current(name, request)
+    if (!('error' in found)) this.renew(name, found.row, found.member)
+    const shared = this.store.load(name)
+    const row =
+      shared !== undefined && shared.filedMs <= this.keys.logNowMs ? this.reads.row(name) : undefined
+    if (row !== undefined) {
+      this.sweep(name, shared!, row)
+      found = this.current(name, request)
+    }
     if ('error' in found) return found
-    this.renew(name, found.row, found.member)
     return found.row.state === 'PreparingRebalance' ? rejected('REBALANCE_IN_PROGRESS') : done
   }
 
@@ -177,9 +187,6 @@ export class KafkaGroups {
   sweep(name: string, shared: GroupRow, row: KafkaGroupRow): number {
     const { logNowMs: nowMs } = this.keys
     if ((kafkaExpiryMs(shared, row) ?? Infinity) <= nowMs) return this.store.drop(name, shared)
-    // A late sweep means that the shard stalled without an election. Two in a row mean that sweeps are merely behind.
-    shared.isGraced = !shared.isGraced && nowMs > shared.filedMs + limits.kafkaSweepLateMs
-    if (shared.isGraced) row.resumedMs = nowMs
     const group = this.open(name, shared, row)
     const count = group.members.size
     group.expire()

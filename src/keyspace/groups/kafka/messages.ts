@@ -22,6 +22,8 @@ export type Outcome = Rejected | { readonly kind: 'done' }
 /** The caller must poll for the result. */
 export interface Waiting {
   readonly kind: 'waiting'
+  /** In the result of a poll: the group's next deadline. A heartbeat applies it once it has passed. */
+  readonly dueMs?: number
 }
 
 export const done = { kind: 'done' } as const

@@ -12,7 +12,7 @@ import {
   type KafkaOffset,
   rejected,
   type SyncResult,
-  waiting,
+  type Waiting,
 } from './messages.ts'
 import {
   type Assignment,
@@ -45,7 +45,7 @@ export class KafkaGroupReads {
     const rows = kafkaRows(this.keys.rows, toLatin1(group))
     const member = findMember(rows, identity)
     if ('error' in member) return member
-    if (member.phase === 'joining') return waiting
+    if (member.phase === 'joining') return this.waiting(group)
     const row = rows.group.get()!
     if (row.leader !== member.id) return joinedOf(row)
     const members = rows.members
@@ -64,7 +64,11 @@ export class KafkaGroupReads {
     if (generation !== request.generation) return rejected('REBALANCE_IN_PROGRESS')
     if (isAssigned)
       return { kind: 'assigned', bytes: (rows.assignments.get(member.id) ?? noAssignment).bytes }
-    return state === 'CompletingRebalance' ? waiting : rejected('REBALANCE_IN_PROGRESS')
+    return state === 'CompletingRebalance' ? this.waiting(group) : rejected('REBALANCE_IN_PROGRESS')
+  }
+
+  private waiting(group: Bytes): Waiting {
+    return { kind: 'waiting', dueMs: this.store.load(toLatin1(group))!.filedMs }
   }
 
   /** A missing group has no offsets. */

@@ -75,6 +75,7 @@ export class GroupCalls {
     request: object,
   ): Promise<Exclude<Result, Waiting | Rejected>> {
     const { closedSignal, interruptSignal } = this.context.connection
+    let appliedMs = 0
     for (let pauseMs: number = pollMs.min; ; pauseMs = Math.min(2 * pauseMs, pollMs.max)) {
       const result = await this.call<Result>(command, request)
       if (result.kind !== 'waiting') {
@@ -82,7 +83,15 @@ export class GroupCalls {
         this.wakeWaiters()
         return accepted(result) as Exclude<Result, Waiting | Rejected>
       }
-      await this.pause(pauseMs)
+      const { dueMs = Infinity } = result as unknown as Waiting
+      const leftMs = dueMs - this.node.sessions.time.now()
+      // The heartbeat of no member only applies the deadline.
+      if (leftMs <= 0)
+        await this.call('GROUP.KAFKA.HEARTBEAT', { member: '', instance: null, generation: -1 })
+      if (leftMs > 0) await this.pause(Math.min(pauseMs, leftMs))
+      // The leader's clock may be behind this node's, so a deadline that is still there is not retried at once.
+      else if (dueMs === appliedMs) await this.pause(pauseMs)
+      else appliedMs = dueMs
       if (closedSignal.aborted || interruptSignal.aborted)
         throw new KafkaError('NOT_COORDINATOR', 'the connection is closing')
     }

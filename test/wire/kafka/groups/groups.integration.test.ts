@@ -24,7 +24,9 @@ describe('the group APIs of the Kafka protocol', () => {
   let admin: RawKafkaClient
   const opened: RawKafkaClient[] = []
   before(async () => {
-    cluster = await startCluster({ nodes: 2, shardCount: 4, timeout: 90_000 })
+    // No rebalance may depend on the periodic sweep.
+    const settings = { cleanup_interval: '1h' }
+    cluster = await startCluster({ nodes: 2, shardCount: 4, settings, timeout: 90_000 })
     client = await connect({ addresses: cluster.addresses, timeout: waitMs })
     for (const name of ['orders', 'returns']) await client.streams.create(name, { partitions: 2 })
     await client.produce('orders', ['a', 'b', 'c'], { partition: 0 })
