@@ -1,16 +1,20 @@
 /** Races between a transaction and other work on its keys that random faults rarely produce. They run on a healed cluster. */
+import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
 import { textOf } from '../client.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
 import type { SimCluster } from '../sim-cluster.ts'
+import { valuesOf } from './calls.ts'
 import { failAfterWriting } from './failed-commands.ts'
 import { overtakeReads } from './overtaken-reads.ts'
 import { repliesIn, type Scene, sceneOn } from './scene.ts'
+import { timeLimits } from './transactions.ts'
 
 const expiryMs = 100
 
 /** Returns what went wrong, or null. */
 export async function checkRaces(cluster: SimCluster): Promise<string | null> {
-  for (const play of [pushDuringTrial, sweepWhilePrepared, overtakeReads, failAfterWriting]) {
+  for (const play of [pushDuringTrial, sweepWhilePrepared, overtakeReads, failAfterWriting, commitLate]) {
     const scene = sceneOn(cluster)
     const wrong = scene === null ? null : await play(scene)
     if (wrong !== null) return wrong
@@ -49,4 +53,32 @@ async function sweepWhilePrepared({ cluster, leader, key, run }: Scene): Promise
   const [incremented] = repliesIn(sent)
   if (incremented === undefined || textOf(incremented) !== '6') return null
   return (await run('GET', counter)).text === '1' ? `${counter} was incremented from 5 to 1` : null
+}
+
+/** A coordinator stalls until the resolver has dropped its piece, before or after the deadline, and then sends COMMIT. */
+async function commitLate({ cluster, leader, key, run }: Scene): Promise<string | null> {
+  const { world } = cluster
+  const { node, clock } = leader
+  for (const name of ['early resolver', 'early deadline'] as const) {
+    if (node === null || leader.node !== node) return null
+    const keys = [key(0, name), key(1, name)] as const
+    const { coordinator } = node.router.transactions
+    const { onStage } = coordinator
+    const usual = { ...transactionLimits }
+    const resume = deferred<void>()
+    Object.assign(transactionLimits, timeLimits[name])
+    coordinator.onStage = step => (step === 'prepared' ? resume.promise : undefined)
+    const sent = send(leader, callOf('MSET', keys[0], 'set', keys[1], 'set'))
+    await world.run(world.nowMs + expiryMs)
+    coordinator.onStage = onStage
+    // This read waits for the lock.
+    await run('GET', keys[0])
+    clock.soon(0, () => resume.resolve())
+    await settle(cluster, [sent])
+    Object.assign(transactionLimits, usual)
+    const { reply } = await run('MGET', ...keys)
+    if (reply !== null && new Set(valuesOf(reply)).size > 1)
+      return `a late COMMIT set only one of ${keys.join(' and ')}`
+  }
+  return null
 }
