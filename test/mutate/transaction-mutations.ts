@@ -63,10 +63,10 @@ const all: readonly Mutation[] = [
   {
     name: 'sweep-removes-locked-key',
     why: 'The sweeper removes an expired key that a prepared piece still needs.',
-    file: 'src/keyspace/sweep.ts',
-    find: "if ((kind === 'key' || kind === 'fields') && keys.isLocked(name)) continue",
-    // Without the replacement, the general lock check would still reject the whole sweep.
-    replace: 'if (keys.isLocked(name)) keys.onAccess = null',
+    file: 'src/commands/server/sweep.ts',
+    find: "return { kind: 'count'",
+    // The sweep, its schedule and the general lock check each protect the key, so the mutation hides it from all of them.
+    replace: "Object.assign(keyspace.keys, { isLocked: () => false, onAccess: null }); return { kind: 'count'",
   },
   {
     name: 'outcome-removed-early',
