@@ -13,7 +13,6 @@ export const errorCodes = {
   MESSAGE_TOO_LARGE: 10,
   OFFSET_METADATA_TOO_LARGE: 12,
   COORDINATOR_LOAD_IN_PROGRESS: 14,
-  COORDINATOR_NOT_AVAILABLE: 15,
   NOT_COORDINATOR: 16,
   INVALID_TOPIC_EXCEPTION: 17,
   RECORD_LIST_TOO_LARGE: 18,
@@ -116,21 +115,27 @@ const forTopics: Record<ErrorKind, KafkaErrorName> = {
   data_loss: 'KAFKA_STORAGE_ERROR',
 }
 
-/** Kafka's coordinators also report a write with an unknown outcome as COORDINATOR_NOT_AVAILABLE. */
-const forCoordinators = (denied: KafkaErrorName): Record<ErrorKind, KafkaErrorName> => ({
+/**
+ * Neither resource uses COORDINATOR_NOT_AVAILABLE. The Java consumer throws if OffsetFetch returns it. After InitProducerId,
+ * the Java producer would look for a transaction coordinator, which fails permanently.
+ */
+const forCoordinators = (
+  retry: KafkaErrorName,
+  denied: KafkaErrorName,
+): Record<ErrorKind, KafkaErrorName> => ({
   ...forTopics,
-  unavailable: 'COORDINATOR_NOT_AVAILABLE',
-  outcome_unknown: 'COORDINATOR_NOT_AVAILABLE',
-  exhausted: 'COORDINATOR_NOT_AVAILABLE',
-  data_loss: 'COORDINATOR_NOT_AVAILABLE',
+  unavailable: retry,
+  outcome_unknown: retry,
+  exhausted: retry,
+  data_loss: retry,
   unauthenticated: denied,
   denied,
 })
 
 const byKind: Record<Resource, Record<ErrorKind, KafkaErrorName>> = {
   topic: forTopics,
-  group: forCoordinators('GROUP_AUTHORIZATION_FAILED'),
-  cluster: forCoordinators('CLUSTER_AUTHORIZATION_FAILED'),
+  group: forCoordinators('NOT_COORDINATOR', 'GROUP_AUTHORIZATION_FAILED'),
+  cluster: forCoordinators('COORDINATOR_LOAD_IN_PROGRESS', 'CLUSTER_AUTHORIZATION_FAILED'),
 }
 
 /** Returns null for an unexpected error, which is a bug. */

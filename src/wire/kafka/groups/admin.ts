@@ -80,7 +80,7 @@ function describeOwn(
 
 /** Clients concatenate the lists of all brokers, so each node lists only the groups that it coordinates. */
 export const listGroups = defineApi(listGroupsSchema, {
-  resource: 'group',
+  resource: 'cluster',
   async handle({ statesFilter }, context) {
     const states = new Set(statesFilter.map(state => state.toLowerCase()))
     const groups = Array.from(await listCoordinated(context), ([groupId, text]) => {

@@ -96,7 +96,7 @@ class Pair {
     const response = await eventually(`a response for ${this.group}`, 3 * waitMs, async () => {
       await this.reconnect(member)
       const response = await send()
-      return !['COORDINATOR_NOT_AVAILABLE', 'NOT_COORDINATOR'].includes(errorName(response)) && response
+      return errorName(response) !== 'NOT_COORDINATOR' && response
     })
     assert.equal(errorName(response), 'NONE', this.group)
     return response
