@@ -21,9 +21,12 @@ import {
 } from './codec/message.ts'
 import { KafkaReader } from './codec/reader.ts'
 import { errorCodes, expectedFailure, type Failure, KafkaError, type Resource } from './errors.ts'
+import { produce } from './records/produce.ts'
 import { Login } from './sasl.ts'
 
 export const requestBytesMax = 100 * 1024 * 1024
+/** Only Produce may be larger. The subscriptions and assignments of a group decode to many times their size. */
+const controlRequestBytesMax = 16 * 1024 * 1024
 /** The memory that a queued request holds besides its bytes. */
 const requestOverheadBytes = 256
 const noResponse = Buffer.alloc(0)
@@ -128,6 +131,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     }
     if (this.sasl.state === 'token' && api.isPublic !== true)
       throw new KafkaError('ILLEGAL_SASL_STATE', `${schema.name} was sent in the middle of a SASL exchange`)
+    if (api !== produce && frame.length > controlRequestBytesMax)
+      throw new Malformed(
+        `it has ${frame.length} bytes, and the limit for ${schema.name} is ${controlRequestBytesMax}`,
+      )
     const request = readRequest(reader, schema, header.version)
     const { clock, measured } = this.options
     const startedMs = clock.now()

@@ -8,6 +8,8 @@ import { array, bytes, int16, int64, nullableString, string, struct } from './co
 import { KafkaError } from './errors.ts'
 
 const mechanisms = ['PLAIN']
+/** Anyone may send a token, and splitting it allocates a string per separator. */
+const tokenBytesMax = 64 * 1024
 
 /** The identity of one connection. */
 export class Login implements SaslExchange {
@@ -34,6 +36,11 @@ export class Login implements SaslExchange {
   async authenticate(token: Buffer): Promise<void> {
     if (this.state === 'idle') throw new KafkaError('ILLEGAL_SASL_STATE', 'SaslHandshake must come first')
     this.state = 'idle'
+    if (token.length > tokenBytesMax)
+      throw new KafkaError(
+        'SASL_AUTHENTICATION_FAILED',
+        `the SASL token has more than ${tokenBytesMax} bytes`,
+      )
     const parts = token.toString().split('\0')
     const [actingAs, user = '', password = ''] = parts
     if (parts.length !== 3 || (actingAs !== '' && actingAs !== user))

@@ -54,6 +54,10 @@ describe('a Kafka connection', () => {
       ],
       [framed(encodeRequest(metadataSchema, 1, { topics: [] }).subarray(4, -1)), /invalid Kafka request/],
       [Buffer.from('7fffffff', 'hex'), /the limit is 104857600/],
+      [
+        encodeRequest(saslAuthenticateSchema, 1, { authBytes: Buffer.alloc(16 * 1024 * 1024) }),
+        /the limit for SaslAuthenticate is 16777216/,
+      ],
     ]
     for (const [input, reason] of cases) {
       const client = await node.connect()
@@ -138,6 +142,8 @@ describe('a Kafka connection to a node with users', () => {
     assert.equal((await topicOf(await login('ada\0ada\0secret'), 'own')).errorCode, 0)
     for (const token of ['\0ada\0guess', 'root\0ada\0secret', 'ada secret'])
       await assert.rejects(login(token), /closed/)
+    await assert.rejects(login('\0'.repeat(65_537)), /closed/)
+    assert.match(node.refusals.at(-1)!.why, /token has more than 65536 bytes/)
   })
 
   it('closes after another mechanism, a token out of turn or a wrong password', async t => {
