@@ -21,7 +21,8 @@ export const describeGroups = defineApi(describeGroupsSchema, {
   async handle(request, context) {
     const operations = request.includeAuthorizedOperations ? { authorizedOperations: allOperations } : {}
     const groups: Description[] = []
-    for (const groupId of request.groups)
+    // A description can have megabytes, so repeating a name must not multiply it.
+    for (const groupId of new Set(request.groups))
       try {
         groups.push({ ...(await describe(groupId, context)), ...operations })
       } catch (error) {

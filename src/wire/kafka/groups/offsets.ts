@@ -114,8 +114,7 @@ export const offsetFetch = defineApi(offsetFetchSchema, {
   async handle(request, context) {
     if (context.version < batchVersion) return { topics: await fetchTopics(request, context), groups: [] }
     const groups: Fetched[] = []
-    for (const group of request.groups) {
-      const { groupId } = group
+    for (const [groupId, group] of new Map(request.groups.map(each => [each.groupId, each]))) {
       try {
         groups.push({ groupId, topics: await fetchTopics(group, context) })
       } catch (error) {
@@ -155,6 +154,8 @@ async function fetchTopics(
   const found: Awaited<ReturnType<typeof findTopic>>[] = []
   for (const { name } of topics) found.push(await findTopic(name, context))
   const offsets = await readOffsets(calls, [...new Set(found.flatMap(each => ('id' in each ? each.id : [])))])
+  // An offset has up to 4 KiB of metadata, so repeating a partition must not multiply it.
+  const returned = new Set<string>()
   return topics.map((topic, i) => {
     const stream = found[i]!
     // As in Kafka, a missing topic simply has no offsets.
@@ -165,9 +166,12 @@ async function fetchTopics(
       )
     const ofStream = offsets.get(stream.id)
     if (ofStream === undefined) return failed(topic, errorCodes.TOPIC_AUTHORIZATION_FAILED)
-    const partitions = topic.partitionIndexes.map(
-      partitionIndex => ofStream.get(partitionIndex) ?? { partitionIndex },
-    )
+    const partitions = topic.partitionIndexes.flatMap(partitionIndex => {
+      const key = `${stream.id}/${partitionIndex}`
+      if (returned.has(key)) return []
+      returned.add(key)
+      return ofStream.get(partitionIndex) ?? { partitionIndex }
+    })
     return { name: topic.name, partitions }
   })
 }

@@ -10,6 +10,7 @@ import {
   describeGroupsSchema,
   findCoordinatorSchema,
   listGroupsSchema,
+  offsetFetchSchema,
 } from '../../../../src/wire/kafka/groups/schemas.ts'
 import { fakeShell } from '../../../cli/fake-cluster.ts'
 import { until } from '../../grpc/harness.ts'
@@ -122,6 +123,16 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.equal(await simple.commit(0, 2 ** 60), `OFFSET_OUT_OF_RANGE ${unknown}`)
     assert.equal(await simple.offsets(), 'orders/0=1 orders/1=-2')
     assert.equal(await simple.offsets([0]), 'orders/0=1 missing/0=-1 in valid/0=-1 /0=-1')
+  })
+
+  it('return a group or an offset once, however often a request names it', async () => {
+    const member = await memberOf('repeated', ['orders', 'orders'])
+    await member.commit(0, 1, 'note')
+    assert.equal(await member.offsets([0, 1, 0]), 'orders/0=1:note orders/1=-1')
+    const group = { groupId: 'repeated', topics: null }
+    assert.equal((await admin.call(offsetFetchSchema, { groups: [group, group] })).groups.length, 1)
+    const { groups } = await admin.call(describeGroupsSchema, { groups: ['repeated', 'repeated'] })
+    assert.equal(groups.length, 1)
   })
 
   it('reject invalid names and timeouts', async () => {

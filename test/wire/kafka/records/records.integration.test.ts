@@ -9,6 +9,7 @@ import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
 import { deleteRecordsSchema } from '../../../../src/wire/kafka/records/delete-records.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
 import { initProducerIdSchema } from '../../../../src/wire/kafka/records/init-producer-id.ts'
+import { listOffsetsSchema } from '../../../../src/wire/kafka/records/list-offsets.ts'
 import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
 import { until } from '../../grpc/harness.ts'
 import { RawKafkaClient } from '../raw-client.ts'
@@ -140,6 +141,19 @@ describe('Produce and Fetch', () => {
 })
 
 describe('ListOffsets and DeleteRecords', () => {
+  it('reject a search in a partition that the request repeats', async () => {
+    await own.streams.create('repeated', { partitions: 2 })
+    const topicOf = (...partitions: number[]) => ({
+      name: 'repeated',
+      partitions: partitions.map(partition => ({ partition, timestampMs: 0 })),
+    })
+    const { topics } = await client.call(listOffsetsSchema, { topics: [topicOf(0, 1), topicOf(0)] })
+    assert.deepEqual(
+      topics.flatMap(({ partitions }) => partitions.map(({ errorCode }) => errorCode)),
+      [errorCodes.INVALID_REQUEST, 0, errorCodes.INVALID_REQUEST],
+    )
+  })
+
   it("find records by the producer's timestamp, and follow the start of the partition", async () => {
     await own.streams.create('times')
     await produce(client, 'times', batchOf([200, 100, 300].map(timestampMs => ({ timestampMs }))))
