@@ -15,6 +15,7 @@
 import { RoundhouseError } from '../../../errors.ts'
 import { type Bytes, quote, toLatin1 } from '../../../lib/bytes.ts'
 import type { Keys } from '../../keys.ts'
+import { Partitions } from '../../streams/partitions.ts'
 import type { GroupRow } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
 import { KafkaGroup, kafkaExpiryMs, noteTerm } from './group.ts'
@@ -61,8 +62,17 @@ export class KafkaGroups {
     // Any member may become the leader and assign every stream, so a new one needs the right to all of them.
     const allowed = new Set([...request.allowed, ...request.reads.map(({ stream }) => stream)])
     const streams = (shared?.streams ?? []).map(({ stream }) => stream).filter(each => !allowed.has(each))
-    if (streams.length > 0 && rows.members.get(request.member) === undefined)
-      return { kind: 'needs-rights', streams }
+    if (streams.length > 0 && rows.members.get(request.member) === undefined) {
+      const partitions = new Partitions(this.keys)
+      if (row === undefined || !streams.some(stream => partitions.isGone(stream)))
+        return { kind: 'needs-rights', streams }
+      // No rule can name a deleted stream, and the members may never notice that their topic was created again. A rebalance
+      // makes them resolve their subscriptions again.
+      const outdated = this.open(name, shared!, row)
+      outdated.rebalance()
+      outdated.save()
+      return { kind: 'needs-rights', streams, isOutdated: true }
+    }
     const group = this.open(name, shared ?? this.store.create(name, 'sticky'), row ?? newKafkaGroup())
     const result = join(group, rows, request, this.keys.logNowMs)
     group.save()

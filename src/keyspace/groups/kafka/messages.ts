@@ -71,6 +71,8 @@ export interface Joined {
 export interface NeedsRights {
   readonly kind: 'needs-rights'
   readonly streams: readonly number[]
+  /** One of them is deleted, and a rebalance is replacing it. */
+  readonly isOutdated?: true
 }
 
 export type JoinResult = Joined | Waiting | Rejected

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto'
+import { hasCode } from '../../../errors.ts'
 import type { Joined, JoinRequest, JoinResult, NeedsRights } from '../../../keyspace/groups/kafka/messages.ts'
 import { limits } from '../../../keyspace/limits.ts'
 import { kafkaSettings } from '../../shared/options.ts'
@@ -42,12 +43,19 @@ export const joinGroup = defineApi(joinGroupSchema, {
 
 async function send(calls: GroupCalls, request: JoinRequest): Promise<JoinResult> {
   let allowed: readonly number[] = []
-  for (let attempt = 0; attempt < attemptsMax; attempt++) {
-    const result = await calls.write<JoinResult | NeedsRights>('GROUP.KAFKA.JOIN', { ...request, allowed })
-    if (result.kind !== 'needs-rights') return result
-    allowed = [...allowed, ...result.streams]
+  let isOutdated = false
+  try {
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const result = await calls.write<JoinResult | NeedsRights>('GROUP.KAFKA.JOIN', { ...request, allowed })
+      if (result.kind !== 'needs-rights') return result
+      allowed = [...allowed, ...result.streams]
+      isOutdated = result.isOutdated === true
+    }
+  } catch (error) {
+    // A denial is fatal for the client, but this one may end with the rebalance.
+    if (!(isOutdated && hasCode(error, 'DENIED'))) throw error
   }
-  throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', 'the subscriptions of the group keep changing')
+  throw new KafkaError('COORDINATOR_LOAD_IN_PROGRESS', 'the subscriptions of the group are changing')
 }
 
 /** Throws KafkaError. */

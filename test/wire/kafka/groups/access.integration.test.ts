@@ -11,6 +11,9 @@ import {
   describeGroupsSchema,
   listGroupsSchema,
 } from '../../../../src/wire/kafka/groups/schemas.ts'
+import { createTopicsSchema } from '../../../../src/wire/kafka/topics/create-topics.ts'
+import { deleteTopicsSchema } from '../../../../src/wire/kafka/topics/delete-topics.ts'
+import { until } from '../../grpc/harness.ts'
 import { RawKafkaClient } from '../raw-client.ts'
 import { errorName, RawMember } from './raw-member.ts'
 
@@ -19,6 +22,7 @@ p, anonymous, cluster, read
 p, ops, stream:*, admin
 p, ops, stream:*, consume
 p, alice, stream:orders, consume
+p, alice, stream:renewed, consume
 p, alice, stream:events, produce
 p, bob, stream:orders, produce
 `
@@ -103,5 +107,21 @@ describe('access rules for Kafka groups', () => {
       [errorName(described.groups[0]!), errorName(deleted.results[0]!)],
       [groupDenied, groupDenied],
     )
+  })
+
+  it('admit a consumer of a re-created topic once the members have subscribed again', async () => {
+    const ops = clients.get('ops')!
+    const create = () => ops.call(createTopicsSchema, { topics: [{ name: 'renewed' }] })
+    await create()
+    const [old, alice] = [as('ops', 'renewal', 'renewed'), as('alice', 'renewal', 'renewed')]
+    await old.join()
+    await old.sync()
+    await ops.call(deleteTopicsSchema, { topicNames: ['renewed'] }, 5)
+    await create()
+    const isRetried = async () => errorName(await alice.joinOnce()) === 'COORDINATOR_LOAD_IN_PROGRESS'
+    await until('the shard knows of the deletion', isRetried, 20_000)
+    assert.equal(await old.heartbeat(), 'REBALANCE_IN_PROGRESS')
+    await old.join()
+    assert.equal(errorName(await alice.joinOnce()), 'MEMBER_ID_REQUIRED')
   })
 })
