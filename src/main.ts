@@ -24,8 +24,8 @@ import { type Parts, subcommandsFor } from './cli/core/subcommands.ts'
 ;(module as { enableCompileCache?: () => unknown }).enableCompileCache?.()
 
 /** With a smaller heap limit, V8 is right to grow the heap more cautiously. */
-const roomyHeapBytes = 1024 ** 3
-if (getHeapStatistics().heap_size_limit >= roomyHeapBytes) setFlagsFromString('--heap-growing-percent=300')
+const largeHeapBytes = 1024 ** 3
+if (getHeapStatistics().heap_size_limit >= largeHeapBytes) setFlagsFromString('--heap-growing-percent=300')
 
 const parts: Parts = {
   startNode: async (settings, log) =>

@@ -8,7 +8,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { whyNotReady } from './api/cluster-readiness.ts'
+import { notReadyReason } from './api/cluster-readiness.ts'
 import type { RunningNode } from './cli/server/serve.ts'
 import { NodeLink } from './client/core/node-link.ts'
 import { type Security, securityOf } from './client/core/tls.ts'
@@ -52,7 +52,7 @@ export interface ClusterNode {
 
 const startMsMax = 30_000
 const pollMs = 20
-const askMsMax = 2_000
+const requestMsMax = 2_000
 const portTriesMax = 5
 /** Timers that are long enough for an event loop shared by all nodes and the test. */
 const timers = { heartbeat_interval: '200ms', raft_tick: '25ms', journal_budget: '64MiB' }
@@ -98,9 +98,9 @@ export class Cluster {
   async add(): Promise<ClusterNode> {
     const id = `node${this.members.length + 1}`
     const seed = this.members.find(each => each.isRunning)?.address
-    const place = seed === undefined ? { bootstrap: 'true' } : { seed }
+    const joinFlags = seed === undefined ? { bootstrap: 'true' } : { seed }
     for (let attempt = 1; ; attempt++) {
-      const member = new Member(id, (await freePort())!, join(this.directory, id), place, this.options)
+      const member = new Member(id, (await freePort())!, join(this.directory, id), joinFlags, this.options)
       try {
         await member.start()
         this.members.push(member)
@@ -115,10 +115,10 @@ export class Cluster {
   async settled(timeoutMs: number = startMsMax): Promise<void> {
     const deadline = performance.now() + timeoutMs
     for (;;) {
-      const obstacle = await this.obstacle()
-      if (obstacle === null) return
+      const blocker = await this.notReadyReason()
+      if (blocker === null) return
       if (performance.now() > deadline)
-        throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${obstacle}`)
+        throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${blocker}`)
       await new Promise(resolve => setTimeout(resolve, pollMs))
     }
   }
@@ -139,14 +139,14 @@ export class Cluster {
   }
 
   /** Returns why the cluster is not ready, or null if it is. */
-  private async obstacle(): Promise<string | null> {
+  private async notReadyReason(): Promise<string | null> {
     const running = this.members.filter(member => member.isRunning)
     try {
       const all = await Promise.all(running.map(({ address }) => this.status(address)))
       return (
         all
           .map(status =>
-            whyNotReady(
+            notReadyReason(
               status,
               running.map(({ id }) => id),
             ),
@@ -162,11 +162,11 @@ export class Cluster {
     const options = {
       security: this.security,
       userAgent: 'roundhouse-testing',
-      retry: { attemptMs: askMsMax },
+      retry: { attemptMs: requestMsMax },
     }
     const link = new NodeLink(address, options)
     try {
-      const attempt = await link.call(AdminClient, admin => admin.status, {}, askMsMax)
+      const attempt = await link.call(AdminClient, admin => admin.status, {}, requestMsMax)
       if (attempt.ok) return attempt.response
       throw new Error(attempt.failure.text)
     } finally {
@@ -185,7 +185,7 @@ class Member implements ClusterNode {
     id: string,
     port: number,
     dataDir: string,
-    place: Readonly<Record<string, string>>,
+    joinSettings: Readonly<Record<string, string>>,
     { shardCount = 8, settings = {}, tls, logLevel = 'silent' }: ClusterOptions,
   ) {
     this.id = id
@@ -195,7 +195,7 @@ class Member implements ClusterNode {
         ? {}
         : { tls_ca_path: tls.ca, tls_cert_path: tls.node.cert, tls_key_path: tls.node.key }
     const own = { node_id: id, host: '127.0.0.1', port: `${port}`, data_dir: dataDir, log_level: logLevel }
-    const all = { ...timers, shard_count: `${shardCount}`, ...settings, ...files, ...own, ...place }
+    const all = { ...timers, shard_count: `${shardCount}`, ...settings, ...files, ...own, ...joinSettings }
     this.flags = Object.fromEntries(
       Object.entries(all).map(([key, value]) => [key.replaceAll('_', '-'), value]),
     )

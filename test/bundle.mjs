@@ -58,10 +58,10 @@ const ofTests = [
 const banner = `import { createRequire as ownRequire } from 'node:module'; const require = ownRequire(import.meta.url)`
 
 /** Replaces `import.meta` paths and `__dirname` with the original location, where fixtures and package data are. */
-const places = {
+const sourcePaths = {
   name: 'places',
   setup(build) {
-    const placed = path => {
+    const withSourcePaths = path => {
       const own = { dirname: dirname(path), filename: path, url: pathToFileURL(path).href }
       const text = readFileSync(path, 'utf8')
       // An ES module that uses `__dirname` defines it itself.
@@ -71,10 +71,10 @@ const places = {
       return text.replace(names, (_, name) => JSON.stringify(own[name]))
     }
     build.onLoad({ filter: /\.ts$/ }, ({ path }) =>
-      path.startsWith(join(root, 'test') + sep) ? { contents: placed(path), loader: 'ts' } : null,
+      path.startsWith(join(root, 'test') + sep) ? { contents: withSourcePaths(path), loader: 'ts' } : null,
     )
     const ofPackages = /[\\/]node_modules[\\/].*\.[cm]?js$/
-    build.onLoad({ filter: ofPackages }, ({ path }) => ({ contents: placed(path), loader: 'js' }))
+    build.onLoad({ filter: ofPackages }, ({ path }) => ({ contents: withSourcePaths(path), loader: 'js' }))
   },
 }
 
@@ -97,15 +97,15 @@ export async function bundle(files) {
   const esbuild = createRequire(require.resolve('tsx'))('esbuild')
   removeOld()
   mkdirSync(cache, { recursive: true })
-  const home = mkdtempSync(join(cache, 'run-'))
-  process.on('exit', () => rmSync(home, { recursive: true, force: true }))
-  copyFileSync(join(root, 'package.json'), join(home, 'package.json'))
+  const directory = mkdtempSync(join(cache, 'run-'))
+  process.on('exit', () => rmSync(directory, { recursive: true, force: true }))
+  copyFileSync(join(root, 'package.json'), join(directory, 'package.json'))
   const compile = (folder, entries, more) =>
     esbuild.build({
       entryPoints: entries,
-      outdir: join(home, 'dist', folder),
+      outdir: join(directory, 'dist', folder),
       absWorkingDir: root,
-      ...{ bundle: true, splitting: true, plugins: [places, seededProperties], ...more },
+      ...{ bundle: true, splitting: true, plugins: [sourcePaths, seededProperties], ...more },
       ...{ format: 'esm', platform: 'node', target: 'node20' },
       ...{ sourcemap: true, sourcesContent: false, logLevel: 'error' },
     })
@@ -126,8 +126,8 @@ export async function bundle(files) {
   ])
   await esbuild.stop()
   return {
-    directory: join(home, 'dist'),
-    sources: new Map(named.map(each => [join(home, 'dist', 'tests', `${each.out}.js`), each.in])),
+    directory: join(directory, 'dist'),
+    sources: new Map(named.map(each => [join(directory, 'dist', 'tests', `${each.out}.js`), each.in])),
   }
 }
 

@@ -21,7 +21,7 @@ export function parseCommandLine<const Given extends Options>(help: string, opti
   process.exit(0)
 }
 
-export function usage(what: string): never {
-  console.error(`${what}\n--help says what there is`)
+export function usage(description: string): never {
+  console.error(`${description}\n--help says what there is`)
   process.exit(2)
 }

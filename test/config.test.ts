@@ -154,9 +154,9 @@ describe('settings from files', () => {
   })
 
   it('have the precedence flag, variable, .env, file, default', () => {
-    const places = ['flag', 'variable', 'dotenv', 'file'] as const
+    const sources = ['flag', 'variable', 'dotenv', 'file'] as const
     for (let mask = 0; mask < 16; mask++) {
-      const has = (place: (typeof places)[number]) => (mask & (1 << places.indexOf(place))) !== 0
+      const has = (source: (typeof sources)[number]) => (mask & (1 << sources.indexOf(source))) !== 0
       const settings = readSettings(
         { 'node-id': 'n1', ...(has('flag') ? { port: '1001' } : {}) },
         has('variable') ? { PORT: '1002' } : {},
@@ -166,7 +166,7 @@ describe('settings from files', () => {
           config: file('n.yaml', `zone: y\n${has('file') ? 'port: 1004\n' : ''}`),
         },
       )
-      const first = places.findIndex(has)
+      const first = sources.findIndex(has)
       assert.equal(settings.port, first === -1 ? 8080 : 1001 + first, `${mask}`)
       const origin = settings.given.get('port')
       assert.equal(

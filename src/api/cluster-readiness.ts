@@ -10,7 +10,7 @@ export function expectedReplicas(nodes: number, factor = replicationFactorDefaul
 }
 
 /** Returns null if the `running` nodes have joined and every shard has its replicas and a leader among them. */
-export function whyNotReady(
+export function notReadyReason(
   { nodes, shards, meta }: StatusResponse,
   running: readonly string[],
 ): string | null {
@@ -26,9 +26,9 @@ export function whyNotReady(
   return short === undefined ? null : describe(short)
 }
 
-/** Like `whyNotReady`, but also requires that no replica is being moved. */
-export function whyNotSettled(status: StatusResponse, running: readonly string[]): string | null {
-  const reason = whyNotReady(status, running)
+/** Like `notReadyReason`, but also requires that no replica is being moved. */
+export function unsettledReason(status: StatusResponse, running: readonly string[]): string | null {
+  const reason = notReadyReason(status, running)
   if (reason !== null) return reason
   const { replicas, voters } = expectedReplicas(status.nodes.length)
   const moving = status.shards.find(each => each.voters.length > voters || replicaCount(each) > replicas)

@@ -34,9 +34,9 @@ export type KeyPositions =
 /** Returns the keys among `args`, in order. For `stored` it omits the destination, which only the command can find. */
 export function keysAmong<Arg extends Uint8Array>(
   args: readonly Arg[],
-  places: KeyPositions,
+  keyPositions: KeyPositions,
 ): readonly Arg[] {
-  switch (places) {
+  switch (keyPositions) {
     case 'first':
     case 'stored':
       return args.slice(0, 1)

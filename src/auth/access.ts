@@ -39,7 +39,7 @@ function identityOf(by: Identity['by'], user: string, isAdmin = false): Identity
   return { by, user, isAdmin, key: `${by} ${isAdmin} ${user}` }
 }
 
-const nobody = identityOf('nothing', 'anonymous')
+const anonymousIdentity = identityOf('nothing', 'anonymous')
 
 export class AccessControl {
   /** Replaced as a whole when a file changes. */
@@ -85,7 +85,7 @@ export class AccessControl {
 
   /** The identity of a caller that gives no password. */
   connected({ from }: Origin, certificate: Caller | null): Identity {
-    if (certificate === null) return nobody
+    if (certificate === null) return anonymousIdentity
     this.onEvent({ event: 'login', who: certificate.user, what: 'certificate', from })
     return identityOf('certificate', certificate.user, certificate.isAdmin)
   }
@@ -108,11 +108,11 @@ export class AccessControl {
   }
 
   guardOf(identity: Identity): Guard {
-    const who = identity.by === 'nothing' ? anonymous : identity.user
+    const caller = identity.by === 'nothing' ? anonymous : identity.user
     let known: AccessFiles | null = null
     let rights = noRights
     return {
-      who,
+      caller,
       rights: () => {
         if (known !== this.files) {
           rights = this.rightsOf(identity)
@@ -122,10 +122,10 @@ export class AccessControl {
       },
       changed: () => this.change.signal,
       auditStream: this.auditStream,
-      onDenied: error => this.onEvent({ event: 'refusal', who, what: error.message }),
+      onDenied: error => this.onEvent({ event: 'refusal', who: caller, what: error.message }),
       onAdministered: (what, error) =>
         this.onEvent({
-          ...{ event: 'administration', who, what },
+          ...{ event: 'administration', who: caller, what },
           ...(error === null ? {} : { error: error.message }),
         }),
     }
@@ -134,17 +134,17 @@ export class AccessControl {
   /** Throws UNAUTHENTICATED. */
   private rightsOf({ by, user, isAdmin }: Identity): Rights {
     const { rules } = this.files
-    const refuse = (why: string): never => {
+    const reject = (why: string): never => {
       throw new RoundhouseError('UNAUTHENTICATED', { why })
     }
-    if (by === 'password' && !this.passwords.has(user)) refuse('this user has been removed')
+    if (by === 'password' && !this.passwords.has(user)) reject('this user has been removed')
     // Casbin does not distinguish users from roles, so a certificate with a role's name would get that role's rights.
-    if (rules?.roles.has(user) === true) refuse('this is the name of a role, not of a user')
+    if (rules?.roles.has(user) === true) reject('this is the name of a role, not of a user')
     // An admin's certificate allows everything unless the policy names its user, whatever the model.
     if (isAdmin && rules?.names.has(user) !== true) return allRights
     const own = rules?.rightsOf(user) ?? null
     if (own !== null) return own
-    if (by === 'nothing') refuse('provide a user name and password, or a certificate')
+    if (by === 'nothing') reject('provide a user name and password, or a certificate')
     if (rules !== null) return noRights
     return by === 'password' ? allRights : clientRights
   }

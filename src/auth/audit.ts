@@ -72,7 +72,7 @@ export class AuditTrail {
     const { stream, clock, log } = this.options
     const records = values.map(value => ({ value, key: null, headers: [], type: 0 }))
     let session = this.newSession()
-    let beganMs = clock.now()
+    let startedMs = clock.now()
     let isReported = false
     while (!this.isClosed) {
       try {
@@ -85,16 +85,16 @@ export class AuditTrail {
         if (!isReported) log.warn('cannot write to the audit stream; retrying', { error: error as Error })
         isReported = true
         await sleep(clock, auditLimits.retryMs)
-        if (clock.now() - beganMs < sessionMsMax) continue
+        if (clock.now() - startedMs < sessionMsMax) continue
         session = this.newSession()
-        beganMs = clock.now()
+        startedMs = clock.now()
       }
     }
   }
 
   private async create(streams: StreamService): Promise<boolean> {
-    const kept = { retentionMs: null, retentionBytes: null }
-    return streams.create({ name: this.options.stream, partitions: 1, ...kept, ifMissing: true }).then(
+    const retained = { retentionMs: null, retentionBytes: null }
+    return streams.create({ name: this.options.stream, partitions: 1, ...retained, ifMissing: true }).then(
       () => true,
       () => false,
     )

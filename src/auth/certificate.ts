@@ -21,11 +21,11 @@ function rejectionOf(socket: TLSSocket, wallMs: number): string | null {
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined)
     return 'the caller presented no certificate; this node requires one signed by its CA (TLS_CERT_PATH and TLS_KEY_PATH)'
-  const who = `the caller's certificate for ${nameOf(certificate)}`
+  const caller = `the caller's certificate for ${nameOf(certificate)}`
   const when = validityError(certificate, wallMs)
-  if (when !== null) return `${who} ${when}`
+  if (when !== null) return `${caller} ${when}`
   if (socket.authorized) return null
-  return `${who} is not signed by this node's CA (${codeOf(socket.authorizationError)})`
+  return `${caller} is not signed by this node's CA (${codeOf(socket.authorizationError)})`
 }
 
 function isTls(socket: Socket): socket is TLSSocket {

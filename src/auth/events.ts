@@ -31,7 +31,7 @@ export function accessEvents(clock: Clock, log: Logger, audit: AuditTrail | null
     },
     allReportsMax,
   )
-  const refuse = ({ who, from = '', what }: AccessEvent) => {
+  const reject = ({ who, from = '', what }: AccessEvent) => {
     const key = `${who} ${hostOf(from)}`
     let own = rejections.get(key)
     if (own === undefined) {
@@ -43,7 +43,7 @@ export function accessEvents(clock: Clock, log: Logger, audit: AuditTrail | null
     own.report(who, from, what)
   }
   return event => {
-    if (event.event === 'refusal') refuse(event)
+    if (event.event === 'refusal') reject(event)
     else if (event.event === 'login') {
       const key = `${event.who} ${event.what} ${hostOf(event.from ?? '')}`
       if (logins.has(key)) return

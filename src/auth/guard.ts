@@ -3,7 +3,7 @@ import type { Rights } from './rules/rights.ts'
 
 export interface Guard {
   /** The name used in error messages. */
-  readonly who: string
+  readonly caller: string
   /** The current rights. Throws UNAUTHENTICATED if the caller is unknown or has been removed. */
   rights(): Rights
   /** Aborts at the next change of the rules. */
@@ -12,5 +12,5 @@ export interface Guard {
   readonly auditStream: string | null
   onDenied(error: RoundhouseError): void
   /** Reports an administrative call, with its error if it failed. */
-  onAdministered(what: string, error: Error | null): void
+  onAdministered(description: string, error: Error | null): void
 }

@@ -39,7 +39,7 @@ import { scriptAccess } from './script-access.ts'
 export function guardedService(service: Service, guard: Guard): Service {
   const denial = (action: string, object: string): RoundhouseError => {
     const error = new RoundhouseError('DENIED', {
-      who: guard.who,
+      who: guard.caller,
       what: `${action} ${object === 'cluster' ? object : quote(fromLatin1(object)).slice(1, -1)}`,
       needed: 'the rules of this cluster do not allow it',
     })
@@ -58,11 +58,11 @@ export function guardedService(service: Service, guard: Guard): Service {
     if (object === auditObject) deny('produce', object)
     authorize(action, object)
   }
-  const administer: Administer = async (what, object, run) => {
+  const administer: Administer = async (description, object, run) => {
     authorize('admin', object)
-    return noted(guard, what, run())
+    return noted(guard, description, run())
   }
-  const denyPeer = (what: string): never => rejectPeer(guard, what)
+  const denyPeer = (description: string): never => rejectPeer(guard, description)
   const streams = guardedStreams(service.streams, { authorize, authorizeAppend, administer }, guard)
 
   const authorizeAll = (found: CommandNeeds | null, database: number): void => {
@@ -221,7 +221,7 @@ function isFlush(needs: CommandNeeds | null): boolean {
 }
 
 function rejectPeer(guard: Guard, what: string): never {
-  const error = new RoundhouseError('NOT_A_PEER', { who: guard.who, what })
+  const error = new RoundhouseError('NOT_A_PEER', { who: guard.caller, what })
   guard.onDenied(error)
   throw error
 }
@@ -229,7 +229,7 @@ function rejectPeer(guard: Guard, what: string): never {
 /** A peer service that rejects every call, for callers that are not nodes. */
 export function noPeerService(guard: Guard): PeerService {
   const deny = (): never => rejectPeer(guard, 'speak as a peer')
-  return { admit: deny, receive: deny, receiveRound: deny, ask: async () => deny() }
+  return { admit: deny, receive: deny, receiveRound: deny, handleRequest: async () => deny() }
 }
 
 function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: number, rights: Rights): Reply {
@@ -243,15 +243,15 @@ function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: nu
 
 type Authorize = (action: Action, object: string) => void
 /** Requires `admin` on the object, runs the operation and reports it. */
-type Administer = <Result>(what: string, object: string, run: () => Promise<Result>) => Promise<Result>
+type Administer = <Result>(description: string, object: string, run: () => Promise<Result>) => Promise<Result>
 
-async function noted<Result>(guard: Guard, what: string, running: Promise<Result>): Promise<Result> {
+async function noted<Result>(guard: Guard, description: string, running: Promise<Result>): Promise<Result> {
   try {
     const result = await running
-    guard.onAdministered(what, null)
+    guard.onAdministered(description, null)
     return result
   } catch (error) {
-    guard.onAdministered(what, error as Error)
+    guard.onAdministered(description, error as Error)
     throw error
   }
 }
@@ -306,9 +306,9 @@ function guardedStreams(
       guard.rights()
       return streams.newProducerId()
     },
-    async search(place, timestampMs) {
-      consume(place)
-      return streams.search(place, timestampMs)
+    async search(location, timestampMs) {
+      consume(location)
+      return streams.search(location, timestampMs)
     },
     async copy(stream, ...args) {
       authorizeAppend('admin', object(stream))
@@ -322,24 +322,24 @@ function guardedStreams(
       authorizeKnown(name)
       return streams.find(name, ...args)
     },
-    async read(place, ...args) {
-      consume(place)
-      const found = await streams.read(place, ...args)
-      consume(place)
+    async read(location, ...args) {
+      consume(location)
+      const found = await streams.read(location, ...args)
+      consume(location)
       return found
     },
-    async seek(place, timestampMs) {
-      consume(place)
-      return streams.seek(place, timestampMs)
+    async seek(location, timestampMs) {
+      consume(location)
+      return streams.seek(location, timestampMs)
     },
-    async rangeOf(place, timeoutMs) {
-      consume(place)
-      return streams.rangeOf(place, timeoutMs)
+    async rangeOf(location, timeoutMs) {
+      consume(location)
+      return streams.rangeOf(location, timeoutMs)
     },
-    async wait(place, offset, timeoutMs, signal) {
-      consume(place)
+    async wait(location, offset, timeoutMs, signal) {
+      consume(location)
       const changed = guard.changed()
-      const isMore = await streams.wait(place, offset, timeoutMs, AbortSignal.any([signal, changed]))
+      const isMore = await streams.wait(location, offset, timeoutMs, AbortSignal.any([signal, changed]))
       // After a rule change the consumer reads again, which rejects it if it has lost the right.
       return isMore || (changed.aborted && !signal.aborted)
     },
@@ -359,9 +359,9 @@ function guardedCopies(service: Service, authorize: Authorize, guard: Guard): Co
     for (const object of ['key:*', 'geo:*']) authorize('read', object)
   }
   return {
-    async make(shard, cut) {
+    async create(shard, truncated) {
       authorizeAll()
-      const copy = await noted(guard, `copy shard ${shard}`, copies.make(shard, cut))
+      const copy = await noted(guard, `copy shard ${shard}`, copies.create(shard, truncated))
       try {
         // A database stays listed once it was written, so this later check covers every database in the copy.
         for (const database of await usedDatabasesOf(service, shard, guard.rights()))
@@ -372,9 +372,9 @@ function guardedCopies(service: Service, authorize: Authorize, guard: Guard): Co
       }
       return copy
     },
-    async cut() {
+    async takeBarrier() {
       authorizeAll()
-      return noted(guard, 'hold writes for a backup', copies.cut())
+      return noted(guard, 'hold writes for a backup', copies.takeBarrier())
     },
     async read(...args) {
       authorizeAll()
@@ -396,7 +396,7 @@ function guardedGeoWatches(geoWatches: GeoWatchService, authorize: Authorize): G
     async open(options) {
       const check = () => authorize('read', objectOf('geo', options.namespace))
       check()
-      return checkedWatch(await geoWatches.open(options), check, news => news)
+      return checkedWatch(await geoWatches.open(options), check, update => update)
     },
   }
 }
@@ -413,12 +413,12 @@ function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guar
         else guard.rights()
       }
       check()
-      return checkedWatch(await watches.open(options), check, news => {
+      return checkedWatch(await watches.open(options), check, update => {
         const rights = guard.rights()
         // A prefix watch leaves out the keys that the caller may not read. Its cursor still advances.
         return {
-          ...news,
-          changes: news.changes.filter(each => rights.may('read', keyObject(each.database ?? 0, each.key))),
+          ...update,
+          changes: update.changes.filter(each => rights.may('read', keyObject(each.database ?? 0, each.key))),
         }
       })
     },
@@ -428,7 +428,7 @@ function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guar
 type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
 
 /** `check` throws if the right has been revoked. */
-function checkedWatch(watch: OpenWatch, check: () => void, visible: (news: Changes) => Changes): OpenWatch {
+function checkedWatch(watch: OpenWatch, check: () => void, visible: (update: Changes) => Changes): OpenWatch {
   return {
     get cursor() {
       return watch.cursor
@@ -438,10 +438,10 @@ function checkedWatch(watch: OpenWatch, check: () => void, visible: (news: Chang
       for (;;) {
         check()
         const leftMs = endMs - performance.now()
-        const news = await watch.next(bytesMax, Math.max(0, Math.min(watchCheckMs, leftMs)))
+        const update = await watch.next(bytesMax, Math.max(0, Math.min(watchCheckMs, leftMs)))
         check()
-        if (news.kind === 'changes') return visible(news)
-        if (performance.now() >= endMs) return news
+        if (update.kind === 'changes') return visible(update)
+        if (performance.now() >= endMs) return update
       }
     },
     close: () => watch.close(),

@@ -38,7 +38,7 @@ interface Guess {
 }
 
 /** Unknown users are checked against this hash, so that timing does not reveal which names exist. */
-const nobody: PasswordHash = { ...newHash, salt: 'AAAAAAAAAAAAAAAAAAAAAA', hash: 'A'.repeat(43) }
+const dummyHash: PasswordHash = { ...newHash, salt: 'AAAAAAAAAAAAAAAAAAAAAA', hash: 'A'.repeat(43) }
 
 export class Passwords {
   private users: ReadonlyMap<string, PasswordHash>
@@ -67,7 +67,7 @@ export class Passwords {
   check(user: string, password: string, address: string): boolean | Promise<boolean> {
     if (Buffer.byteLength(password) > passwordLimits.passwordBytesMax) return false
     const known = this.users.get(user)
-    const stored = known ?? nobody
+    const stored = known ?? dummyHash
     // The key covers the stored hash, so a result never applies after a password change.
     const login = JSON.stringify([user, password, stored])
     const mark = createHmac('sha256', this.key).update(login).digest('base64')

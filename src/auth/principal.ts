@@ -46,8 +46,8 @@ export interface Principal {
   /** The node, restricted to what this caller may do. */
   readonly service: Service
   readonly peerService: PeerService
-  /** Throws UNAUTHENTICATED, DENIED or NOT_A_PEER. `what` completes the sentence "NAME may not …". */
-  authorize(need: Need, what: string): void
+  /** Throws UNAUTHENTICATED, DENIED or NOT_A_PEER. `description` completes the sentence "NAME may not …". */
+  authorize(need: Need, description: string): void
   /** Whether `authorize` would pass. Does not report a rejection. */
   may(need: Need): boolean
   /** Whether the rules allow the action. Only for predicting what `service` would do, which checks again. */
@@ -72,9 +72,9 @@ export function trustedPrincipal(
     caller,
     service,
     peerService,
-    authorize(need, what) {
+    authorize(need, description) {
       if (need === 'node') requireNode(caller, 'speak as a peer')
-      else if (needsAdmin(need)) requireAdmin(caller, what)
+      else if (needsAdmin(need)) requireAdmin(caller, description)
     },
     may: need =>
       caller === null || (need === 'node' ? caller.node !== null : !needsAdmin(need) || caller.isAdmin),
@@ -88,7 +88,7 @@ export function rejectedPrincipal({ service }: NodePorts, error: RoundhouseError
     throw error
   }
   const guard: Guard = {
-    who: anonymous,
+    caller: anonymous,
     rights: reject,
     changed: reject,
     auditStream: null,
@@ -131,12 +131,12 @@ export function guardedPrincipal(node: Service, guard: Guard, user: string | nul
     peerService: noPeerService(guard),
     authorize(need, what) {
       if (may(need)) return
-      const { who } = guard
+      const { caller } = guard
       const needed = `the rules do not allow ${clusterActionOf(need)} on cluster`
       const error =
         need === 'node'
-          ? new RoundhouseError('NOT_A_PEER', { who, what: 'speak as a peer' })
-          : new RoundhouseError('DENIED', { who, what, needed })
+          ? new RoundhouseError('NOT_A_PEER', { who: caller, what: 'speak as a peer' })
+          : new RoundhouseError('DENIED', { who: caller, what, needed })
       guard.onDenied(error)
       throw error
     },

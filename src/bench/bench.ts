@@ -61,7 +61,7 @@ async function runCases(
   // Cleanup also runs after Ctrl-C. A second Ctrl-C exits the process.
   if (hasKeys && !plan.keepsKeys) {
     const unending = new AbortController().signal
-    await overKeys(plan, cluster, 'clean-up', onProgress, unending).catch(why => onLeft('keys', why))
+    await overKeys(plan, cluster, 'clean-up', onProgress, unending).catch(reason => onLeft('keys', reason))
   }
   return results
 }
@@ -107,7 +107,7 @@ async function streamCases(run: Run, name: StreamWorkload): Promise<CaseResult[]
     return results
   } finally {
     if (!plan.keepsKeys)
-      await cluster.deleteStream(stream.name).catch(why => run.onLeft(`stream ${stream.name}`, why))
+      await cluster.deleteStream(stream.name).catch(reason => run.onLeft(`stream ${stream.name}`, reason))
   }
 }
 
@@ -134,7 +134,7 @@ async function runCase(run: Run, { name, calls, inFlight, rate }: Case, load: Lo
       warmUpMs: plan.warmUpMs,
       durationMs: plan.durationMs,
       signal,
-      begin: load.begin,
+      start: load.start,
       onOpen: () => {
         before = load.routers[0].snapshot()
       },

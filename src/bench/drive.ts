@@ -26,7 +26,7 @@ const failureKindsMax = 16
  * Starts an operation. It must call `done` once, asynchronously, with a failure or null and the bytes and records
  * transferred.
  */
-export type Begin = (slot: number, done: Done) => void
+export type StartOperation = (slot: number, done: Done) => void
 
 export type Done = (failure: string | null, bytes: number, records?: number) => void
 
@@ -38,7 +38,7 @@ export interface DriveOptions {
   readonly durationMs: number
   /** Ends the window early. */
   readonly signal: AbortSignal
-  readonly begin: Begin
+  readonly start: StartOperation
   /** Called when the measurement window opens and closes. */
   readonly onOpen: () => void
   readonly onClose: () => void
@@ -93,7 +93,7 @@ class Drive {
     for (let slot = inFlight - 1; slot >= 0; slot--) this.idle.push(slot)
     if (warmUpMs === 0) this.open()
     else this.after(warmUpMs, () => this.open())
-    if (rate === null) while (this.idle.length > 0) this.begin(this.idle.pop()!, performance.now())
+    if (rate === null) while (this.idle.length > 0) this.onStart(this.idle.pop()!, performance.now())
     else this.release()
     const ticks = setInterval(() => this.tick(), tickMs)
     this.timers.add(ticks)
@@ -108,9 +108,9 @@ class Drive {
 
   // --- Operations ---------------------------------------------------------------------------------------------------
 
-  private begin(slot: number, dueMs: number): void {
+  private onStart(slot: number, dueMs: number): void {
     this.pending += 1
-    this.options.begin(slot, (failure, bytes, records = 0) =>
+    this.options.start(slot, (failure, bytes, records = 0) =>
       this.complete(slot, dueMs, failure, bytes, records),
     )
   }
@@ -145,7 +145,7 @@ class Drive {
 
   private free(slot: number): void {
     if (this.phase === 'drain') return
-    if (this.options.rate === null) this.begin(slot, performance.now())
+    if (this.options.rate === null) this.onStart(slot, performance.now())
     else {
       this.idle.push(slot)
       this.release()
@@ -156,7 +156,7 @@ class Drive {
   private release(): void {
     const now = performance.now()
     while (this.idle.length > 0 && this.dueMs(this.next) <= now)
-      this.begin(this.idle.pop()!, this.dueMs(this.next++))
+      this.onStart(this.idle.pop()!, this.dueMs(this.next++))
     // If no slot is free, the next completion calls this method again.
     if (this.idle.length > 0 && !this.isWaiting) {
       this.isWaiting = true
@@ -227,8 +227,8 @@ class Drive {
 
   private count(failure: string, times = 1): void {
     const text = failure.slice(0, failureCharsMax)
-    const what = this.failures.has(text) || this.failures.size < failureKindsMax ? text : 'others'
-    this.failures.set(what, (this.failures.get(what) ?? 0) + times)
+    const description = this.failures.has(text) || this.failures.size < failureKindsMax ? text : 'others'
+    this.failures.set(description, (this.failures.get(description) ?? 0) + times)
   }
 
   private after(ms: number, action: () => void): void {

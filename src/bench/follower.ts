@@ -115,7 +115,7 @@ export class Reader {
 export class Tail {
   private readonly open: () => ClientReadableStream<Arrived>
   private readonly onArrived: (arrived: Arrived) => void
-  private readonly onBroken: (why: string) => void
+  private readonly onBroken: (reason: string) => void
   private call: ClientReadableStream<Arrived> | null = null
   private timer: NodeJS.Timeout | null = null
   /** The next expected offset. */
@@ -126,7 +126,7 @@ export class Tail {
     partition: number,
     from: number,
     client: () => LogClient,
-    on: { readonly arrived: (arrived: Arrived) => void; readonly broken: (why: string) => void },
+    on: { readonly arrived: (arrived: Arrived) => void; readonly broken: (reason: string) => void },
   ) {
     this.open = () => consume(client(), stream, partition, this.offset)
     this.onArrived = on.arrived
@@ -158,11 +158,11 @@ export class Tail {
     call.on('error', (error: ServiceError) => this.lose(call, failureOf(error)))
   }
 
-  private lose(call: ClientReadableStream<Arrived>, why: string): void {
+  private lose(call: ClientReadableStream<Arrived>, reason: string): void {
     if (this.call !== call) return
     this.call = null
     call.cancel()
     this.timer = setTimeout(() => this.start(), pauseMs)
-    this.onBroken(`follower: ${why}`)
+    this.onBroken(`follower: ${reason}`)
   }
 }

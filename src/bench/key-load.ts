@@ -5,7 +5,7 @@ import type { CommandRequest } from '../gen/clusterpb/cluster.ts'
 import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'
 import { Prng } from '../lib/prng.ts'
 import type { Done } from './drive.ts'
-import { type Lane, openLane } from './lane.ts'
+import { type LoadConnection, openConnection } from './lane.ts'
 import { type Load, sendAll } from './load.ts'
 import type { BenchPlan, BenchProgress, CallKind, KeyWorkload } from './ports.ts'
 import { Router } from './router.ts'
@@ -23,7 +23,7 @@ export function workloadOf(plan: BenchPlan, name: KeyWorkload): Workload {
 
 export class KeyLoad implements Load {
   private readonly workload: Workload
-  readonly routers: readonly [Router<Lane<CommandRequest>>]
+  readonly routers: readonly [Router<LoadConnection<CommandRequest>>]
   private readonly sessions: readonly WriteSession[] | null
 
   constructor(
@@ -39,10 +39,10 @@ export class KeyLoad implements Load {
     this.sessions = WriteSession.forSlots(plan.hasSessions, inFlight)
   }
 
-  readonly begin = (slot: number, done: Done): void => {
+  readonly start = (slot: number, done: Done): void => {
     const { request, isWrite, bytes } = this.workload.next()
     if (isWrite && this.sessions !== null) this.sessions[slot]!.stamp(request)
-    this.routers[0].lane(request.key, slot).send(request, failure => done(failure, bytes))
+    this.routers[0].connection(request.key, slot).send(request, failure => done(failure, bytes))
   }
 }
 
@@ -67,7 +67,7 @@ export async function overKeys(
       sizeOf: numbers => numbers.length,
       send: (numbers, slot, respond) => {
         const { request } = phase === 'fill' ? workload.fill(numbers) : workload.clear(numbers)
-        router.lane(request.key, slot).send(request, respond)
+        router.connection(request.key, slot).send(request, respond)
       },
     })
   } finally {
@@ -95,5 +95,5 @@ export function* partsOf(
 }
 
 function routerOf(plan: BenchPlan, cluster: BenchCluster, map: MapResponse, calls: CallKind) {
-  return new Router(plan, cluster, map, address => openLane(address, calls, cluster.security))
+  return new Router(plan, cluster, map, address => openConnection(address, calls, cluster.security))
 }

@@ -11,12 +11,12 @@ import { ClusterNodeService, type CommandRequest, type CommandResponse } from '.
 import { LogService, type ProduceRequest, type ProduceResponse } from '../gen/log/v1/log.ts'
 import { Fifo } from '../lib/fifo.ts'
 import type { CallKind } from './ports.ts'
-import { Wire, type WireCall } from './wire.ts'
+import { type ActiveCall, NodeConnection } from './wire.ts'
 
 /** Receives a failure message, or null on success. */
 export type Callback = (failure: string | null) => void
 
-export interface Lane<Request> {
+export interface LoadConnection<Request> {
   send(request: Request, callback: Callback): void
   /** Fails all requests in flight. */
   close(): void
@@ -36,7 +36,7 @@ interface Method<Request, Response> {
   readonly responseDeserialize: (bytes: Buffer) => Response
 }
 
-const streamsOfLane = 8
+const streamsPerConnection = 8
 
 export const channelOptions = {
   // Otherwise, all clients in the process would share one connection.
@@ -58,31 +58,41 @@ const batches: Contract<ProduceRequest, ProduceResponse> = {
   errorOf: () => null,
 }
 
-export function openLane(address: string, kind: CallKind, security: Security): Lane<CommandRequest> {
-  return laneOf(kind, commands, new Wire(address, security))
+export function openConnection(
+  address: string,
+  kind: CallKind,
+  security: Security,
+): LoadConnection<CommandRequest> {
+  return connectionOf(kind, commands, new NodeConnection(address, security))
 }
 
-export function openProduceLane(address: string, kind: CallKind, security: Security): Lane<ProduceRequest> {
-  return laneOf(kind, batches, new Wire(address, security))
+export function openProduceConnection(
+  address: string,
+  kind: CallKind,
+  security: Security,
+): LoadConnection<ProduceRequest> {
+  return connectionOf(kind, batches, new NodeConnection(address, security))
 }
 
-function laneOf<Request, Response>(
+function connectionOf<Request, Response>(
   kind: CallKind,
   contract: Contract<Request, Response>,
-  wire: Wire,
-): Lane<Request> {
-  return kind === 'unary' ? new UnaryLane(contract, wire) : new PipelinedLane(contract, wire)
+  connection: NodeConnection,
+): LoadConnection<Request> {
+  return kind === 'unary'
+    ? new UnaryConnection(contract, connection)
+    : new PipelinedConnection(contract, connection)
 }
 
-class UnaryLane<Request, Response> implements Lane<Request> {
+class UnaryConnection<Request, Response> implements LoadConnection<Request> {
   private readonly contract: Contract<Request, Response>
-  private readonly wire: Wire
+  private readonly connection: NodeConnection
   private isClosed = false
   private readonly pending = new Set<Callback>()
 
-  constructor(contract: Contract<Request, Response>, wire: Wire) {
+  constructor(contract: Contract<Request, Response>, connection: NodeConnection) {
     this.contract = contract
-    this.wire = wire
+    this.connection = connection
   }
 
   send(request: Request, callback: Callback): void {
@@ -93,7 +103,7 @@ class UnaryLane<Request, Response> implements Lane<Request> {
     this.pending.add(callback)
     const { unary, errorOf } = this.contract
     let rejection: string | null = null
-    const call = this.wire.call(unary.path, {
+    const call = this.connection.call(unary.path, {
       message: bytes => {
         rejection = errorOf(unary.responseDeserialize(bytes))
       },
@@ -107,20 +117,20 @@ class UnaryLane<Request, Response> implements Lane<Request> {
 
   close(): void {
     this.isClosed = true
-    this.wire.close()
+    this.connection.close()
     for (const callback of this.pending) callback('closed')
     this.pending.clear()
   }
 }
 
-class PipelinedLane<Request, Response> implements Lane<Request> {
-  private readonly wire: Wire
+class PipelinedConnection<Request, Response> implements LoadConnection<Request> {
+  private readonly connection: NodeConnection
   private readonly streams: readonly RequestStream<Request, Response>[]
   private next = 0
 
-  constructor(contract: Contract<Request, Response>, wire: Wire) {
-    this.wire = wire
-    this.streams = Array.from({ length: streamsOfLane }, () => new RequestStream(contract, wire))
+  constructor(contract: Contract<Request, Response>, connection: NodeConnection) {
+    this.connection = connection
+    this.streams = Array.from({ length: streamsPerConnection }, () => new RequestStream(contract, connection))
   }
 
   send(request: Request, callback: Callback): void {
@@ -130,21 +140,21 @@ class PipelinedLane<Request, Response> implements Lane<Request> {
 
   close(): void {
     for (const stream of this.streams) stream.close()
-    this.wire.close()
+    this.connection.close()
   }
 }
 
 class RequestStream<Request, Response> {
   private readonly contract: Contract<Request, Response>
-  private readonly wire: Wire
-  private stream: WireCall | null = null
+  private readonly connection: NodeConnection
+  private stream: ActiveCall | null = null
   /** Pending callbacks, in request order. */
   private readonly waiting = new Fifo<Callback>()
   private isClosed = false
 
-  constructor(contract: Contract<Request, Response>, wire: Wire) {
+  constructor(contract: Contract<Request, Response>, connection: NodeConnection) {
     this.contract = contract
-    this.wire = wire
+    this.connection = connection
   }
 
   send(request: Request, callback: Callback): void {
@@ -165,11 +175,11 @@ class RequestStream<Request, Response> {
   }
 
   /** Returns null if the call failed immediately, which has also failed the pending requests. */
-  private open(): WireCall | null {
+  private open(): ActiveCall | null {
     const { stream, errorOf } = this.contract
-    let call: WireCall | null = null
+    let call: ActiveCall | null = null
     let hasEnded = false
-    call = this.wire.call(stream.path, {
+    call = this.connection.call(stream.path, {
       message: bytes => this.waiting.shift()?.(errorOf(stream.responseDeserialize(bytes))),
       end: failure => {
         hasEnded = true
@@ -180,15 +190,15 @@ class RequestStream<Request, Response> {
     return hasEnded ? null : call
   }
 
-  private lose(why: string): void {
+  private lose(reason: string): void {
     this.stream = null
-    this.fail(why)
+    this.fail(reason)
   }
 
-  private fail(why: string): void {
+  private fail(reason: string): void {
     const waiting = [...this.waiting]
     this.waiting.clear()
-    for (const callback of waiting) callback(why)
+    for (const callback of waiting) callback(reason)
   }
 }
 

@@ -1,7 +1,7 @@
 /** The interface of a case's load, and the bulk sender that fills and cleans up data around it. */
 import { RoundhouseError } from '../errors.ts'
 import type { LogClient } from '../gen/log/v1/log.ts'
-import type { Begin } from './drive.ts'
+import type { StartOperation } from './drive.ts'
 import type { BenchProgress } from './ports.ts'
 import type { Router } from './router.ts'
 
@@ -9,7 +9,7 @@ type Connections = Pick<Router<LogClient>, 'follow' | 'snapshot' | 'close'>
 
 export interface Load {
   /** Operations in progress are identified by their slots. */
-  readonly begin: Begin
+  readonly start: StartOperation
   /** The routers that send the load. The first one also samples the nodes' costs. */
   readonly routers: readonly [Connections, ...Connections[]]
   /** Stops background activity. It is called before the routers are closed. */

@@ -5,7 +5,7 @@
  */
 
 import { join } from 'node:path'
-import { expectedReplicas, whyNotSettled } from '../api/cluster-readiness.ts'
+import { expectedReplicas, unsettledReason } from '../api/cluster-readiness.ts'
 import { NodeLink } from '../client/core/node-link.ts'
 import { securityWith } from '../client/core/tls.ts'
 import type { Stub, UnaryMethod } from '../client/core/wire.ts'
@@ -52,7 +52,7 @@ export class OwnCluster {
     this.bench = {
       security: plain,
       map: () => this.anywhere(admin => admin.map),
-      stats: address => this.ask(address, AdminClient, admin => admin.stats, {}).catch(() => null),
+      stats: address => this.call(address, AdminClient, admin => admin.stats, {}).catch(() => null),
       createStream: async (name, partitions) => {
         const request = { name, partitions, ifMissing: false }
         const { stream } = await this.ofStreams(streams => streams.create, request)
@@ -102,12 +102,12 @@ export class OwnCluster {
 
   /** Restarts a stopped node with its existing data. */
   restart(id: string): void {
-    const place = this.members.findIndex(each => each.id === id)
-    const { address } = this.members[place]!
+    const index = this.members.findIndex(each => each.id === id)
+    const { address } = this.members[index]!
     const seeds = this.members.filter(each => each.id !== id).map(each => each.address)
     const known = seeds.length === 0 ? [] : ['--seed', seeds.join(',')]
     const node = { id, address, process: this.process(id, address, known) }
-    this.members[place] = node
+    this.members[index] = node
   }
 
   status(): Promise<StatusResponse> {
@@ -116,7 +116,7 @@ export class OwnCluster {
 
   /** Returns the status as one node sees it. */
   statusOf(node: OwnNode): Promise<StatusResponse> {
-    return this.ask(node.address, AdminClient, admin => admin.status, {})
+    return this.call(node.address, AdminClient, admin => admin.status, {})
   }
 
   /**
@@ -126,7 +126,7 @@ export class OwnCluster {
   async ready(msMax = readyMsMax): Promise<void> {
     const untilMs = performance.now() + msMax
     for (;;) {
-      const reason = await this.whyNotReady()
+      const reason = await this.notReadyReason()
       if (reason === null) return
       this.options.signal.throwIfAborted()
       const ended = this.members.find(({ process }) => !process.isRunning)
@@ -145,7 +145,7 @@ export class OwnCluster {
   }
 
   /** Returns why the cluster is not ready, or null if it is. */
-  private async whyNotReady(): Promise<string | null> {
+  private async notReadyReason(): Promise<string | null> {
     try {
       const running = this.running()
       const all = await Promise.all(running.map(node => this.statusOf(node)))
@@ -165,20 +165,20 @@ export class OwnCluster {
     const id = `node${number}`
     const address = `127.0.0.1:${await ownPort()}`
     const seeds = this.running().map(each => each.address)
-    const place = seeds.length === 0 ? ['--bootstrap'] : ['--seed', seeds.join(',')]
-    const node = { id, address, process: this.process(id, address, place) }
+    const location = seeds.length === 0 ? ['--bootstrap'] : ['--seed', seeds.join(',')]
+    const node = { id, address, process: this.process(id, address, location) }
     this.members.push(node)
     return node
   }
 
-  private process(id: string, address: string, place: readonly string[]): OwnProcess {
+  private process(id: string, address: string, location: readonly string[]): OwnProcess {
     const { program, shardCount, flags = [], flagsOf = () => [] } = this.options
     const [host, port] = address.split(':')
     const own = ['--node-id', id, '--host', host!, '--port', port!, '--data-dir', this.dataDirectory(id)]
     const settings = ['--shard-count', String(shardCount), '--log-level', 'warn', ...flags, ...flagsOf(id)]
     return new OwnProcess({
       name: id,
-      command: [...program, 'serve', ...own, ...settings, ...place],
+      command: [...program, 'serve', ...own, ...settings, ...location],
       env: { PATH: process.env.PATH ?? '' },
       // Run in the temporary directory, so that the node does not read the .env of the current one.
       directory: this.directory,
@@ -189,7 +189,7 @@ export class OwnCluster {
   private anywhere<Response>(
     method: (admin: AdminClient) => UnaryMethod<object, Response>,
   ): Promise<Response> {
-    const tried = this.running().map(({ address }) => this.ask(address, AdminClient, method, {}))
+    const tried = this.running().map(({ address }) => this.call(address, AdminClient, method, {}))
     return Promise.any(tried).catch((error: AggregateError) => {
       throw error.errors[0] ?? new Error('no node is running')
     })
@@ -199,11 +199,11 @@ export class OwnCluster {
     method: (streams: StreamsClient) => UnaryMethod<Request, Response>,
     request: Request,
   ): Promise<Response> {
-    return this.ask(this.running()[0]!.address, StreamsClient, method, request, streamMsMax)
+    return this.call(this.running()[0]!.address, StreamsClient, method, request, streamMsMax)
   }
 
   /** Makes one call to one node. Rejects with the node's error. */
-  async ask<Service, Request, Response>(
+  async call<Service, Request, Response>(
     address: string,
     service: Stub<Service>,
     method: (service: Service) => UnaryMethod<Request, Response>,
@@ -228,5 +228,7 @@ function missingIn(status: StatusResponse, running: readonly OwnNode[]): string 
   // Rebalancing still looks idle just after a node has joined, before its first replica is assigned.
   const waiting = status.nodes.find(({ nodeId, replicas }) => ids.includes(nodeId) && replicas === 0)
   const hasEnough = status.shards.length * expectedReplicas(ids.length).replicas >= ids.length
-  return whyNotSettled(status, ids) ?? (waiting && hasEnough ? `${waiting.nodeId} has no replica yet` : null)
+  return (
+    unsettledReason(status, ids) ?? (waiting && hasEnough ? `${waiting.nodeId} has no replica yet` : null)
+  )
 }

@@ -91,10 +91,10 @@ export class OwnProcess extends ManagedProcess {
   private text = ''
 
   constructor({ name, command, outputCharsMax = outputCharsDefault, ...options }: OwnCommand) {
-    const keeper = options.isSupervised ? null : inPath('setpriv')
+    const wrapper = options.isSupervised ? null : inPath('setpriv')
     super({
       ...options,
-      command: keeper === null ? command : [keeper, '--pdeathsig', 'KILL', '--', ...command],
+      command: wrapper === null ? command : [wrapper, '--pdeathsig', 'KILL', '--', ...command],
     })
     this.name = name
     running.add(this)

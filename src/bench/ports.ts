@@ -77,7 +77,7 @@ export interface RunBench {
     onProgress: (progress: BenchProgress) => void,
     signal: AbortSignal,
     /** Called when cleanup fails to delete something. The results are still valid. */
-    onLeft: (what: string, why: Error) => void,
+    onLeft: (description: string, reason: Error) => void,
   ): Promise<readonly CaseResult[]>
   /** Compares Roundhouse with another store in alternating runs. */
   readonly against: RunAgainst

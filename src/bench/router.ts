@@ -12,19 +12,24 @@ import type { BenchCluster } from './shared/ports.ts'
  */
 const mapEveryMs = 1_000
 
-export class Router<Lane extends { close(): void }> {
+export class Router<Connection extends { close(): void }> {
   private readonly plan: BenchPlan
   private readonly cluster: BenchCluster
   private readonly map: MapResponse
   private readonly nodes: readonly { readonly id: string; readonly address: string }[]
   /** Indexed by client, then by node. */
-  private readonly lanes: readonly (readonly Lane[])[]
+  private readonly connections: readonly (readonly Connection[])[]
   /** For each shard, the index of its leader in `nodes`, or -1. */
   private leaders: readonly number[]
   private timer: NodeJS.Timeout | null = null
   private isRefreshing = false
 
-  constructor(plan: BenchPlan, cluster: BenchCluster, map: MapResponse, open: (address: string) => Lane) {
+  constructor(
+    plan: BenchPlan,
+    cluster: BenchCluster,
+    map: MapResponse,
+    open: (address: string) => Connection,
+  ) {
     this.plan = plan
     this.cluster = cluster
     this.map = map
@@ -32,7 +37,9 @@ export class Router<Lane extends { close(): void }> {
       .filter(node => node.state === 'alive' && node.clientAddress !== '')
       .map(node => ({ id: node.nodeId, address: node.clientAddress }))
     if (this.nodes.length === 0) throw new Error('the cluster has no live nodes')
-    this.lanes = Array.from({ length: plan.clients }, () => this.nodes.map(({ address }) => open(address)))
+    this.connections = Array.from({ length: plan.clients }, () =>
+      this.nodes.map(({ address }) => open(address)),
+    )
     this.leaders = this.leadersOf(map)
   }
 
@@ -56,9 +63,9 @@ export class Router<Lane extends { close(): void }> {
   }
 
   /** Slots are assigned to clients round-robin. */
-  lane(key: string, slot: number): Lane {
-    const lanes = this.lanes[slot % this.lanes.length]!
-    return lanes[this.placeOf(key)]!
+  connection(key: string, slot: number): Connection {
+    const connections = this.connections[slot % this.connections.length]!
+    return connections[this.shardOf(key)]!
   }
 
   /** Samples the cost counters of all nodes and of this process. */
@@ -70,14 +77,14 @@ export class Router<Lane extends { close(): void }> {
 
   close(): void {
     if (this.timer !== null) clearInterval(this.timer)
-    for (const lane of this.lanes.flat()) lane.close()
+    for (const connection of this.connections.flat()) connection.close()
   }
 
   private leadersOf(map: MapResponse): number[] {
     return map.leaders.map(leader => this.nodes.findIndex(node => node.id === leader))
   }
 
-  private placeOf(key: string): number {
+  private shardOf(key: string): number {
     const anywhere = Math.floor(Math.random() * this.nodes.length)
     if (this.plan.route === 'any') return anywhere
     const leader = this.leaders[shardOfSlot(slotOf(Buffer.from(key)), this.map.shardCount)] ?? -1

@@ -13,7 +13,7 @@ import type { Arrived } from './arrived.ts'
 import { Batches, type BenchStream } from './bench-stream.ts'
 import type { Done } from './drive.ts'
 import { Reader, Tail } from './follower.ts'
-import { channelOptions, type Lane, openProduceLane } from './lane.ts'
+import { channelOptions, type LoadConnection, openProduceConnection } from './lane.ts'
 import { type Load, sendAll } from './load.ts'
 import type { BenchPlan, BenchProgress, CallKind } from './ports.ts'
 import { Router } from './router.ts'
@@ -34,7 +34,7 @@ export interface StreamContext {
 
 export class ProduceLoad implements Load {
   protected readonly context: StreamContext
-  readonly routers: readonly [Router<Lane<ProduceRequest>>, ...Router<LogClient>[]]
+  readonly routers: readonly [Router<LoadConnection<ProduceRequest>>, ...Router<LogClient>[]]
   private readonly batches: Batches
   private readonly sessions: readonly WriteSession[] | null
 
@@ -50,7 +50,7 @@ export class ProduceLoad implements Load {
     this.sessions = WriteSession.forSlots(context.plan.hasSessions, inFlight)
   }
 
-  readonly begin = (slot: number, done: Done): void => this.operate(slot, done)
+  readonly start = (slot: number, done: Done): void => this.operate(slot, done)
 
   protected operate(slot: number, done: Done): void {
     const { records, valueBytes } = this.context.plan
@@ -61,7 +61,7 @@ export class ProduceLoad implements Load {
     const { plan, stream } = this.context
     const request = this.batches.next(plan.records, type)
     if (this.sessions !== null) this.sessions[slot]!.stamp(request)
-    this.routers[0].lane(stream.keyOf(request.partition), slot).send(request, respond)
+    this.routers[0].connection(stream.keyOf(request.partition), slot).send(request, respond)
   }
 }
 
@@ -90,13 +90,13 @@ export class EndToEndLoad extends ProduceLoad {
       arrived: ({ types }: Arrived) => {
         for (const number of types) this.settle(number, null)
       },
-      broken: (why: string) => {
-        for (const number of [...this.waiting.keys()]) this.settle(number, why)
+      broken: (reason: string) => {
+        for (const number of [...this.waiting.keys()]) this.settle(number, reason)
       },
     }
     this.tails = state.offsets.map(
       (from, partition) =>
-        new Tail(stream, partition, from, () => clients.lane(stream.keyOf(partition), partition), on),
+        new Tail(stream, partition, from, () => clients.connection(stream.keyOf(partition), partition), on),
     )
   }
 
@@ -136,11 +136,11 @@ export class ConsumeLoad implements Load {
     const { stream } = context
     this.readers = Array.from(
       { length: count },
-      (_, slot) => new Reader(stream, slot, partition => clients.lane(stream.keyOf(partition), slot)),
+      (_, slot) => new Reader(stream, slot, partition => clients.connection(stream.keyOf(partition), slot)),
     )
   }
 
-  readonly begin = (slot: number, done: Done): void =>
+  readonly start = (slot: number, done: Done): void =>
     this.readers[slot]!.next((failure, arrived) =>
       done(failure, arrived?.valueBytes ?? 0, arrived?.records ?? 0),
     )
@@ -172,7 +172,7 @@ export async function fillStream(
       sizeOf: records => records,
       send: (records, slot, respond) => {
         const request = batches.next(records)
-        router.lane(stream.keyOf(request.partition), slot).send(request, respond)
+        router.connection(stream.keyOf(request.partition), slot).send(request, respond)
       },
     })
   } finally {
@@ -184,8 +184,11 @@ function* stepsOf(total: number, step: number): Generator<number> {
   for (let left = total; left > 0; left -= step) yield Math.min(left, step)
 }
 
-function producers({ plan, cluster, map }: StreamContext, calls: CallKind): Router<Lane<ProduceRequest>> {
-  return new Router(plan, cluster, map, address => openProduceLane(address, calls, cluster.security))
+function producers(
+  { plan, cluster, map }: StreamContext,
+  calls: CallKind,
+): Router<LoadConnection<ProduceRequest>> {
+  return new Router(plan, cluster, map, address => openProduceConnection(address, calls, cluster.security))
 }
 
 function followers({ plan, cluster, map }: StreamContext): Router<LogClient> {

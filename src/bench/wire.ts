@@ -27,7 +27,7 @@ export interface Receiver {
 }
 
 /** A call in flight. */
-export interface WireCall {
+export interface ActiveCall {
   send(message: Uint8Array): void
   /** Ends the request stream. */
   finish(): void
@@ -35,7 +35,7 @@ export interface WireCall {
   cancel(): void
 }
 
-export class Wire {
+export class NodeConnection {
   private readonly address: string
   private readonly security: Security
   private readonly blocks = new Map<string, Buffer>()
@@ -53,7 +53,7 @@ export class Wire {
     this.security = security
   }
 
-  call(path: string, receiver: Receiver): WireCall {
+  call(path: string, receiver: Receiver): ActiveCall {
     const call = new Call(this.blockOf(path), receiver, () => this.admit(), this.waiting)
     if (this.isClosed) call.fail('closed')
     else if (this.connection === null && this.cancelDial === null && !this.mayDial()) call.fail(this.failure)
@@ -116,11 +116,11 @@ export class Wire {
         this.connection = connection
         this.admit()
       },
-      onClosed: why => {
+      onClosed: reason => {
         clearTimeout(timer)
         this.cancelDial = null
         this.connection = null
-        this.lose(`UNAVAILABLE: ${why ?? 'the connection broke'}`)
+        this.lose(`UNAVAILABLE: ${reason ?? 'the connection broke'}`)
       },
     })
     this.cancelDial = () => {
@@ -130,10 +130,10 @@ export class Wire {
     }
   }
 
-  private lose(why: string): void {
-    this.failure = why
+  private lose(reason: string): void {
+    this.failure = reason
     this.failedAtMs = performance.now()
-    for (const call of [...this.waiting]) call.fail(why)
+    for (const call of [...this.waiting]) call.fail(reason)
     this.waiting.clear()
   }
 
@@ -141,12 +141,12 @@ export class Wire {
     for (const call of this.waiting) {
       if ((this.connection?.availableStreams ?? 0) <= 0) return
       this.waiting.delete(call)
-      call.begin(this.connection!)
+      call.start(this.connection!)
     }
   }
 }
 
-class Call implements WireCall, StreamReceiver {
+class Call implements ActiveCall, StreamReceiver {
   private readonly block: Buffer
   private readonly receiver: Receiver
   private readonly onStreamFreed: () => void
@@ -166,7 +166,7 @@ class Call implements WireCall, StreamReceiver {
     this.waiting = waiting
   }
 
-  begin(connection: ClientConnection): void {
+  start(connection: ClientConnection): void {
     this.stream = connection.request(this.block, this)
     for (const message of this.early) this.send(message)
     this.early = []
@@ -189,10 +189,10 @@ class Call implements WireCall, StreamReceiver {
     this.stream?.reset(errorCodes.cancel)
   }
 
-  fail(why: string): void {
+  fail(reason: string): void {
     if (this.isOver) return
     this.isOver = true
-    this.receiver.end(why)
+    this.receiver.end(reason)
   }
 
   headers(list: HeaderList): void {

@@ -27,7 +27,7 @@ import type { EngineReply } from './core/call.ts'
 import { checkDatabase } from './core/check-database.ts'
 import { Engine } from './core/engine.ts'
 import { engineDefaults } from './core/engine-options.ts'
-import { type Duration, type Input, inputBytes, refusedInput } from './core/input.ts'
+import { type Duration, type Input, inputBytes, invalidInput } from './core/input.ts'
 import {
   type AnyCase,
   any,
@@ -50,9 +50,9 @@ import { PubSubMethods } from './pubsub/methods.ts'
 import { type ConsumeOptions, Consumer } from './streams/consumer.ts'
 import { Partitions } from './streams/partitions.ts'
 import { type Produced, Producer } from './streams/producer.ts'
-import { type NewRecord, type ProduceOptions, produceOptions, wireRecord } from './streams/record.ts'
+import { type NewRecord, type ProduceOptions, produceOptions, protoRecord } from './streams/record.ts'
 import { Streams } from './streams/streams.ts'
-import { placeOf, Watcher, type WatchOptions, type WatchTarget, watchOptions } from './watch/watch.ts'
+import { positionOf, Watcher, type WatchOptions, type WatchTarget, watchOptions } from './watch/watch.ts'
 
 export interface CallOptions {
   /** How long a call may take after it leaves the queue: 1 to 300,000 ms, or a string such as `5s`. */
@@ -329,7 +329,7 @@ class Base<Data> extends PubSubMethods<Data> {
       engine: this.engine,
       key: key === undefined ? null : given,
       prefix: key === undefined ? given : null,
-      from: placeOf(from, key !== undefined),
+      from: positionOf(from, key !== undefined),
       hasValues: values,
       timeoutMs,
       signal: signal ?? this.settings.signal,
@@ -344,11 +344,11 @@ class Base<Data> extends PubSubMethods<Data> {
       (namespace, area, from, signal) =>
         new Watcher({
           ...{ engine: this.engine, key: null, prefix: null, hasValues: true },
-          things: {
+          geo: {
             namespace: argumentBytes(namespace, 'GEO.WATCH', 0),
             area: area.map((word, i) => argumentBytes(word, 'GEO.WATCH', 1 + i)),
           },
-          from: placeOf(from, false),
+          from: positionOf(from, false),
           timeoutMs: this.settings.timeoutMs,
           signal: signal ?? this.settings.signal,
           decode: this.settings.decode,
@@ -383,10 +383,10 @@ class Base<Data> extends PubSubMethods<Data> {
     const many: readonly (Input | NewRecord)[] | null = Array.isArray(given) ? given : null
     const one = many === null ? [given as Input | NewRecord] : many
     const records = one.map((record, i) =>
-      wireRecord(record, common, many === null ? 'PRODUCE' : `PRODUCE: record ${i + 1}`),
+      protoRecord(record, common, many === null ? 'PRODUCE' : `PRODUCE: record ${i + 1}`),
     )
-    const places = await this.log.producer.produce({ stream, records, partition, timeoutMs, signal })
-    return many === null ? places[0]! : places
+    const results = await this.log.producer.produce({ stream, records, partition, timeoutMs, signal })
+    return many === null ? results[0]! : results
   }
 
   /**
@@ -397,7 +397,7 @@ class Base<Data> extends PubSubMethods<Data> {
     const { timeoutMs, decode } = this.settings
     return new Consumer({
       ...{ engine: this.engine, partitions: this.log.partitions, streams: this.streams, stream },
-      ...{ asked: options, timeoutMs, decode, signal: options.signal ?? this.settings.signal },
+      ...{ options: options, timeoutMs, decode, signal: options.signal ?? this.settings.signal },
     })
   }
 
@@ -472,8 +472,8 @@ class Base<Data> extends PubSubMethods<Data> {
     options: ScanOptions,
     more: Kinds = {},
   ): AsyncGenerator<Page<Data>['items'], void, void> {
-    const { signal, ...asked } = options
-    const words = wordsOf([asked], { ...scanOptions, ...more }, command)
+    const { signal, ...requested } = options
+    const words = wordsOf([requested], { ...scanOptions, ...more }, command)
     const view = signal === undefined ? this : this.with({ signal })
     let cursor = '0'
     do {
@@ -490,7 +490,7 @@ class Base<Data> extends PubSubMethods<Data> {
     isOrdered: boolean,
   ): Promise<EngineReply> {
     const { isStale, timeoutMs, signal } = this.settings
-    const bytes = args.map((arg, place) => argumentBytes(arg, command, place))
+    const bytes = args.map((arg, index) => argumentBytes(arg, command, index))
     return executeCommand(this.engine, {
       command,
       args: bytes,
@@ -513,9 +513,9 @@ defineMethods(Client.prototype, function (this: Client<unknown>, spec, args) {
   return this.invoke(spec, args, false)
 })
 
-function argumentBytes(value: Input, command: string, place: number): Buffer {
+function argumentBytes(value: Input, command: string, index: number): Buffer {
   const bytes = inputBytes(value)
-  if (bytes === null) throw refusedInput(`${command}: argument ${place + 1}`, value)
+  if (bytes === null) throw invalidInput(`${command}: argument ${index + 1}`, value)
   return bytes
 }
 

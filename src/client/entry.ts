@@ -1,5 +1,8 @@
 /** The public exports of the `roundhouse` package. */
 
+import type { NearbyObject } from './geo/geo.ts'
+import type { GeoObject } from './geo/types.ts'
+
 export type { Partitioner } from '../api/streams/partitioner.ts'
 export type { WatchCursor } from '../api/watch-cursor.ts'
 export {
@@ -48,9 +51,9 @@ export type {
   GeoImportResult,
   GeoNearestOptions,
   GeoSaveOptions,
-  NearThing,
+  NearbyObject,
 } from './geo/geo.ts'
-export type { GeoArea, GeoFenceEvent, GeoPosition, GeoThing } from './geo/types.ts'
+export type { GeoArea, GeoFenceEvent, GeoObject, GeoPosition } from './geo/types.ts'
 export type { GeoEvent, GeoWatcher, GeoWatchOptions } from './geo/watch.ts'
 export type { Committable } from './groups/commit.ts'
 export type { LockOptions } from './locks/acquire.ts'
@@ -108,3 +111,8 @@ export {
   type WatchOptions,
   type WatchTarget,
 } from './watch/watch.ts'
+
+/** @deprecated Use `GeoObject`. */
+export type GeoThing<Data> = GeoObject<Data>
+/** @deprecated Use `NearbyObject`. */
+export type NearThing<Data> = NearbyObject<Data>

@@ -178,12 +178,12 @@ export interface GatherPart {
 /** One step of a call that visits shards in steps: the shards to query concurrently, and how to continue. */
 export interface Plan {
   /** `command` is set if it differs from the command of the call. */
-  readonly ask: readonly {
+  readonly request: readonly {
     readonly shard: number
     readonly command?: string
     readonly args: readonly Bytes[]
   }[]
-  /** Receives the replies in the order of `ask`, and returns the next step or the final reply. */
+  /** Receives the replies in the order of `request`, and returns the next step or the final reply. */
   readonly next: (replies: readonly Reply[]) => Plan | Reply
 }
 

@@ -160,6 +160,9 @@ function checkSize(what: string, bytes: number, max: number): void {
 function unknownCommand(name: string, table: CommandTable): RoundhouseError {
   const command = name.slice(0, 64)
   const known = [...table.values()].filter(({ isInternal }) => isInternal !== true).map(({ name }) => name)
-  const meant = nearest(command.toUpperCase(), known)
-  return new RoundhouseError('UNKNOWN_COMMAND', meant === null ? { command } : { command, meant })
+  const suggestion = nearest(command.toUpperCase(), known)
+  return new RoundhouseError(
+    'UNKNOWN_COMMAND',
+    suggestion === null ? { command } : { command, meant: suggestion },
+  )
 }

@@ -1,7 +1,7 @@
 /** Maps the entries of a settings file to settings, and reports errors and warnings. */
 import { basename } from 'node:path'
 import { nearest } from '../lib/nearest.ts'
-import { type FileValue, placeOf, printable, type SettingsFile } from './file.ts'
+import { type FileValue, locationOf, printable, type SettingsFile } from './file.ts'
 import type { Form } from './forms.ts'
 import {
   entries,
@@ -55,15 +55,16 @@ export function valuesIn(
   const isEnv = file.format === 'env'
   for (const { key, value, line } of file.entries) {
     const name = nameOf(file, key)
-    const place = placeOf(file.path, line)
+    const location = locationOf(file.path, line)
     const origin: Origin = { kind: 'file', path: file.path, line, name: key }
     if (name === undefined) {
-      if (!isShared(file) && !idleVariables.includes(key)) wrong.push(`${place}: ${unknownText(key, isEnv)}`)
+      if (!isShared(file) && !idleVariables.includes(key))
+        wrong.push(`${location}: ${unknownText(key, isEnv)}`)
       continue
     }
     if (value.kind === 'nothing') continue
     if (name === 'configFile' && !isShared(file)) {
-      wrong.push(`${place}: ${key}: a configuration file cannot include another one`)
+      wrong.push(`${location}: ${key}: a configuration file cannot include another one`)
       continue
     }
     const before = found.get(name)
@@ -72,15 +73,15 @@ export function valuesIn(
       // Two aliases of a setting in one file are an error, but variables have a precedence. The parser reports
       // duplicate keys.
       if (!isEnv && first !== key)
-        wrong.push(`${place}: ${key} and ${first} are the same setting: use only one`)
+        wrong.push(`${location}: ${key} and ${first} are the same setting: use only one`)
       const variables = variablesOf(table[name])
-      const placeOfVariable = (each: string) => variables.indexOf(each.toUpperCase())
-      if (!isEnv || placeOfVariable(first) < placeOfVariable(key)) continue
+      const rankOfVariable = (each: string) => variables.indexOf(each.toUpperCase())
+      if (!isEnv || rankOfVariable(first) < rankOfVariable(key)) continue
     }
     const parsed = parse(name, value)
     if (parsed === undefined) {
       if (isShared(file) && (table[name].isSafeByDefault === true || isHidden(name))) continue
-      wrong.push(`${place}: ${invalidValueText(name, key, value)}`)
+      wrong.push(`${location}: ${invalidValueText(name, key, value)}`)
     }
     found.set(name, { value: parsed, origin, rank })
   }
@@ -132,15 +133,15 @@ function describe(value: FileValue, form: Form<unknown>): string {
     case 'list':
       return 'a list'
     default:
-      return value.kind === 'other' ? value.what : 'an empty value'
+      return value.kind === 'other' ? value.description : 'an empty value'
   }
 }
 
 function unknownText(key: string, isEnv: boolean): string {
   const known = [...(isEnv ? byVariable : byKey).keys()]
   const word = isEnv ? key.toUpperCase() : key.toLowerCase().replaceAll('-', '_')
-  const meant = nearest(word, known)
-  return `unknown setting ${printable(key, 64)}${meant === null ? '' : `: did you mean ${meant}?`}`
+  const suggestion = nearest(word, known)
+  return `unknown setting ${printable(key, 64)}${suggestion === null ? '' : `: did you mean ${suggestion}?`}`
 }
 
 /** Warns about a file without settings, which may have been emptied by accident or saved too early. */
@@ -158,18 +159,18 @@ export function emptyNote(file: SettingsFile | null): string[] {
 export function notesOn(file: SettingsFile | null): string[] {
   if (file === null || !isShared(file)) return []
   return file.entries.flatMap(({ key, value, line }) => {
-    const place = placeOf(file.path, line)
+    const location = locationOf(file.path, line)
     const name = byVariable.get(key)
     if (name !== undefined) {
       const setting = table[name] as Setting<unknown>
       const isLeftOut =
         setting.isSafeByDefault === true && value.kind !== 'nothing' && parse(name, value) === undefined
       return isLeftOut
-        ? [`${place}: ${invalidValueText(name, key, value)}; using the default, ${fallbackText(setting)}`]
+        ? [`${location}: ${invalidValueText(name, key, value)}; using the default, ${fallbackText(setting)}`]
         : []
     }
     const isForeignLine = byVariable.has(key.replace(/_?[0-9]+$/, '')) || idleVariables.includes(key)
-    const meant = isForeignLine ? null : nearest(key.toUpperCase(), [...byVariable.keys()])
-    return meant === null ? [] : [`${place}: ${key} is not a setting: did you mean ${meant}?`]
+    const suggestion = isForeignLine ? null : nearest(key.toUpperCase(), [...byVariable.keys()])
+    return suggestion === null ? [] : [`${location}: ${key} is not a setting: did you mean ${suggestion}?`]
   })
 }

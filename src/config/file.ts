@@ -22,7 +22,7 @@ export type FileValue =
   | { readonly kind: 'text' | 'number' | 'boolean'; readonly text: string }
   | { readonly kind: 'list'; readonly items: readonly string[] }
   | { readonly kind: 'nothing' }
-  | { readonly kind: 'other'; readonly what: string }
+  | { readonly kind: 'other'; readonly description: string }
 
 export interface FileEntry {
   /** The key as spelled in the file. */
@@ -65,7 +65,7 @@ export function formatOf(path: string): FileFormat | null {
 }
 
 /** `conf.yaml:3`, or `conf.yaml` if the line is unknown. */
-export function placeOf(path: string, line: number | null): string {
+export function locationOf(path: string, line: number | null): string {
   return line === null ? path : `${path}:${line}`
 }
 
@@ -83,8 +83,8 @@ export function readSettingsFile(path: string, isOptional = false): SettingsFile
   }
 }
 
-function broken(path: string, why: string): SettingsFile {
-  const problems = [`${path}: ${why}`]
+function broken(path: string, reason: string): SettingsFile {
+  const problems = [`${path}: ${reason}`]
   return { path, format: formatOf(path) ?? 'env', entries: [], problems, unreadLines: new Map() }
 }
 
@@ -125,10 +125,10 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
           ...found,
           {
             line: text.slice(0, space).split('\n').length,
-            why: 'this line contains a no-break space (U+00A0)',
+            reason: 'this line contains a no-break space (U+00A0)',
           },
         ]
-  const errorText = ({ line, why }: FileError) => `${placeOf(path, line)}: ${printable(why)}`
+  const errorText = ({ line, reason }: FileError) => `${locationOf(path, line)}: ${printable(reason)}`
   const unread = problems.flatMap(each =>
     each.written === undefined ? [] : [[errorText(each), each.written] as const],
   )
@@ -150,7 +150,7 @@ function isNested(text: string): boolean {
 
 interface FileError {
   readonly line: number | null
-  readonly why: string
+  readonly reason: string
   readonly isDuplicate?: boolean
   /** The text of the line, if the error affects no other line. */
   readonly written?: string
@@ -186,7 +186,7 @@ function parseDotenv(text: string): Parsed {
     if (/^\s*(#|$)/.test(written)) continue
     const match = assignment.exec(written)
     if (match === null) {
-      problems.push({ line, why: `${JSON.stringify(printable(written, 40))} is not NAME=value`, written })
+      problems.push({ line, reason: `${JSON.stringify(printable(written, 40))} is not NAME=value`, written })
       continue
     }
     const [, key, value] = match as unknown as [string, string, string]
@@ -194,9 +194,9 @@ function parseDotenv(text: string): Parsed {
     let assigned = `${key}=${value}`
     if (quote !== undefined && !value.slice(1).includes(quote)) {
       // The value continues to the line with the closing quote.
-      const end = lines.findIndex((each, place) => place > at && each.includes(quote))
+      const end = lines.findIndex((each, index) => index > at && each.includes(quote))
       if (end === -1) {
-        problems.push({ line, why: `${key}: the quote ${quote} is not closed`, written })
+        problems.push({ line, reason: `${key}: the quote ${quote} is not closed`, written })
         continue
       }
       assigned = [assigned, ...lines.slice(at + 1, end + 1)].join('\n')
@@ -228,8 +228,8 @@ function parseYaml(text: string): Parsed {
     })
     const problems = document.errors.map(({ pos, message, code }) =>
       code === 'DUPLICATE_KEY'
-        ? { line: lineAt(pos[0]), why: 'duplicate key', isDuplicate: true }
-        : { line: lineAt(pos[0]), why: `invalid YAML: ${message}` },
+        ? { line: lineAt(pos[0]), reason: 'duplicate key', isDuplicate: true }
+        : { line: lineAt(pos[0]), reason: `invalid YAML: ${message}` },
     )
     // After a syntax error the keys are unreliable. After a duplicate key they can still be checked.
     if (document.errors.some(error => error.code !== 'DUPLICATE_KEY')) return { entries: [], problems }
@@ -237,14 +237,16 @@ function parseYaml(text: string): Parsed {
     if (contents === null || (isScalar(contents) && isNull(contents))) return { entries: [], problems }
     if (!isMap(contents)) {
       const line = lineAt(contents.range[0])
-      return { entries: [], problems: [...problems, { line, why: shape }] }
+      return { entries: [], problems: [...problems, { line, reason: shape }] }
     }
     const readNode = (node: unknown): FileValue => {
-      if (isAlias(node)) return { kind: 'other', what: 'an alias' }
+      if (isAlias(node)) return { kind: 'other', description: 'an alias' }
       if (isSeq(node)) return listOf(node.items.map(readNode))
-      if (isMap(node)) return { kind: 'other', what: 'a table' }
+      if (isMap(node)) return { kind: 'other', description: 'a table' }
       if (node === null || (isScalar(node) && isNull(node))) return { kind: 'nothing' }
-      return isScalar(node) ? textValue(String(node.value)) : { kind: 'other', what: 'a non-scalar value' }
+      return isScalar(node)
+        ? textValue(String(node.value))
+        : { kind: 'other', description: 'a non-scalar value' }
     }
     const entries = contents.items.map(({ key, value }): FileEntry => {
       const line = isScalar(key) ? lineAt(key.range?.[0]) : null
@@ -252,7 +254,7 @@ function parseYaml(text: string): Parsed {
     })
     return { entries, problems }
   } catch (error) {
-    return { entries: [], problems: [{ line: null, why: `invalid YAML: ${(error as Error).message}` }] }
+    return { entries: [], problems: [{ line: null, reason: `invalid YAML: ${(error as Error).message}` }] }
   }
 }
 
@@ -269,7 +271,7 @@ function listOf(items: readonly FileValue[]): FileValue {
   const texts = items.map(item => (item.kind === 'text' ? item.text : null))
   return texts.every(each => each !== null)
     ? { kind: 'list', items: texts }
-    : { kind: 'other', what: 'a list with non-string items' }
+    : { kind: 'other', description: 'a list with non-string items' }
 }
 
 // --- JSON and TOML --------------------------------------------------------------------------------------------------
@@ -283,10 +285,10 @@ function parseJson(text: string): Parsed {
     const { message } = error as Error
     const position = /position (\d+)/.exec(message)?.[1]
     const line = position === undefined ? null : text.slice(0, Number(position)).split('\n').length
-    return { entries: [], problems: [{ line, why: `invalid JSON: ${message}` }] }
+    return { entries: [], problems: [{ line, reason: `invalid JSON: ${message}` }] }
   }
   if (typeof root !== 'object' || root === null || Array.isArray(root))
-    return { entries: [], problems: [{ line: null, why: shape }] }
+    return { entries: [], problems: [{ line: null, reason: shape }] }
   // JSON is valid YAML, and the YAML parser reports line numbers and duplicate keys.
   const { entries, problems } = parseYaml(text)
   const lines = new Map(entries.map(({ key, line }) => [key, line]))
@@ -312,21 +314,21 @@ function parseTomlText(text: string): Parsed {
       problems: [],
     }
   } catch (error) {
-    const why = (error as Error).message.split('\n')[0]!.replace(/^Invalid TOML document: /, '')
+    const reason = (error as Error).message.split('\n')[0]!.replace(/^Invalid TOML document: /, '')
     const line = error instanceof TomlError ? error.line : null
-    return { entries: [], problems: [{ line, why: `invalid TOML: ${why}` }] }
+    return { entries: [], problems: [{ line, reason: `invalid TOML: ${reason}` }] }
   }
 }
 
 /** The TOML parser does not report the lines of keys. If exactly one line starts with the key, that line is used. */
 function tomlLineOf(text: string, key: string): number | null {
-  const begins = (line: string) => {
+  const starts = (line: string) => {
     const match = /^\s*(?:\[+|(?=[^[]))\s*(?:"([^"]*)"|'([^']*)'|([A-Za-z0-9_-]+))\s*[=.\]]/.exec(line)
     return (match?.[1] ?? match?.[2] ?? match?.[3]) === key
   }
   const lines = text.split('\n')
-  const first = lines.findIndex(begins)
-  return first === -1 || lines.findLastIndex(begins) !== first ? null : first + 1
+  const first = lines.findIndex(starts)
+  return first === -1 || lines.findLastIndex(starts) !== first ? null : first + 1
 }
 
 function valueOfScript(value: unknown): FileValue {
@@ -341,5 +343,5 @@ function valueOfScript(value: unknown): FileValue {
   }
   if (value === null || value === undefined) return { kind: 'nothing' }
   if (Array.isArray(value)) return listOf(value.map(valueOfScript))
-  return { kind: 'other', what: value instanceof TomlDate ? 'a date' : 'a table' }
+  return { kind: 'other', description: value instanceof TomlDate ? 'a date' : 'a table' }
 }

@@ -103,7 +103,7 @@ export const boolean: Form<boolean> = {
  * A boolean, or the ID of the node that bootstraps the cluster, which lets all nodes share the same settings. The ID
  * must contain a digit, as pod names and numbered nodes do, so that a misspelled `true` is not taken for one.
  */
-export const founder: Form<boolean | string> = {
+export const bootstrapForm: Form<boolean | string> = {
   name: 'boolean',
   accepted: 'true, false, or the ID of the node that bootstraps the cluster (it must contain a digit)',
   parse: value =>

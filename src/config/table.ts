@@ -1,13 +1,13 @@
 /** The table of settings, with their names, types, defaults and descriptions. Adding a setting takes one row. */
-import { placeOf } from './file.ts'
+import { locationOf } from './file.ts'
 import {
   address,
   addresses,
   bindAddress,
   boolean,
+  bootstrapForm,
   duration,
   type Form,
-  founder,
   host,
   hostNames,
   integer,
@@ -94,7 +94,7 @@ export const table = {
   dataDir: path('data_dir', 'Directory for all data of this node.', { fallbackText: './data/NODE_ID' }),
   bootstrap: setting(
     'bootstrap',
-    founder,
+    bootstrapForm,
     false as boolean | string,
     'Create a new cluster if the data directory is empty and no seed belongs to a cluster; otherwise this has no effect. If set to a node ID, only that node bootstraps.',
   ),
@@ -436,7 +436,7 @@ export type Origin =
 /** `flag --port`, `variable PORT`, `conf.yaml:3 port`. */
 export function originText(origin: Origin): string {
   return origin.kind === 'file'
-    ? `${placeOf(origin.path, origin.line)} ${origin.name}`
+    ? `${locationOf(origin.path, origin.line)} ${origin.name}`
     : `${origin.kind} ${origin.name}`
 }
 

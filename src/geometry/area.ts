@@ -138,8 +138,8 @@ function boxesAround({ latitude, longitude }: Position, radiusMeters: number): r
 export function polygonArea(corners: readonly Position[]): Area {
   const latitudes = corners.map(({ latitude }) => latitude)
   const longitudes = corners.map(({ longitude }) => longitude)
-  const [south, north] = [least(latitudes), most(latitudes)]
-  const [west, east] = [least(longitudes), most(longitudes)]
+  const [south, north] = [min(latitudes), max(latitudes)]
+  const [west, east] = [min(longitudes), max(longitudes)]
   const { boxes } = unorderedBoxArea([south, north], [west, east])
   return {
     boxes,
@@ -157,8 +157,8 @@ export function polygonArea(corners: readonly Position[]): Area {
   }
 }
 
-const least = (numbers: readonly number[]) => numbers.reduce((a, b) => Math.min(a, b))
-const most = (numbers: readonly number[]) => numbers.reduce((a, b) => Math.max(a, b))
+const min = (numbers: readonly number[]) => numbers.reduce((a, b) => Math.min(a, b))
+const max = (numbers: readonly number[]) => numbers.reduce((a, b) => Math.max(a, b))
 
 /** Ray casting: a position is inside if an odd number of edges lie to its east, or if it is on an edge. */
 function isInRing(corners: readonly Position[], { latitude: y, longitude: x }: Position): boolean {

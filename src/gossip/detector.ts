@@ -135,7 +135,7 @@ export class Detector {
       if (isUpdate) this.lastContact.set(record.nodeId, this.awake)
     })
     const extra = records[membersMax]
-    if (extra !== undefined) changes.push({ kind: 'ignored', nodeId: extra.nodeId, why: 'too-many' })
+    if (extra !== undefined) changes.push({ kind: 'ignored', nodeId: extra.nodeId, reason: 'too-many' })
     this.noteDeaths(changes, now)
     return changes
   }

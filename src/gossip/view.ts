@@ -37,7 +37,7 @@ export type Change =
   | { readonly kind: 'address'; readonly nodeId: string }
   /** This node raised its incarnation to override a suspicion or a record from an earlier run. */
   | { readonly kind: 'refuted'; readonly nodeId: string; readonly incarnation: number }
-  | { readonly kind: 'ignored'; readonly nodeId: string; readonly why: IgnoredBecause }
+  | { readonly kind: 'ignored'; readonly nodeId: string; readonly reason: IgnoredBecause }
 
 export type IgnoredBecause = 'unregistered' | 'store-mismatch' | 'malformed' | 'too-many'
 
@@ -132,11 +132,11 @@ export class View {
 
   /** Merges another node's record of a member. */
   merge(record: MemberRecord): Change[] {
-    if (!isWellFormed(record)) return [{ kind: 'ignored', nodeId: record.nodeId, why: 'malformed' }]
+    if (!isWellFormed(record)) return [{ kind: 'ignored', nodeId: record.nodeId, reason: 'malformed' }]
     const known = this.member(record.nodeId)
-    if (known === undefined) return [{ kind: 'ignored', nodeId: record.nodeId, why: 'unregistered' }]
+    if (known === undefined) return [{ kind: 'ignored', nodeId: record.nodeId, reason: 'unregistered' }]
     if (known.storeId !== record.storeId) {
-      return [{ kind: 'ignored', nodeId: record.nodeId, why: 'store-mismatch' }]
+      return [{ kind: 'ignored', nodeId: record.nodeId, reason: 'store-mismatch' }]
     }
     if (known === this.own) return this.mergeOwn(record)
     return compareRecords(record, known) > 0 ? this.replace(known, record) : []
@@ -166,7 +166,7 @@ export class View {
     const isOlderIncarnation = compareVersions(record, before) > 0
     if (before.state === 'left' || !(isAccusation || isOlderIncarnation)) return []
     if (record.incarnation === incarnationMax) {
-      return [{ kind: 'ignored', nodeId: record.nodeId, why: 'malformed' }]
+      return [{ kind: 'ignored', nodeId: record.nodeId, reason: 'malformed' }]
     }
     this.own = { ...before, incarnation: record.incarnation + 1 }
     return [{ kind: 'refuted', nodeId: before.nodeId, incarnation: this.own.incarnation }]

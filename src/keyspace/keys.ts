@@ -93,8 +93,8 @@ export class Keys {
     this.absences = new Absences(rows)
   }
 
-  beginEntry(revision: number, logNowMs: number, term: number, level = 1): void {
-    this.beginRead(revision, logNowMs, null)
+  startEntry(revision: number, logNowMs: number, term: number, level = 1): void {
+    this.startRead(revision, logNowMs, null)
     this.term = term
     this.births = this.smallDeletions = 0
     this.isEntry = true
@@ -103,7 +103,7 @@ export class Keys {
     this.entryRandom = null
   }
 
-  beginRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
+  startRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
     this.isEntry = false
     this.level = readLevel
     this.limits = readLimits
@@ -184,12 +184,12 @@ export class Keys {
   findOrCreate<Type extends ValueType>(
     name: string,
     wanted: Type,
-    make: (generation: string) => HeaderOf<Type>,
+    create: (generation: string) => HeaderOf<Type>,
   ): HeaderOf<Type> {
     const found = this.findTyped(name, wanted)
     if (found !== undefined) return found
     this.clear(name)
-    return this.create(make(this.birth()))
+    return this.create(create(this.birth()))
   }
 
   /** Removes the key, whether live or expired. */
@@ -301,11 +301,11 @@ export class Keys {
   }
 
   /** Rejects a reply with too many elements before they are read. Throws REPLY_TOO_LARGE. */
-  checkReplySize(elements: number, what: string, hint: string): void {
+  checkReplySize(elements: number, description: string, hint: string): void {
     if (elements > this.limits.rowsVisitedMax)
       throw new RoundhouseError('REPLY_TOO_LARGE', {
         max: limits.replyBytesMax,
-        hint: `${what} has more than ${this.limits.rowsVisitedMax} elements, ${hint}`,
+        hint: `${description} has more than ${this.limits.rowsVisitedMax} elements, ${hint}`,
       })
   }
 

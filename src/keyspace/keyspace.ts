@@ -75,17 +75,17 @@ export class Keyspace {
   }
 
   /** `revision` and `term` are those of the entry. `logNowMs` is the log clock, including the entry's timestamp. */
-  beginEntry(revision: number, logNowMs: number, term = 0, level = 1): void {
+  startEntry(revision: number, logNowMs: number, term = 0, level = 1): void {
     this.turn++
     this.isEntry = true
-    this.keys.beginEntry(revision, logNowMs, term, level)
+    this.keys.startEntry(revision, logNowMs, term, level)
   }
 
   /** `wallNowMs` is the leader's wall clock for a linearizable read, null for a stale one. */
-  beginRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
+  startRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
     this.turn++
     this.isEntry = false
-    this.keys.beginRead(revision, logNowMs, wallNowMs)
+    this.keys.startRead(revision, logNowMs, wallNowMs)
   }
 
   /** Returns the keyspace of a database in this shard, as part of the current entry or read. */
@@ -96,8 +96,8 @@ export class Keyspace {
     // It begins once per entry, because beginning again would reuse the generations of new collections.
     if (other.turn === root.turn) return other
     const { revision, logNowMs, wallNowMs, term, level } = root.keys
-    if (root.isEntry) other.beginEntry(revision, logNowMs, term, level)
-    else other.beginRead(revision, logNowMs, wallNowMs)
+    if (root.isEntry) other.startEntry(revision, logNowMs, term, level)
+    else other.startRead(revision, logNowMs, wallNowMs)
     other.turn = root.turn
     return other
   }
@@ -268,10 +268,10 @@ export class Keyspace {
     const name = toLatin1(key)
     let old = keys.load(name, false, true)
     if (old !== undefined && (old.type !== 'string' || !keys.isLive(old))) {
-      const kept = keys.isLive(old) ? old.expiresAtMs : null
+      const retained = keys.isLive(old) ? old.expiresAtMs : null
       keys.remove(name, old)
       old = undefined
-      if (expiresAtMs === 'keep') expiresAtMs = kept
+      if (expiresAtMs === 'keep') expiresAtMs = retained
     }
     const header: StringHeader = old ?? keys.create({ type: 'string', revision: 0, expiresAtMs: null, value })
     header.value = value

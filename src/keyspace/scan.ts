@@ -142,19 +142,19 @@ const neighborsMax = 64
  */
 export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   const random: Random = new Prng(seed)
-  const place =
+  const cursor =
     keys.count <= neighborsMax ? prefixes.header : randomPosition(keys.rows, prefixes.header, random)
-  const found = neighbors(keys, place)
-  if (found.length === 0 && place !== prefixes.header) found.push(...neighbors(keys, prefixes.header))
+  const found = neighbors(keys, cursor)
+  if (found.length === 0 && cursor !== prefixes.header) found.push(...neighbors(keys, prefixes.header))
   return found.length === 0 ? undefined : found[random.below(found.length)]
 }
 
 /** Returns the live keys among the first rows at or after a position. */
-function neighbors(keys: Keys, place: string): Bytes[] {
+function neighbors(keys: Keys, cursor: string): Bytes[] {
   const found: Bytes[] = []
   let visited = 0
   let bytes = 0
-  for (const [row, value] of keys.rows.range(place, endOf(prefixes.header))) {
+  for (const [row, value] of keys.rows.range(cursor, endOf(prefixes.header))) {
     bytes += value.length
     if (keys.isLive(decodeHeader(value))) found.push(fromLatin1(row.slice(prefixes.header.length)))
     if (found.length >= neighborsMax || ++visited >= probesMax || bytes > limits.scanBytesMax) break

@@ -54,7 +54,7 @@ export interface SessionUse {
 export type SessionCheck =
   | { readonly kind: 'new' }
   | { readonly kind: 'repeated'; readonly result: Bytes }
-  | { readonly kind: 'refused'; readonly error: RoundhouseError }
+  | { readonly kind: 'rejected'; readonly error: RoundhouseError }
 
 /** How full a shard's tables are, from 0 to 1. For sessions it is the limit that is closest. */
 export interface SessionUsage {
@@ -120,7 +120,7 @@ export class SessionTable {
     const aheadMs = createdAt(use.id) - logNowMs
     // This rejection is definite: at every earlier log time, the ID was even further ahead.
     if (aheadMs > limits.sessionAheadMs)
-      return refused(
+      return rejection(
         new RoundhouseError('INVALID_ARGUMENT', {
           what: 'session',
           accepted: `16 bytes that start with the current time in ms (6 bytes, big-endian); this ID is ${aheadMs} ms ahead of the cluster's clock`,
@@ -132,7 +132,7 @@ export class SessionTable {
     if (result !== undefined && use.sequence >= use.ackedBelow) return { kind: 'repeated', result }
     // A session of this age may have had a row that has expired.
     if (-aheadMs >= limits.sessionIdleMs - limits.sessionAheadMs)
-      return refused(
+      return rejection(
         new RoundhouseError('OUTCOME_UNKNOWN', {
           why: `the session ID is ${-aheadMs} ms old and is unknown or has expired (is the client's clock behind?)`,
         }),
@@ -278,20 +278,20 @@ function originRow(id: string): string {
 const isNew: SessionCheck = { kind: 'new' }
 
 function stale({ sequence }: SessionUse, ackedBelow: number): SessionCheck {
-  return refused(new RoundhouseError('SESSION_STALE', { sequence, ackedBelow }))
+  return rejection(new RoundhouseError('SESSION_STALE', { sequence, ackedBelow }))
 }
 
 function full(what: string, max: number): SessionCheck {
-  return refused(new RoundhouseError('SESSION_FULL', { what, max }))
+  return rejection(new RoundhouseError('SESSION_FULL', { what, max }))
 }
 
 function receiptLost(): SessionCheck {
   const why = `the idempotency key or session is older than the last ${limits.receiptsMax} that this shard remembers`
-  return refused(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
+  return rejection(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
 }
 
-function refused(error: RoundhouseError): SessionCheck {
-  return { kind: 'refused', error }
+function rejection(error: RoundhouseError): SessionCheck {
+  return { kind: 'rejected', error }
 }
 
 /** Returns the index of the first number ≥ `value` in an ascending list. */

@@ -87,7 +87,7 @@ export class Sweeper {
       if (!isKeyDue && keys.rows.get(row) === undefined) continue
       if (kind === 'session') swept += this.sessions.sweep(name, dueMs, keys.logNowMs, rowsMax - swept)
       else if (kind === 'group') swept += this.groups.sweep(name, dueMs)
-      else if (kind === 'thing') {
+      else if (kind === 'geoObject') {
         this.geoObjects.sweep(name)
         swept++
       } else if (kind === 'producer') {
@@ -107,7 +107,7 @@ export class Sweeper {
       }
     }
     if (swept < rowsMax) swept += this.sessions.receipts.sweep(keys.logNowMs, rowsMax - swept)
-    if (swept < rowsMax) swept += this.geoObjects.beginFences(rowsMax - swept, skipsLocked)
+    if (swept < rowsMax) swept += this.geoObjects.startFences(rowsMax - swept, skipsLocked)
     return swept < rowsMax
       ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes, skipsLocked)
       : swept
@@ -116,7 +116,7 @@ export class Sweeper {
   /** Whether a transaction's lock prevents the removal that a due row asks for. */
   private isLocked(row: string): boolean {
     const { kind, name } = parseDueKey(row)
-    if (kind === 'thing') return this.geoObjects.isLocked(name)
+    if (kind === 'geoObject') return this.geoObjects.isLocked(name)
     return (kind === 'key' || kind === 'fields') && this.keys.isLocked(name)
   }
 

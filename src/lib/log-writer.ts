@@ -18,7 +18,7 @@ export interface LogSink {
 }
 
 /** Formats the line that replaces `lines` dropped lines. */
-export type GapLine = (lines: number, why: string, wallMs: number) => string
+export type GapLine = (lines: number, reason: string, wallMs: number) => string
 
 export const queueBytesMax = 1024 * 1024
 /** Retry delay while the reader is behind. */
@@ -45,7 +45,7 @@ export class LogWriter {
   private progressAtMs = 0
   private cancelRetry: (() => void) | null = null
   private dropped = 0
-  private why = tooSlow
+  private reason = tooSlow
   private waiters: (() => void)[] = []
 
   constructor(sink: LogSink, clock: Clock, gapLine: GapLine = gapAsJson, bytesMax = queueBytesMax) {
@@ -129,9 +129,9 @@ export class LogWriter {
   /** Starts the next batch. Returns false if nothing is queued. */
   private takeNext(): boolean {
     if (this.lines.length === 0 && this.dropped > 0) {
-      this.push(this.gapLine(this.dropped, this.why, this.clock.wall()))
+      this.push(this.gapLine(this.dropped, this.reason, this.clock.wall()))
       this.dropped = 0
-      this.why = tooSlow
+      this.reason = tooSlow
     }
     if (this.lines.length === 0) return false
     this.rest = Buffer.from(this.lines.join(''))
@@ -153,7 +153,7 @@ export class LogWriter {
   private failed(error: Error): void {
     const isBehind = isReaderBehind(error)
     if (!isBehind) {
-      this.why = systemReason(error)
+      this.reason = systemReason(error)
       for (const resolve of this.waiters.splice(0)) resolve()
     }
     this.cancelRetry = this.clock.after(isBehind ? fullRetryMs : errorRetryMs, () => this.retry())

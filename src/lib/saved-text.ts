@@ -17,7 +17,7 @@ export interface LineOptions {
   /** Measured in UTF-8, without the line ending. */
   readonly lineBytesMax: number
   /** Returns true if the source was interrupted. Its unterminated last line is then incomplete and is dropped. */
-  readonly isCut?: () => boolean
+  readonly isInterrupted?: () => boolean
   /** Splits on LF only, without decoding and without removing a byte order mark or CR. */
   readonly isRaw?: boolean
 }
@@ -251,7 +251,7 @@ async function* viewsOf(source: Source): AsyncGenerator<Buffer> {
 }
 
 async function* split(source: AsyncIterable<Buffer>, options: LineOptions): AsyncGenerator<Buffer[]> {
-  const { lineBytesMax, isCut = () => false, isRaw = false } = options
+  const { lineBytesMax, isInterrupted = () => false, isRaw = false } = options
   /** The chunks of the unterminated line. Once the line is too large, only its size is tracked. */
   let partial: Buffer[] = []
   let partialBytes = 0
@@ -286,5 +286,5 @@ async function* split(source: AsyncIterable<Buffer>, options: LineOptions): Asyn
     else partial.push(last)
     if (partialBytes > countedBytesMax) throw new LineTooLarge(count + 1, partialBytes, lineBytesMax)
   }
-  if (partialBytes > 0 && !isCut()) yield [lineFrom(Buffer.alloc(0))]
+  if (partialBytes > 0 && !isInterrupted()) yield [lineFrom(Buffer.alloc(0))]
 }

@@ -47,7 +47,7 @@ const piecesMax = 1024
  * reread an evicted page. That is slow but safe: nothing is acknowledged before the sync, and peers only see a paused
  * node.
  */
-const hereBytesMax = 64 * 1024
+const localBytesMax = 64 * 1024
 /**
  * Zeroes are written one buffer per call. Linux caches a file in folios as large as the writes that created them, up to
  * 2 MiB, and ext4 visits every block of a folio whenever part of it is written or synced later.
@@ -108,7 +108,7 @@ export class FileDisk implements Disk {
     }
   }
 
-  syncDirectoryAside(directory: string, done: (error: Error | null) => void): void {
+  syncDirectoryAsync(directory: string, done: (error: Error | null) => void): void {
     open(join(this.root, directory), constants.O_RDONLY | constants.O_DIRECTORY, (error, descriptor) => {
       if (error !== null) done(error)
       else fsync(descriptor, failed => close(descriptor, () => done(failed)))
@@ -116,7 +116,7 @@ export class FileDisk implements Disk {
   }
 
   /** Removals run one at a time: freeing a large file takes milliseconds and occupies a shared pool thread. */
-  removeAside(path: string, done: (error: Error | null) => void): void {
+  removeAsync(path: string, done: (error: Error | null) => void): void {
     this.removals.push({ path, done })
     if (this.removals.length === 1) this.removeNext()
   }
@@ -223,7 +223,7 @@ class DiskFile implements File {
     }
     const pieces = withoutEmpty(chunks)
     const bytes = pieces.reduce((sum, { length }) => sum + length, 0)
-    if (bytes > hereBytesMax || pieces.length > atOnce) {
+    if (bytes > localBytesMax || pieces.length > atOnce) {
       writeFrom(position, pieces)
       return
     }

@@ -23,9 +23,9 @@ export interface Disk {
   /** Makes the directory's entries durable. */
   syncDirectory(directory: string): void
   /** Runs `syncDirectory` off the main thread. A failure is fatal, as for `File.sync`. */
-  syncDirectoryAside(directory: string, done: (error: Error | null) => void): void
+  syncDirectoryAsync(directory: string, done: (error: Error | null) => void): void
   /** Removes a file or directory tree, if it exists, off the main thread. The path must not be reused before `done`. */
-  removeAside(path: string, done: (error: Error | null) => void): void
+  removeAsync(path: string, done: (error: Error | null) => void): void
   /** The bytes available to this process on the file system. */
   freeBytes(): number
 }

@@ -46,7 +46,7 @@ export class RecordBlock {
   }
 
   /** The free capacity in bytes. The next record's header must fit in it too. */
-  get room(): number {
+  get freeBytes(): number {
     return this.bytes.length - this.end
   }
 
@@ -104,8 +104,8 @@ export class RecordBlock {
     const head = this.heads[this.skipped + index]!
     if (from + head === to) return crc32(this.data(index), seed)
     // If the tail was corrupted after its checksum was computed, the combined checksum fails on read too.
-    const begun = crc32Short(this.bytes, from, from + head, seed)
-    return crc32Combined(begun, this.tailSums[this.skipped + index]!, to - from - head)
+    const headerCrc = crc32Short(this.bytes, from, from + head, seed)
+    return crc32Combined(headerCrc, this.tailSums[this.skipped + index]!, to - from - head)
   }
 
   private get end(): number {

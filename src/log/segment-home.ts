@@ -13,7 +13,7 @@ export const indexSuffix = '.index'
 /** Enough digits for any safe integer, so that zero-padded names sort numerically. */
 const nameDigits = 20
 
-export interface SegmentHome {
+export interface SegmentContext {
   readonly disk: Disk
   readonly directory: string
   readonly map: MapFile

@@ -15,7 +15,7 @@ import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { HeapIndex, type OffsetIndex, offsetWithin, SealedIndex, writeIndexFile } from './offset-index.ts'
 import { type RecordBlock, recordHeaderBytes } from './record-block.ts'
-import { indexSuffix, type SegmentHome, segmentName, storeSuffix } from './segment-home.ts'
+import { indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-home.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from './store.ts'
 import { around, timeIntervalBytes } from './time-index.ts'
 
@@ -25,7 +25,7 @@ export interface DataLoss {
   readonly path: string
   readonly wantedOffset: number
   readonly foundOffset: number
-  readonly why: string
+  readonly reason: string
 }
 
 export type SegmentOpening = { readonly kind: 'open'; readonly segment: Segment } | DataLoss
@@ -39,7 +39,7 @@ export class Segment {
   readonly baseOffset: number
   readonly storePath: string
   private readonly indexPath: string
-  private readonly home: SegmentHome
+  private readonly context: SegmentContext
   private store: Store | null
   private index: OffsetIndex | null
   /** The store's salt, known once the store has been opened. */
@@ -63,36 +63,36 @@ export class Segment {
   private isIndexScanned = false
 
   private constructor(
-    home: SegmentHome,
+    context: SegmentContext,
     baseOffset: number,
     store: Store | null,
     index: OffsetIndex | null,
     sealedEnd: StoreLocation | null,
   ) {
-    this.home = home
+    this.context = context
     this.baseOffset = baseOffset
-    this.storePath = `${home.directory}/${segmentName(baseOffset)}${storeSuffix}`
-    this.indexPath = `${home.directory}/${segmentName(baseOffset)}${indexSuffix}`
+    this.storePath = `${context.directory}/${segmentName(baseOffset)}${storeSuffix}`
+    this.indexPath = `${context.directory}/${segmentName(baseOffset)}${indexSuffix}`
     this.store = store
     this.index = index
     this.sealedEnd = sealedEnd
   }
 
   /** Creates an empty active segment, replacing any files of the same name. */
-  static create(home: SegmentHome, baseOffset: number): Segment {
-    const segment = new Segment(home, baseOffset, null, null, null)
+  static create(context: SegmentContext, baseOffset: number): Segment {
+    const segment = new Segment(context, baseOffset, null, null, null)
     segment.unlink()
-    segment.index = new HeapIndex(baseOffset, storeHeaderBytes, home.timeOf)
-    const salt = home.random.below(2 ** 32)
+    segment.index = new HeapIndex(baseOffset, storeHeaderBytes, context.timeOf)
+    const salt = context.random.below(2 ** 32)
     try {
-      segment.store = Store.create(home.disk, segment.storePath, { salt, baseOffset })
+      segment.store = Store.create(context.disk, segment.storePath, { salt, baseOffset })
       segment.salt = salt
     } catch (error) {
       // A leftover file would be an unreadable store, and would waste space on a full disk.
-      if (home.disk.exists(segment.storePath)) home.disk.unlink(segment.storePath)
+      if (context.disk.exists(segment.storePath)) context.disk.unlink(segment.storePath)
       throw error
     }
-    home.warm.touch(segment) // not dirty: the next open recreates a segment without records
+    context.warm.touch(segment) // not dirty: the next open recreates a segment without records
     return segment
   }
 
@@ -101,8 +101,8 @@ export class Segment {
    * follow the last complete record. The rest of the file is discarded. A file that ends before `end` is reported as
    * data loss and left untouched.
    */
-  static openActive(home: SegmentHome, baseOffset: number, end: number | null): SegmentOpening {
-    const segment = new Segment(home, baseOffset, null, null, null)
+  static openActive(context: SegmentContext, baseOffset: number, end: number | null): SegmentOpening {
+    const segment = new Segment(context, baseOffset, null, null, null)
     try {
       const store = segment.openStore()
       const known = segment.indexAtClose(store)
@@ -124,7 +124,7 @@ export class Segment {
         segment.hasTail = store.fileBytes > found.position
         if (isKnownWhole) segment.indexedBytes = found.position
         else if (segment.hasTail) segment.dropIndexFile()
-        home.warm.touch(segment)
+        context.warm.touch(segment)
       }
       return { kind: 'open', segment }
     } catch (error) {
@@ -139,12 +139,12 @@ export class Segment {
    * the caller knows that they are durable.
    */
   static openSealed(
-    home: SegmentHome,
+    context: SegmentContext,
     baseOffset: number,
     nextOffset: number,
     isSynced: boolean,
   ): SegmentOpening {
-    const segment = new Segment(home, baseOffset, null, null, { offset: nextOffset, position: 0 })
+    const segment = new Segment(context, baseOffset, null, null, { offset: nextOffset, position: 0 })
     try {
       const store = segment.openStore()
       let index: OffsetIndex | null = segment.mapIndex(store, nextOffset)
@@ -152,9 +152,9 @@ export class Segment {
         index = segment.indexByScan(store, null)
         if (index.nextOffset !== nextOffset) {
           segment.release()
-          const why =
+          const reason =
             index.nextOffset < nextOffset ? 'its valid records end there' : 'it overlaps the next file'
-          return segment.loss(nextOffset, Math.min(index.nextOffset, nextOffset), why)
+          return segment.loss(nextOffset, Math.min(index.nextOffset, nextOffset), reason)
         }
         segment.isIndexScanned = true
         segment.tryWriteIndex(index, store.salt)
@@ -164,7 +164,7 @@ export class Segment {
       segment.sealedEnd = { offset: nextOffset, position: index.position(nextOffset) }
       store.resume(segment.sealedEnd)
       segment.mark(!isSynced, false)
-      if (isSynced) home.warm.touch(segment)
+      if (isSynced) context.warm.touch(segment)
       return { kind: 'open', segment }
     } catch (error) {
       segment.release()
@@ -174,8 +174,8 @@ export class Segment {
   }
 
   /** Creates a handle that is used only to unlink the segment's files. */
-  static forUnlinking(home: SegmentHome, baseOffset: number, nextOffset: number): Segment {
-    return new Segment(home, baseOffset, null, null, { offset: nextOffset, position: 0 })
+  static forUnlinking(context: SegmentContext, baseOffset: number, nextOffset: number): Segment {
+    return new Segment(context, baseOffset, null, null, { offset: nextOffset, position: 0 })
   }
 
   get nextOffset(): number {
@@ -277,20 +277,22 @@ export class Segment {
    * so the result and the record before it verify the result and expose a bad index. Throws CORRUPT like `read`.
    */
   seek(from: number, timeMs: number): number {
-    const { baseOffset, nextOffset, home } = this
+    const { baseOffset, nextOffset, context } = this
     return this.throughIndex((store, index) => {
       const { earlier, later } = around(index.times, timeMs, nextOffset - baseOffset)
       const first = Math.max(from, baseOffset + earlier)
       const last = Math.max(first, baseOffset + later)
       const isFit = last <= nextOffset && (first < last || first === from)
       if (!isFit) throw this.corrupt(first, 'the time index points to the wrong records')
-      const found = this.intervalOf(store, index, first, last).findIndex(data => home.timeOf(data) >= timeMs)
+      const found = this.intervalOf(store, index, first, last).findIndex(
+        data => context.timeOf(data) >= timeMs,
+      )
       // An index built by scanning the records needs no verification.
       if (!this.isIndexScanned) {
-        const isBegun = found === 0 && first > from
+        const isStarted = found === 0 && first > from
         const isEarly =
-          found === -1 && last < nextOffset && home.timeOf(this.readAt(store, index, last)) < timeMs
-        if (isBegun || isEarly) throw this.corrupt(first, 'the time index does not match the timestamps')
+          found === -1 && last < nextOffset && context.timeOf(this.readAt(store, index, last)) < timeMs
+        if (isStarted || isEarly) throw this.corrupt(first, 'the time index does not match the timestamps')
       }
       return found === -1 ? last : first + found
     })
@@ -326,20 +328,20 @@ export class Segment {
       index !== null && !this.hasRemains && !this.hasTail,
       `${this.storePath}: sealed before the tail was truncated`,
     )
-    writeIndexFile(this.home.disk, this.indexPath, index, store.salt)
+    writeIndexFile(this.context.disk, this.indexPath, index, store.salt)
     this.sealedEnd = store.endLocation
     this.sealedFirstMs = index.times.firstMs
     this.index = null
-    if (!this.needsSync) this.home.warm.touch(this)
+    if (!this.needsSync) this.context.warm.touch(this)
   }
 
   /** Makes the current records durable, off the main thread. Only one sync may run at a time. */
   sync(done: (error: Error | null) => void): void {
     assert(this.store !== null && !this.syncing, `${this.storePath}: nothing to sync`)
     this.mark(false, true)
-    this.store.syncAside(error => {
+    this.store.syncAsync(error => {
       this.mark(this.dirty || error !== null, false)
-      if (!this.needsSync) this.home.warm.touch(this)
+      if (!this.needsSync) this.context.warm.touch(this)
       done(error)
     })
   }
@@ -368,7 +370,7 @@ export class Segment {
   /** Closes the segment and saves an active segment's index, so that the next open needs no scan. Does not sync. */
   close(): void {
     assert(!this.syncing, `${this.storePath}: closed during a sync`)
-    this.home.warm.forget(this)
+    this.context.warm.forget(this)
     try {
       if (this.sealedEnd === null && this.index !== null) {
         this.truncateTail()
@@ -385,13 +387,13 @@ export class Segment {
     assert(!this.syncing, `${this.storePath}: unlinked during a sync`)
     this.retire()
     this.unlinkIndex()
-    if (this.home.disk.exists(this.storePath)) this.home.disk.unlink(this.storePath)
+    if (this.context.disk.exists(this.storePath)) this.context.disk.unlink(this.storePath)
   }
 
   /** Closes the files permanently and returns their paths for the caller to remove. */
   retire(): readonly string[] {
     assert(!this.syncing, `${this.storePath}: retired during a sync`)
-    this.home.warm.forget(this)
+    this.context.warm.forget(this)
     this.mark(false, false)
     this.release()
     return [this.indexPath, this.storePath]
@@ -406,7 +408,7 @@ export class Segment {
     const before = this.needsSync
     this.dirty = dirty
     this.syncing = syncing
-    if (this.needsSync !== before) this.home.warm.countUnsynced(before ? -1 : 1)
+    if (this.needsSync !== before) this.context.warm.countUnsynced(before ? -1 : 1)
   }
 
   /** Runs `read`. If it finds a bad record, rebuilds the index and retries once. */
@@ -441,7 +443,7 @@ export class Segment {
       }
       this.index ??= this.openIndex(store)
       this.restingEnd = null
-      if (!this.needsSync) this.home.warm.touch(this)
+      if (!this.needsSync) this.context.warm.touch(this)
       return { store, index: this.index }
     } catch (error) {
       if (isCold && this.restingEnd === null) this.release()
@@ -464,7 +466,7 @@ export class Segment {
   }
 
   private openStore(): Store {
-    const store = Store.open(this.home.disk, this.storePath)
+    const store = Store.open(this.context.disk, this.storePath)
     this.store = store
     this.salt = store.salt
     if (store.baseOffset !== this.baseOffset) {
@@ -484,9 +486,9 @@ export class Segment {
   }
 
   private readIndexFile(store: Store): SealedIndex | null {
-    if (!this.home.disk.exists(this.indexPath)) return null
+    if (!this.context.disk.exists(this.indexPath)) return null
     try {
-      return SealedIndex.open(this.home.map(this.indexPath), store.salt, this.baseOffset)
+      return SealedIndex.open(this.context.map(this.indexPath), store.salt, this.baseOffset)
     } catch (error) {
       // Treat an unreadable index as missing. It can be rebuilt from the store.
       if (unreadableCodes.includes((error as NodeJS.ErrnoException).code ?? '')) return null
@@ -505,7 +507,7 @@ export class Segment {
       const recordBytes = index.position(last + 1) - position
       this.checkEntries(last, position, recordBytes, store.fileBytes)
       if (store.read(position, last, recordBytes).length !== recordBytes - recordHeaderBytes) return null
-      return HeapIndex.copyOf(index, this.home.timeOf)
+      return HeapIndex.copyOf(index, this.context.timeOf)
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       return null
@@ -516,7 +518,7 @@ export class Segment {
 
   /** Indexes the records that follow `known`, or all records if it is null, up to `end`. */
   private indexByScan(store: Store, known: HeapIndex | null, end?: number): HeapIndex {
-    const index = known ?? new HeapIndex(this.baseOffset, storeHeaderBytes, this.home.timeOf)
+    const index = known ?? new HeapIndex(this.baseOffset, storeHeaderBytes, this.context.timeOf)
     const from = { offset: index.nextOffset, position: index.position(index.nextOffset) }
     const visit = ({ position }: StoreLocation, data: Bytes) =>
       index.append(position, position + recordHeaderBytes + data.length, data)
@@ -534,7 +536,7 @@ export class Segment {
   /** The index file is an optimization, so the log continues without it if the disk is full. */
   private tryWriteIndex(index: OffsetIndex, salt: number): void {
     try {
-      writeIndexFile(this.home.disk, this.indexPath, index, salt)
+      writeIndexFile(this.context.disk, this.indexPath, index, salt)
     } catch (error) {
       if (error instanceof BrokenInvariant) throw error
       // The heap index serves reads until the segment is cooled. After that, it is rebuilt by a scan.
@@ -546,13 +548,13 @@ export class Segment {
    * index would be accepted for them if its last record happened to match.
    */
   private dropIndexFile(): void {
-    if (!this.home.disk.exists(this.indexPath)) return
+    if (!this.context.disk.exists(this.indexPath)) return
     this.unlinkIndex()
-    this.home.disk.syncDirectory(this.home.directory)
+    this.context.disk.syncDirectory(this.context.directory)
   }
 
   private unlinkIndex(): void {
-    if (this.home.disk.exists(this.indexPath)) this.home.disk.unlink(this.indexPath)
+    if (this.context.disk.exists(this.indexPath)) this.context.disk.unlink(this.indexPath)
   }
 
   private closeStore(): void {
@@ -571,7 +573,7 @@ export class Segment {
     return new RoundhouseError('CORRUPT', { where: `${this.storePath}, record ${offset}`, what })
   }
 
-  private loss(wantedOffset: number, foundOffset: number, why: string): DataLoss {
-    return { kind: 'data_loss', path: this.storePath, wantedOffset, foundOffset, why }
+  private loss(wantedOffset: number, foundOffset: number, reason: string): DataLoss {
+    return { kind: 'data_loss', path: this.storePath, wantedOffset, foundOffset, reason }
   }
 }

@@ -22,7 +22,7 @@ import { indexDraftSuffix } from './offset-index.ts'
 import type { Disk } from './ports.ts'
 import { RecordBlock } from './record-block.ts'
 import { type DataLoss, Segment } from './segment.ts'
-import { baseOffsetOf, indexSuffix, type SegmentHome, segmentName, storeSuffix } from './segment-home.ts'
+import { baseOffsetOf, indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-home.ts'
 import { storeHeaderBytes } from './store.ts'
 import type { TimeOf } from './time-index.ts'
 import { WarmSegments } from './warm-segments.ts'
@@ -88,7 +88,7 @@ export interface LogFile {
 }
 
 export class SegmentedLog {
-  private readonly home: SegmentHome
+  private readonly context: SegmentContext
   private readonly segmentBytesMax: number
   /** In offset order, without gaps. The last segment is active and the others are sealed. */
   private readonly segments: Segment[]
@@ -103,14 +103,14 @@ export class SegmentedLog {
   private isClosed = false
 
   private constructor(
-    home: SegmentHome,
+    context: SegmentContext,
     segmentBytesMax: number,
     start: number,
     segments: Segment[],
     trimmed: Segment[],
     unsyncedDirectories: string[],
   ) {
-    this.home = home
+    this.context = context
     this.segmentBytesMax = segmentBytesMax
     this.start = start
     this.segments = segments
@@ -129,7 +129,7 @@ export class SegmentedLog {
       noted === null || (noted.start >= 0 && noted.start <= noted.end),
       'the checkpointed range ends before it starts',
     )
-    const home: SegmentHome = {
+    const context: SegmentContext = {
       disk,
       directory,
       map,
@@ -141,32 +141,33 @@ export class SegmentedLog {
     const names = disk.list(directory)
     for (const name of names) if (isLeftover(name, names)) disk.unlink(`${directory}/${name}`)
     const bases = names.map(baseOffsetOf).filter(base => base !== null)
-    if (noted === null && bases.length > 0 && removeIfHeaderless(home, bases.at(-1)!)) bases.pop()
+    if (noted === null && bases.length > 0 && removeIfHeaderless(context, bases.at(-1)!)) bases.pop()
 
     const end = noted?.end ?? null
     const start = noted?.start ?? bases[0] ?? 0
     const found = bases.length
     if (end !== null) {
       // Remove the last segment first, so that a crash leaves no gap.
-      while (bases.length > 0 && bases.at(-1)! >= end) Segment.forUnlinking(home, bases.pop()!, end).unlink()
+      while (bases.length > 0 && bases.at(-1)! >= end)
+        Segment.forUnlinking(context, bases.pop()!, end).unlink()
     }
     let first = bases.length - 1
     while (first > 0 && bases[first]! > start) first--
     const isEmpty = end === null ? bases.length === 0 : start === end
     if (!isEmpty && (bases.length === 0 || bases[first]! > start)) {
       const path = `${directory}/${segmentName(start)}`
-      const why = 'the segment file is missing'
-      return { kind: 'data_loss', path, wantedOffset: end ?? start, foundOffset: start, why }
+      const reason = 'the segment file is missing'
+      return { kind: 'data_loss', path, wantedOffset: end ?? start, foundOffset: start, reason }
     }
     // Checkpointed records were synced together with their directory entries, up to the root.
     const hasDurableNames = noted !== null && !isEmpty
     const unsynced = hasDurableNames ? (bases.length < found ? [directory] : []) : ancestorsOf(directory)
-    return openSegments(home, bases, first, { start, end }, isEmpty, segments => {
+    return openSegments(context, bases, first, { start, end }, isEmpty, segments => {
       const trimmedTo = segments[0]!.baseOffset
       const trimmed = bases
         .filter(base => base < trimmedTo)
-        .map((base, i) => Segment.forUnlinking(home, base, bases[i + 1] ?? trimmedTo))
-      return new SegmentedLog(home, segmentBytesMax, start, segments, trimmed, unsynced)
+        .map((base, i) => Segment.forUnlinking(context, base, bases[i + 1] ?? trimmedTo))
+      return new SegmentedLog(context, segmentBytesMax, start, segments, trimmed, unsynced)
     })
   }
 
@@ -274,7 +275,7 @@ export class SegmentedLog {
   restartAt(start: number): void {
     this.assertUsable()
     assert(start > this.nextOffset, `restarted at ${start}, it ends at ${this.nextOffset}`)
-    const next = Segment.create(this.home, start)
+    const next = Segment.create(this.context, start)
     for (const segment of this.segments.splice(0)) {
       segment.cool()
       this.trimmed.push(segment)
@@ -355,7 +356,7 @@ export class SegmentedLog {
       const directory = names === undefined && this.failure === null ? directories.shift() : undefined
       if (directory === undefined) finish()
       else
-        this.home.disk.syncDirectoryAside(directory, error => {
+        this.context.disk.syncDirectoryAsync(directory, error => {
           this.failure ??= error
           syncNames()
         })
@@ -402,7 +403,7 @@ export class SegmentedLog {
   }
 
   private roll(): void {
-    const next = Segment.create(this.home, this.nextOffset)
+    const next = Segment.create(this.context, this.nextOffset)
     try {
       this.active.seal()
     } catch (error) {
@@ -414,7 +415,7 @@ export class SegmentedLog {
   }
 
   private noteNewName(): void {
-    const { directory } = this.home
+    const { directory } = this.context
     if (!this.unsyncedDirectories.includes(directory)) this.unsyncedDirectories.push(directory)
   }
 
@@ -423,9 +424,9 @@ export class SegmentedLog {
     return this.lastSegment(({ baseOffset }) => baseOffset <= offset)
   }
 
-  /** The index of the last segment that satisfies `begins`, which must hold for a prefix. Returns 0 if none does. */
-  private lastSegment(begins: (segment: Segment) => boolean): number {
-    return firstWhere(1, this.segments.length, at => !begins(this.segments[at]!)) - 1
+  /** The index of the last segment that satisfies `starts`, which must hold for a prefix. Returns 0 if none does. */
+  private lastSegment(starts: (segment: Segment) => boolean): number {
+    return firstWhere(1, this.segments.length, at => !starts(this.segments[at]!)) - 1
   }
 
   private outOfRange(offset: number): OutOfRange {
@@ -435,7 +436,7 @@ export class SegmentedLog {
   private assertUsable(): void {
     assert(!this.isClosed, 'the log is closed')
     if (this.failure !== null) {
-      const what = `the log in ${this.home.directory}`
+      const what = `the log in ${this.context.directory}`
       throw new RoundhouseError('STORAGE_FAILED', { what, why: this.failure.message })
     }
   }
@@ -443,21 +444,21 @@ export class SegmentedLog {
 
 /** Opens the segments from `bases[first]` on. On data loss, closes all of them. */
 function openSegments(
-  home: SegmentHome,
+  context: SegmentContext,
   bases: readonly number[],
   first: number,
   noted: { readonly start: number; readonly end: number | null },
   isEmpty: boolean,
   build: (segments: Segment[]) => SegmentedLog,
 ): LogOpening {
-  if (isEmpty) return { kind: 'open', log: build([Segment.create(home, noted.start)]) }
+  if (isEmpty) return { kind: 'open', log: build([Segment.create(context, noted.start)]) }
   const segments: Segment[] = []
   for (let i = first; i < bases.length; i++) {
     const next = bases[i + 1]
     const opening =
       next === undefined
-        ? Segment.openActive(home, bases[i]!, noted.end)
-        : Segment.openSealed(home, bases[i]!, next, noted.end !== null)
+        ? Segment.openActive(context, bases[i]!, noted.end)
+        : Segment.openSealed(context, bases[i]!, next, noted.end !== null)
     if (opening.kind === 'data_loss') {
       for (const segment of segments) segment.close()
       return opening
@@ -474,9 +475,9 @@ function isLeftover(name: string, names: readonly string[]): boolean {
 }
 
 /** Removes a last segment that is shorter than its header, as left by a crash right after `Store.create`. */
-function removeIfHeaderless(home: SegmentHome, baseOffset: number): boolean {
-  const segment = Segment.forUnlinking(home, baseOffset, baseOffset)
-  const file = home.disk.open(segment.storePath)
+function removeIfHeaderless(context: SegmentContext, baseOffset: number): boolean {
+  const segment = Segment.forUnlinking(context, baseOffset, baseOffset)
+  const file = context.disk.open(segment.storePath)
   const size = file.size()
   file.close()
   if (size >= storeHeaderBytes) return false

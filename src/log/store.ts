@@ -265,7 +265,7 @@ export class Store {
    * Makes all earlier appends durable, off the main thread. Appends may continue meanwhile, but only one sync may run
    * at a time. A failure is fatal.
    */
-  syncAside(done: (error: Error | null) => void): void {
+  syncAsync(done: (error: Error | null) => void): void {
     this.file.commit(this.endLocation.position, [], done)
   }
 

@@ -89,9 +89,9 @@ const recordBackup = define<BackupRecord>('META.BACKUP', shape, (keyspace, backu
   const cluster: ClusterRow = loadCluster(keyspace)
   const backups = [backup, ...(cluster.backups ?? [])]
   const complete = backups.find(each => each.error === '')
-  const kept = backups.slice(0, limits.backupsMax)
-  if (complete !== undefined && !kept.includes(complete)) kept[kept.length - 1] = complete
-  storeCluster(keyspace, { ...cluster, backups: kept })
+  const retained = backups.slice(0, limits.backupsMax)
+  if (complete !== undefined && !retained.includes(complete)) retained[retained.length - 1] = complete
+  storeCluster(keyspace, { ...cluster, backups: retained })
   return json({})
 })
 

@@ -51,7 +51,7 @@ import { nextStreamOf, streamCommands } from './streams.ts'
  * shard.
  */
 
-export interface FoundRequest {
+export interface BootstrapRequest {
   readonly clusterId: string
   readonly settings: ClusterSettings
   readonly node: Omit<NodeRecord, 'state'>
@@ -128,11 +128,11 @@ const joiner: Shape<JoinRequest> = {
     }),
   ),
 }
-const foundShape: Shape<FoundRequest> = {
+const bootstrapShape: Shape<BootstrapRequest> = {
   clusterId: text,
   settings,
   firstReplica: id,
-  node: fits<FoundRequest['node']>({ ...joiner, metaReplica: id, lostStoreId: optional(text) }),
+  node: fits<BootstrapRequest['node']>({ ...joiner, metaReplica: id, lostStoreId: optional(text) }),
 }
 
 function storeShard(keyspace: Keyspace, group: number, record: ShardRecord): void {
@@ -160,7 +160,7 @@ function unknownNode(node: string, nodes: readonly NodeRecord[]): RoundhouseErro
   return new RoundhouseError('UNKNOWN_NODE', { node, known: nodes.map(({ nodeId }) => nodeId).join(' ') })
 }
 
-const found = define<FoundRequest>('META.FOUND', foundShape, (keyspace, request) => {
+const bootstrap = define<BootstrapRequest>('META.FOUND', bootstrapShape, (keyspace, request) => {
   if (load(keyspace, clusterKey) !== undefined) return json({})
   const { clusterId, settings, node, firstReplica } = request
   const { shardCount } = settings
@@ -412,7 +412,7 @@ const read: Command = {
 
 export const metaCommands: CommandTable = new Map(
   [
-    ...[found, join, setState, open, close, report, unfit, replace, pause, raiseLevel],
+    ...[bootstrap, join, setState, open, close, report, unfit, replace, pause, raiseLevel],
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, read],
   ].map(command => [command.name, command]),
 )
@@ -446,13 +446,13 @@ export class MetadataReader {
     return this.last
   }
 
-  /** Parses a row and calls `make` only if the bytes have changed since the last read. */
-  private cached<Row, Value = Row>(name: string, bytes: Bytes, make?: (row: Row) => Value): Value {
+  /** Parses a row and calls `create` only if the bytes have changed since the last read. */
+  private cached<Row, Value = Row>(name: string, bytes: Bytes, create?: (row: Row) => Value): Value {
     const seen = this.seen.get(name)
     let value = seen?.value as Value
     if (seen === undefined || !equalBytes(seen.bytes, bytes)) {
       const row = JSON.parse(toUtf8(bytes))
-      value = make === undefined ? row : make(row)
+      value = create === undefined ? row : create(row)
     }
     this.seen.set(name, { bytes, value })
     return value

@@ -42,13 +42,13 @@ export function rejectEarlyDatabase(
     rejectLevel(metadata, `database ${database}`, databasesLevel)
 }
 
-/** Throws LEVEL_TOO_LOW if the cluster's feature level is below `needed`. `what` is the subject of the message. */
+/** Throws LEVEL_TOO_LOW if the cluster's feature level is below `needed`. `description` is the subject of the message. */
 export function requireLevel(
   metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
-  what: string,
+  description: string,
   needed: number,
 ): void {
-  if ((metadata?.level ?? 1) < needed) rejectLevel(metadata, what, needed)
+  if ((metadata?.level ?? 1) < needed) rejectLevel(metadata, description, needed)
 }
 
 function rejectLevel(

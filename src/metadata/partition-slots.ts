@@ -8,10 +8,10 @@ import type { StreamRecord } from './metadata.ts'
  * created below feature level 3 have no recorded slots, so partition 3 of `orders` is in the slot of the key
  * `orders/3`. The same holds for a stream whose name has a hash tag, which keeps it with the keys of that tag.
  */
-export type Placed = Pick<StreamRecord, 'name' | 'slots'>
+export type StreamPlacement = Pick<StreamRecord, 'name' | 'slots'>
 
 /** The routing key of a partition. It hashes to the partition's slot. */
-export function partitionKey({ name, slots }: Placed, partition: number): Uint8Array {
+export function partitionKey({ name, slots }: StreamPlacement, partition: number): Uint8Array {
   const key = fromUtf8(`${name}/${partition}`)
   const slot = slots?.[partition]
   return slot === undefined || slot === slotOf(key)

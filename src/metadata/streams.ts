@@ -64,7 +64,7 @@ export interface CreateStreamRequest {
 }
 
 /** The first feature level at which the catalog records the slots of partitions. */
-export const placedLevel = 3
+export const recordedSlotsLevel = 3
 /** The first feature level at which a stream can have a partitioner other than the default. */
 export const partitionerLevel = 5
 
@@ -133,10 +133,15 @@ export function checkedPartitioner(name: string | undefined): { readonly partiti
   })
 }
 
-function checkAtLeast(what: string, value: number | null | undefined, min: number, unit: string): void {
+function checkAtLeast(
+  description: string,
+  value: number | null | undefined,
+  min: number,
+  unit: string,
+): void {
   if (value === null || value === undefined || (Number.isSafeInteger(value) && value >= min)) return
   throw new RoundhouseError('INVALID_ARGUMENT', {
-    what: `${what} ${value} ${unit}`,
+    what: `${description} ${value} ${unit}`,
     accepted: `${min} ${unit} or more, or none`,
   })
 }
@@ -187,7 +192,7 @@ const place = define<PlaceStreamRequest>(
 function addStream(
   keyspace: Keyspace,
   request: CreateStreamRequest & Pick<PlaceStreamRequest, 'leastId'>,
-  placed: Pick<StreamRecord, 'slots' | 'compactAfterMs' | 'partitioner'>,
+  placement: Pick<StreamRecord, 'slots' | 'compactAfterMs' | 'partitioner'>,
 ): Reply {
   const cluster = loadCluster(keyspace)
   const { name, partitions, retentionMs, retentionBytes, nonce, ifMissing, leastId = 0 } = request
@@ -205,7 +210,7 @@ function addStream(
     name,
     id: Math.max(nextStreamOf(cluster), leastId),
     partitions,
-    ...placed,
+    ...placement,
     retentionMs,
     retentionBytes,
     createdMs: keyspace.nowMs,
@@ -294,8 +299,8 @@ const extend = define<ExtendStreamRequest>(
     if (known.partitions !== partitions) return json(known)
     checkPartitions(partitions + slots.length)
     checkCapacity(loadStreams(keyspace), slots.length)
-    const placed = known.slots ?? slotsByName(name, partitions)
-    const extended = { ...known, partitions: partitions + slots.length, slots: [...placed, ...slots] }
+    const placement = known.slots ?? slotsByName(name, partitions)
+    const extended = { ...known, partitions: partitions + slots.length, slots: [...placement, ...slots] }
     return storeChanged(keyspace, cluster, extended)
   },
 )

@@ -60,8 +60,8 @@ import { Transactions } from './transactions/transactions.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
-const lookIntervalMs = 50
-const askTimeoutMs = 3_000
+const pollIntervalMs = 50
+const requestTimeoutMs = 3_000
 /** The longest delay of a snapshot chunk while the journal is slow. */
 const chunkPauseMsMax = 100
 /** Time limits of a graceful stop: for leadership transfer, and in total, including the final checkpoints. */
@@ -297,13 +297,13 @@ export class Node implements Service, PeerService {
     })
     this.keyNotifications = new KeyNotifications({
       ...{ watches: this.watches, channels: this.channels, clock },
-      onBegin: () => this.promptExpiry.start(),
+      onStart: () => this.promptExpiry.start(),
     })
     this.tracking = new Tracking({
       watches: this.watches,
       clock,
       bytesMax: memory?.trackingBytes,
-      onBegin: () => this.promptExpiry.start(),
+      onStart: () => this.promptExpiry.start(),
     })
     this.promptExpiry = new PromptExpiry({
       ...{ clock, peers, others },
@@ -344,7 +344,7 @@ export class Node implements Service, PeerService {
       isMetadataCurrent: () => this.isReady && !this.heartbeats.isMetadataStale(),
     })
     peers.onRefused(node => {
-      host.refused(node)
+      host.onConnectionRefused(node)
       this.view.noteRefused(node)
     })
   }
@@ -361,9 +361,9 @@ export class Node implements Service, PeerService {
     if (options.clusterId !== null) void membership.checkSeeds()
     intervals.every(options.tickMs, () => this.host.tick())
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
-    intervals.every(lookIntervalMs, () => controller.tick())
-    intervals.every(lookIntervalMs, () => this.router.shards.forwarded.review())
-    intervals.every(lookIntervalMs, () => this.router.shards.gate.review())
+    intervals.every(pollIntervalMs, () => controller.tick())
+    intervals.every(pollIntervalMs, () => this.router.shards.forwarded.review())
+    intervals.every(pollIntervalMs, () => this.router.shards.gate.review())
     intervals.every(Transactions.reviewMs, () => this.router.transactions.review())
     intervals.every(options.cleanupIntervalMs, () => this.host.sweep())
     intervals.every(dueCheckMs, () => this.verifier.verifyDue())
@@ -458,15 +458,17 @@ export class Node implements Service, PeerService {
 
   private async fetch(node: string, request: Transfer): Promise<Bytes> {
     const address = requireAddress(node, this.nodes.addressOf(node))
-    return this.options.peers.fetchChunk(address, request, askTimeoutMs * 3)
+    return this.options.peers.fetchChunk(address, request, requestTimeoutMs * 3)
   }
 
   private reportFailure(node: string, group: number, receiver: number): void {
     const address = this.nodes.addressOf(node)
     if (address === null) return
-    callPeer(this.options.peers, address, 'snapshot-failed', { group, receiver }, askTimeoutMs).catch(() => {
-      // The sender also notices when its snapshot is no longer being read.
-    })
+    callPeer(this.options.peers, address, 'snapshot-failed', { group, receiver }, requestTimeoutMs).catch(
+      () => {
+        // The sender also notices when its snapshot is no longer being read.
+      },
+    )
   }
 
   // --- Service: called by client protocols ---------------------------------------------------------------------------
@@ -515,14 +517,14 @@ export class Node implements Service, PeerService {
   }
 
   stats(): Readonly<Record<string, number>> {
-    const { turns, messagesIn, messagesDropped, messagesWithoutRoom } = this.host.counters
+    const { turns, messagesIn, messagesDropped, messagesWithoutSpace } = this.host.counters
     return {
       ...this.options.processStats(),
       loop_turns: turns,
       messages_in: messagesIn,
       messages_dropped: messagesDropped,
-      messages_without_space: messagesWithoutRoom,
-      messages_without_room: messagesWithoutRoom,
+      messages_without_space: messagesWithoutSpace,
+      messages_without_room: messagesWithoutSpace,
       checkpoints: this.host.checkpointer.count,
       entries_applied: this.host.applier.count,
       keys_expired: this.host.applier.expiredKeys,
@@ -533,8 +535,8 @@ export class Node implements Service, PeerService {
       calls_under_way: this.router.callsInFlight,
       calls_forwarded: this.router.counters.forwarded,
       calls_retried: this.router.counters.retried,
-      calls_rejected: this.router.counters.refused,
-      calls_refused: this.router.counters.refused,
+      calls_rejected: this.router.counters.rejected,
+      calls_refused: this.router.counters.rejected,
       session_table_ratio: this.sessionPressure.usage.sessions,
       receipt_table_ratio: this.sessionPressure.usage.receipts,
       ...this.router.transactions.stats(),
@@ -600,7 +602,7 @@ export class Node implements Service, PeerService {
     this.host.receiveRound(from, frame)
   }
 
-  ask(from: Identity, method: string, body: string): Promise<string> {
+  handleRequest(from: Identity, method: string, body: string): Promise<string> {
     return this.peerRequests.respond(from, method, body)
   }
 }

@@ -9,7 +9,7 @@ import { RoundhouseError } from '../errors.ts'
 import type { JoinRequest } from '../metadata/commands.ts'
 import type { NodeRecord } from '../metadata/metadata.ts'
 import type { RowsDigest } from '../shard/ports.ts'
-import type { NodeMetrics, Peers, ShardCopy, ShardCut, VerifyResult } from './ports.ts'
+import type { NodeMetrics, Peers, ShardBarrier, ShardCopy, VerifyResult } from './ports.ts'
 import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
@@ -60,10 +60,10 @@ export type DigestResponse =
  * The steps of a backup barrier: checkpoint in advance, pause new transactions, wait for the prepared ones, hold new calls,
  * propose the marker entries, resume.
  */
-const cutSteps = ['prepare', 'pause', 'drain', 'hold', 'mark', 'release'] as const
-export type CutStep = (typeof cutSteps)[number]
+const barrierSteps = ['prepare', 'pause', 'drain', 'hold', 'mark', 'release'] as const
+export type BarrierStep = (typeof barrierSteps)[number]
 
-export interface LedCut extends ShardCut {
+export interface LeaderBarrier extends ShardBarrier {
   readonly shard: number
 }
 
@@ -168,7 +168,9 @@ const peerMethods = {
   'SCAN.POSITION': method<{ id: string }, { readonly position: string | null }>({ id: isString }),
 
   // Backups
-  cut: method<{ step: CutStep }, readonly LedCut[]>({ step: value => cutSteps.includes(value as CutStep) }),
+  cut: method<{ step: BarrierStep }, readonly LeaderBarrier[]>({
+    step: value => barrierSteps.includes(value as BarrierStep),
+  }),
   'copy-shard': method<{ shard: number; index?: number }, ShardCopy>({
     shard: isCount,
     index: optional(isCount),
@@ -216,15 +218,17 @@ export function parsePeerRequest<Name extends PeerMethod>(name: Name, body: stri
   return request as PeerRequest<Name>
 }
 
-/** Calls a method on the node at `address`. Rejects as `Peers.ask` does. */
+/** Calls a method on the node at `address`. Rejects as `Peers.request` does. */
 export async function callPeer<Name extends PeerMethod>(
-  peers: Pick<Peers, 'ask'>,
+  peers: Pick<Peers, 'request'>,
   address: string,
   name: Name,
   request: PeerRequest<Name>,
   timeoutMs: number,
 ): Promise<PeerResponse<Name>> {
-  return JSON.parse(await peers.ask(address, name, JSON.stringify(request), timeoutMs)) as PeerResponse<Name>
+  return JSON.parse(
+    await peers.request(address, name, JSON.stringify(request), timeoutMs),
+  ) as PeerResponse<Name>
 }
 
 function parseObject(body: string): Record<string, unknown> | null {

@@ -93,8 +93,8 @@ export class PeerRequests {
 
       'SCAN.POSITION': ({ id }) => ({ position: options.scanCursors.cached(id) }),
 
-      cut: ({ step }) => copies.cutHere(step),
-      'copy-shard': ({ shard, index }) => copies.makeHere(shard, index ?? null),
+      cut: ({ step }) => copies.runBarrierStep(step),
+      'copy-shard': ({ shard, index }) => copies.createLocally(shard, index ?? null),
       'drop-copy': ({ id }) => copies.release(id),
 
       'STREAM.WAIT': request => options.streams.serveWait(request),
@@ -102,7 +102,7 @@ export class PeerRequests {
       'WATCH.THINGS': request => options.movements.serveRead(request),
 
       'KEYS.HEARD': () => options.promptExpiry.noteRemoteListeners(),
-      'CHANNEL.COUNT': query => options.channels.countHere(query),
+      'CHANNEL.COUNT': query => options.channels.countLocally(query),
     }
   }
 

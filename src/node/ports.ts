@@ -213,22 +213,22 @@ export interface ShardCopy extends Omit<SnapshotManifest, 'configuration'> {
 }
 
 /** A shard's checkpoint at a backup barrier. The node retains it for a limited time. */
-export interface ShardCut {
+export interface ShardBarrier {
   readonly node: string
   readonly index: number
 }
 
-export interface ClusterCut {
+export interface ClusterBarrier {
   /** Indexed by shard. */
-  readonly shards: readonly ShardCut[]
+  readonly shards: readonly ShardBarrier[]
   readonly heldMs: number
 }
 
 export interface CopyService {
-  /** Creates a copy with all writes acknowledged before the call or, given `cut`, exactly those before that barrier. */
-  make(shard: number, cut: ShardCut | null): Promise<ShardCopy>
+  /** Creates a copy with all writes acknowledged before the call or, given `barrier`, exactly those before that barrier. */
+  create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy>
   /** Pauses writes to establish one consistent point across all shards (backup/shard-copies.ts). */
-  cut(): Promise<ClusterCut>
+  takeBarrier(): Promise<ClusterBarrier>
   /** Throws NO_SUCH_TRANSFER if the copy was dropped. */
   read(node: string, transfer: Omit<Transfer, 'shard'>): Promise<Bytes>
   drop(node: string, id: string): Promise<void>
@@ -302,7 +302,7 @@ export interface NodeStatus {
 /** Tracks the cluster time by the machine's boot clock, which survives process restarts and system sleep. */
 export interface ClockMemory {
   /** Returns the saved time plus the time elapsed since, in ms since 1970, or null if unknown. */
-  recall(): number | null
+  load(): number | null
   keep(clusterMs: number): void
 }
 
@@ -484,7 +484,7 @@ export interface StreamService {
   /** Returns an ID that no other idempotent producer has. */
   newProducerId(): Promise<number>
   /** Like `seek`, but a record that has a producer's timestamp is compared by that. Null if no record matches. */
-  search(place: PartitionLocation, timestampMs: number): Promise<FoundTime | null>
+  search(location: PartitionLocation, timestampMs: number): Promise<FoundTime | null>
   /**
    * Appends records at their original offsets and returns the partition's end. `offsets` lists them for a compacted
    * source, and is null if they are consecutive. Throws OFFSET_OUT_OF_RANGE, with the current range, if the partition
@@ -505,16 +505,16 @@ export interface StreamService {
    */
   find(name: string, partition: number, id?: number): Promise<PartitionLocation>
   /** Reads records starting at an offset. Throws OFFSET_OUT_OF_RANGE, with the current range. */
-  read(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords>
+  read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords>
   /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. */
-  seek(place: PartitionLocation, timestampMs: number): Promise<number>
+  seek(location: PartitionLocation, timestampMs: number): Promise<number>
   /** Returns the partition's start and end, as known to the leader. */
   rangeOf(
-    place: PartitionLocation,
+    location: PartitionLocation,
     timeoutMs?: number,
   ): Promise<{ readonly start: number; readonly end: number }>
   /** Resolves to true when there may be records from `offset` on, and to false on timeout or abort. */
-  wait(place: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
+  wait(location: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
   /** Lists the cluster's nodes and marks the partition's leader. */
   servers(name: string, partition: number): readonly LogServer[]
 }
@@ -549,13 +549,13 @@ export interface PeerService {
   receive(from: string, messages: readonly PeerMessage[]): void
   receiveRound(from: string, frame: RoundFrame): void
   /** Handles a request from another node. `body` and the response are JSON. Throws a RoundhouseError to reject it. */
-  ask(from: Identity, method: string, body: string): Promise<string>
+  handleRequest(from: Identity, method: string, body: string): Promise<string>
 }
 
 /** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
 export interface Peers extends Outbox {
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
-  ask(address: string, method: string, body: string, timeoutMs: number): Promise<string>
+  request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
   heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat>
   /** Forwards a call whose `hops` is already incremented. UNREACHABLE means that it was definitely not executed. */
   execute(address: string, call: Call): Promise<CallResult>

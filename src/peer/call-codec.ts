@@ -16,7 +16,7 @@ import {
   type KeyValue,
   type Nested,
   type Nested_Kind,
-  type Transfer as WireTransfer,
+  type Transfer as ProtoTransfer,
 } from '../gen/clusterpb/cluster.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../lib/bytes.ts'
 import { varintBytes } from '../lib/varint.ts'
@@ -148,7 +148,7 @@ export function writeRequest(call: Call): CommandRequest {
 }
 
 /** Throws INVALID_ARGUMENT. */
-export function readTransfer(transfer: WireTransfer): Transfer {
+export function readTransfer(transfer: ProtoTransfer): Transfer {
   const { snapshot, part, length } = transfer
   if (snapshot === '' || snapshot.length > callLimits.nameCharsMax) throwInvalid('snapshot', 'a snapshot ID')
   if (part === '' || part.length > callLimits.nameCharsMax) throwInvalid('part', 'the name of a part')

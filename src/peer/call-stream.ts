@@ -102,7 +102,7 @@ export class CallStream {
     })
   }
 
-  close(why: string): void {
+  close(reason: string): void {
     if (this.state === 'closed') return
     this.state = 'closed'
     this.cancelReview()
@@ -110,7 +110,7 @@ export class CallStream {
     this.abortDial()
     this.divertUnsent()
     const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
-      why: `a call at ${this.options.address}: ${why}`,
+      why: `a call at ${this.options.address}: ${reason}`,
     })
     for (const pending of this.sent.values()) pending?.reject(unknown)
     this.sent.clear()
@@ -122,7 +122,7 @@ export class CallStream {
     this.connection = new ClientConnection(socket, {
       receiveWindowBytes: channelOptions['grpc-node.flow_control_window'],
       onSettings: () => {},
-      onClosed: why => this.close(why ?? 'the connection broke'),
+      onClosed: reason => this.close(reason ?? 'the connection broke'),
     })
     const more = proof === null ? [] : [peerHeader, proof]
     const ended = () => this.close('the peer ended the stream')

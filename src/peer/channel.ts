@@ -141,7 +141,7 @@ export class Channel {
   failure(
     error: ServiceError,
     neverSent: boolean,
-    what: string,
+    description: string,
     timeoutMs: number,
   ): RemoteError | RoundhouseError {
     const remote = remoteErrorOf(error)
@@ -150,9 +150,14 @@ export class Channel {
       return new RoundhouseError('UNREACHABLE', { address: this.address, why: error.details })
     }
     if (error.code === status.DEADLINE_EXCEEDED) {
-      return new RoundhouseError('DEADLINE', { afterMs: timeoutMs, what: `${what} at ${this.address}` })
+      return new RoundhouseError('DEADLINE', {
+        afterMs: timeoutMs,
+        what: `${description} at ${this.address}`,
+      })
     }
-    return new RoundhouseError('OUTCOME_UNKNOWN', { why: `${what} at ${this.address}: ${error.details}` })
+    return new RoundhouseError('OUTCOME_UNKNOWN', {
+      why: `${description} at ${this.address}: ${error.details}`,
+    })
   }
 
   close(): void {

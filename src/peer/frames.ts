@@ -15,8 +15,8 @@ import { ByteSink } from './byte-sink.ts'
 import { ByteSource, malformedFrame } from './byte-source.ts'
 import { apartBytes, messageBytes, readMessage, writeMessage } from './codec.ts'
 
-export const lanes = ['appends', 'control'] as const
-export type Lane = (typeof lanes)[number]
+export const trafficClasses = ['appends', 'control'] as const
+export type TrafficClass = (typeof trafficClasses)[number]
 
 export const frameLimits = {
   frameBytesMax: 1024 * 1024,
@@ -87,20 +87,24 @@ function encodeFrame(
   return { parts: sink.gathered(), bytes, messages: count }
 }
 
-export function encodeHandshake(identity: Identity, lane: Lane): Buffer {
-  return encodeMessage(Frame, { handshake: { ...identity, lane }, messages: [], round: undefined })
+export function encodeHandshake(identity: Identity, trafficClass: TrafficClass): Buffer {
+  return encodeMessage(Frame, {
+    handshake: { ...identity, lane: trafficClass },
+    messages: [],
+    round: undefined,
+  })
 }
 
 /** Reads the first frame of a stream. Throws INVALID_ARGUMENT if it is not a handshake. */
-export function readHandshake(bytes: Bytes): { identity: Identity; lane: Lane } {
+export function readHandshake(bytes: Bytes): { identity: Identity; trafficClass: TrafficClass } {
   if (bytes.length > frameLimits.handshakeBytesMax)
     throw malformedFrame(`a handshake of at most ${frameLimits.handshakeBytesMax} bytes`)
   const { handshake, messages } = decodeFirst(bytes)
-  const lane = lanes.find(each => each === handshake?.lane)
-  if (handshake === undefined || lane === undefined || messages.length > 0) {
-    throw malformedFrame(`a handshake as the first frame, for lane ${lanes.join(' or ')}`)
+  const trafficClass = trafficClasses.find(each => each === handshake?.lane)
+  if (handshake === undefined || trafficClass === undefined || messages.length > 0) {
+    throw malformedFrame(`a handshake as the first frame, for lane ${trafficClasses.join(' or ')}`)
   }
-  return { identity: identityOf(handshake), lane }
+  return { identity: identityOf(handshake), trafficClass }
 }
 
 function decodeFirst(bytes: Bytes): Frame {

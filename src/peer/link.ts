@@ -23,7 +23,13 @@ import type { Stream } from '../net/http2/stream.ts'
 import type { Identity } from '../node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { Channels } from './channel.ts'
-import { type EncodedFrame, encodeFrames, encodeHandshake, type Lane, lanes } from './frames.ts'
+import {
+  type EncodedFrame,
+  encodeFrames,
+  encodeHandshake,
+  type TrafficClass,
+  trafficClasses,
+} from './frames.ts'
 import { encodeRound } from './round-codec.ts'
 
 export const linkLimits = {
@@ -72,14 +78,14 @@ export interface LinkOptions {
    * Called when the link breaks or fails to connect. It is called again only if the reason changes or the link was up
    * in between.
    */
-  readonly onLost: (why: string) => void
+  readonly onLost: (reason: string) => void
 }
 
 const framesPath = '/roundhouse.v1.Peer/Frames'
 
 /** A frame queued while dialing. The frames of a lane stay in order. */
 interface Early {
-  readonly lane: Lane
+  readonly trafficClass: TrafficClass
   readonly frame: LinkFrame
 }
 
@@ -87,7 +93,7 @@ type LinkFrame = Pick<EncodedFrame, 'parts' | 'bytes'>
 
 interface Open {
   readonly connection: ClientConnection
-  readonly streams: Readonly<Record<Lane, Stream>>
+  readonly streams: Readonly<Record<TrafficClass, Stream>>
 }
 
 export class Link {
@@ -99,7 +105,7 @@ export class Link {
   private queuedBytes = 0
   private failures = 0
   private isClosed = false
-  private reportedWhy: string | null = null
+  private reportedReason: string | null = null
   /** Cancels the backoff timer, the dial or the keepalive timer, whichever is active. */
   private cancel: () => void = () => {}
 
@@ -113,7 +119,7 @@ export class Link {
     return this.queuedBytes
   }
 
-  send(lane: Lane, messages: readonly PeerMessage[]): void {
+  send(trafficClass: TrafficClass, messages: readonly PeerMessage[]): void {
     const { counters } = this.options
     if (this.open === null && this.early === null) {
       counters.messagesDropped += messages.length
@@ -121,7 +127,7 @@ export class Link {
     }
     const { frames, tooLarge } = encodeFrames(messages)
     counters.messagesDropped += tooLarge
-    for (const frame of frames) this.offer(lane, frame)
+    for (const frame of frames) this.offer(trafficClass, frame)
   }
 
   sendRound(round: RoundFrame): void {
@@ -131,11 +137,11 @@ export class Link {
   }
 
   /** Writes the frame, or drops it if the queue is full. */
-  private offer(lane: Lane, frame: EncodedFrame): void {
+  private offer(trafficClass: TrafficClass, frame: EncodedFrame): void {
     const { counters, queuedBytesMax = linkLimits.queuedBytesMax } = this.options
-    const reserve = lane === 'control' ? 0 : linkLimits.controlReserveBytes
+    const reserve = trafficClass === 'control' ? 0 : linkLimits.controlReserveBytes
     if (this.queuedBytes + frame.bytes > queuedBytesMax - reserve) counters.messagesDropped += frame.messages
-    else this.write(lane, frame)
+    else this.write(trafficClass, frame)
   }
 
   close(): void {
@@ -143,22 +149,22 @@ export class Link {
     this.drop()
   }
 
-  private write(lane: Lane, frame: LinkFrame): void {
+  private write(trafficClass: TrafficClass, frame: LinkFrame): void {
     const { counters } = this.options
     this.queuedBytes += frame.bytes
     counters.framesSent++
     counters.bytesSent += frame.bytes
-    if (this.open === null) this.early!.push({ lane, frame })
-    else this.writeTo(this.open, lane, frame)
+    if (this.open === null) this.early!.push({ trafficClass, frame })
+    else this.writeTo(this.open, trafficClass, frame)
   }
 
-  private writeTo(open: Open, lane: Lane, { parts, bytes }: LinkFrame): void {
+  private writeTo(open: Open, trafficClass: TrafficClass, { parts, bytes }: LinkFrame): void {
     const taken = () => {
       // The bytes of an abandoned connection are no longer counted.
       if (this.open === open) this.queuedBytes -= bytes
     }
-    if (parts.length === 1) writeMessage(open.streams[lane], parts[0]!, taken)
-    else writeParts(open.streams[lane], parts, taken)
+    if (parts.length === 1) writeMessage(open.streams[trafficClass], parts[0]!, taken)
+    else writeParts(open.streams[trafficClass], parts, taken)
   }
 
   private dial(): void {
@@ -190,13 +196,13 @@ export class Link {
     const connection = new ClientConnection(socket, {
       receiveWindowBytes: linkLimits.receiveWindowBytes,
       onSettings: () => {},
-      onClosed: why => {
-        if (this.open?.connection === connection) this.lose(why ?? 'the connection broke')
+      onClosed: reason => {
+        if (this.open?.connection === connection) this.lose(reason ?? 'the connection broke')
       },
     })
     const open: Open = {
       connection,
-      streams: { appends: this.openLane(connection), control: this.openLane(connection) },
+      streams: { appends: this.openStream(connection), control: this.openStream(connection) },
     }
     this.open = open
     const alive = () => {
@@ -208,17 +214,17 @@ export class Link {
     alive()
     const early = this.early!
     this.early = null
-    for (const lane of lanes) {
-      const handshake = encodeHandshake(identity(), lane)
-      this.write(lane, { parts: [handshake], bytes: handshake.length })
+    for (const trafficClass of trafficClasses) {
+      const handshake = encodeHandshake(identity(), trafficClass)
+      this.write(trafficClass, { parts: [handshake], bytes: handshake.length })
     }
-    for (const { lane, frame } of early) this.writeTo(open, lane, frame)
+    for (const { trafficClass, frame } of early) this.writeTo(open, trafficClass, frame)
   }
 
-  private openLane(connection: ClientConnection): Stream {
-    let why = 'the peer ended the stream'
+  private openStream(connection: ClientConnection): Stream {
+    let reason = 'the peer ended the stream'
     const lost = () => {
-      if (this.open?.connection === connection) this.lose(why)
+      if (this.open?.connection === connection) this.lose(reason)
     }
     const { credentials, proof } = this.options
     const stream = connection.request(
@@ -231,11 +237,11 @@ export class Link {
       {
         headers: list => {
           const status = statusIn(list)
-          if (status !== null) why = status.text || status.name
+          if (status !== null) reason = status.text || status.name
           else if (this.open?.connection === connection) {
             // The peer sends its response headers once it has admitted this node.
             this.failures = 0
-            this.reportedWhy = null
+            this.reportedReason = null
           }
         },
         data: () => {},
@@ -246,11 +252,11 @@ export class Link {
     return stream!
   }
 
-  private lose(why: string): void {
+  private lose(reason: string): void {
     this.drop()
     if (this.isClosed) return
-    if (why !== this.reportedWhy) this.options.onLost(why)
-    this.reportedWhy = why
+    if (reason !== this.reportedReason) this.options.onLost(reason)
+    this.reportedReason = reason
     this.wait()
   }
 

@@ -83,7 +83,7 @@ export class PeerHandlers {
   handlers(): Readonly<Record<'frames' | 'ask', (call: PeerCall, respond: Respond) => void>> {
     return {
       frames: (stream, callback) => this.frames(stream, callback),
-      ask: (call, callback) => this.ask(call, callback),
+      ask: (call, callback) => this.call(call, callback),
     }
   }
 
@@ -163,7 +163,7 @@ export class PeerHandlers {
     if (ends?.size === 0) this.endsOf.delete(node)
   }
 
-  private ask(call: PeerCall, callback: Respond): void {
+  private call(call: PeerCall, callback: Respond): void {
     const { statusOf } = this.options
     const { caller, peerService: service } = call.principal
     const memory = call.memory
@@ -178,7 +178,7 @@ export class PeerHandlers {
       requireIdentity(caller, from.nodeId)
       this.requestsInFlight++
       service
-        .ask(identityOf(from), method, body)
+        .handleRequest(identityOf(from), method, body)
         .finally(() => {
           this.requestsInFlight--
         })

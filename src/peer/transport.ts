@@ -21,7 +21,7 @@ import { BulkStream } from './bulk.ts'
 import { readResponse, writeRequest } from './call-codec.ts'
 import { CallStream } from './call-stream.ts'
 import { Channels } from './channel.ts'
-import type { Lane } from './frames.ts'
+import type { TrafficClass } from './frames.ts'
 import { Link, type LinkCounters } from './link.ts'
 import { readMembers, writeMember } from './member-codec.ts'
 
@@ -43,7 +43,7 @@ export interface GrpcPeersOptions {
   /** Explains why an address is unreachable, or returns null if there is nothing to add to gRPC's error. */
   readonly explain?: (address: string) => Promise<string | null>
   /** Called once per reason when a link breaks or fails to connect. The link keeps redialing. */
-  readonly onLost?: (node: string, address: string, why: string) => void
+  readonly onLost?: (node: string, address: string, reason: string) => void
 }
 
 /** Channels and bulk streams that are idle for this long are closed. */
@@ -76,11 +76,11 @@ export class GrpcPeers implements Peers {
     this.scheduleSweep()
   }
 
-  send(node: string, lane: Lane, frame: readonly PeerMessage[]): void {
+  send(node: string, trafficClass: TrafficClass, frame: readonly PeerMessage[]): void {
     if (frame.length === 0 || this.isClosed) return
     const link = this.linkTo(node)
     if (link === null) this.counters.messagesDropped += frame.length
-    else link.send(lane, frame)
+    else link.send(trafficClass, frame)
   }
 
   sendRound(node: string, frame: RoundFrame): void {
@@ -90,7 +90,7 @@ export class GrpcPeers implements Peers {
     else link.sendRound(frame)
   }
 
-  async ask(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
+  async request(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
     const request = encodeMessage(AskRequest, {
       from: { ...this.options.identity(), lane: '' },
       method,
@@ -215,7 +215,7 @@ export class GrpcPeers implements Peers {
     }
     const { credentials, counters } = this
     const channels = [this.channels, this.bulkChannels]
-    const onLost = (why: string) => this.options.onLost?.(node, address, why)
+    const onLost = (reason: string) => this.options.onLost?.(node, address, reason)
     const link = new Link({
       address,
       queuedBytesMax: this.options.queuedBytesMax,

@@ -20,9 +20,9 @@ export type ChangeRejection =
 
 export type ChangeResult =
   | { readonly kind: 'changed'; readonly config: ConfState; readonly progress: Map<number, Progress> }
-  | { readonly kind: 'refused'; readonly reason: ChangeRejection }
+  | { readonly kind: 'rejected'; readonly reason: ChangeRejection }
 
-const refused = (reason: ChangeRejection): ChangeResult => ({ kind: 'refused', reason })
+const rejection = (reason: ChangeRejection): ChangeResult => ({ kind: 'rejected', reason })
 
 /** Probing of a new replica starts at `lastIndex`. The replica usually rejects that and receives a snapshot. */
 export function change(tracker: ProgressTracker, lastIndex: number, change: ConfChange): ChangeResult {
@@ -39,17 +39,17 @@ export function enterJoint(
   autoLeave: boolean,
   changes: readonly ConfChangeSingle[],
 ): ChangeResult {
-  if (tracker.isJoint()) return refused('alreadyJoint')
+  if (tracker.isJoint()) return rejection('alreadyJoint')
   // An empty configuration has no majority that could agree to the change.
-  if (tracker.config.voters.length === 0) return refused('zeroVoterJoint')
+  if (tracker.config.voters.length === 0) return rejection('zeroVoterJoint')
   const next = new Configuration(tracker, lastIndex)
   for (const id of tracker.config.voters) next.outgoing.add(id)
   next.apply(changes)
-  return next.voters.size === 0 ? refused('removedAllVoters') : next.result(autoLeave)
+  return next.voters.size === 0 ? rejection('removedAllVoters') : next.result(autoLeave)
 }
 
 export function leaveJoint(tracker: ProgressTracker, lastIndex: number): ChangeResult {
-  if (!tracker.isJoint()) return refused('notJoint')
+  if (!tracker.isJoint()) return rejection('notJoint')
   const next = new Configuration(tracker, lastIndex)
   for (const id of next.learnersNext) {
     next.learners.add(id)
@@ -68,15 +68,15 @@ export function simple(
   lastIndex: number,
   changes: readonly ConfChangeSingle[],
 ): ChangeResult {
-  if (tracker.isJoint()) return refused('simpleInJoint')
+  if (tracker.isJoint()) return rejection('simpleInJoint')
   const next = new Configuration(tracker, lastIndex)
   next.apply(changes)
-  if (next.voters.size === 0) return refused('removedAllVoters')
+  if (next.voters.size === 0) return rejection('removedAllVoters')
   // Changing two voters at once could produce two disjoint majorities.
   let moved = 0
   for (const id of tracker.config.voters) if (!next.voters.has(id)) moved++
   for (const id of next.voters) if (!tracker.config.voters.includes(id)) moved++
-  return moved > 1 ? refused('moreThanOneVoter') : next.result(false)
+  return moved > 1 ? rejection('moreThanOneVoter') : next.result(false)
 }
 
 /**

@@ -167,9 +167,9 @@ export class RaftLog {
     if (from < this.firstIndex()) return null
     const { offset } = this.unstable
     if (from >= offset) return this.unstable.slice(from, to, bytesMax)
-    const cut = Math.min(to, offset)
-    const stable = this.storage.entries(from, cut, bytesMax)
-    if (stable === null || to <= offset || stable.length < cut - from) return stable
+    const stableEnd = Math.min(to, offset)
+    const stable = this.storage.entries(from, stableEnd, bytesMax)
+    if (stable === null || to <= offset || stable.length < stableEnd - from) return stable
     const rest = bytesMax - entriesBytes(stable)
     const next = this.unstable.entries[0]
     if (next === undefined || entryBytes(next) > rest) return stable

@@ -926,7 +926,7 @@ export class Raft {
     // No change is pending, so every replica will apply this one to the current configuration. Validate it now, because
     // it cannot be rejected after it commits.
     const result = change(this.tracker, this.log.lastIndex(), wanted)
-    return result.kind === 'refused' ? result.reason : null
+    return result.kind === 'rejected' ? result.reason : null
   }
 
   /**
@@ -1108,7 +1108,7 @@ export class Raft {
     const result = change(this.tracker, this.log.lastIndex(), wanted)
     assert(
       result.kind === 'changed',
-      `a committed change was rejected: ${result.kind === 'refused' && result.reason}`,
+      `a committed change was rejected: ${result.kind === 'rejected' && result.reason}`,
     )
     this.tracker.switchTo(result.config, result.progress)
     const own = this.tracker.progress.get(this.id)

@@ -46,7 +46,7 @@ export interface Placement {
   readonly shards: readonly ShardPlacement[]
 }
 
-export interface PlaceInput {
+export interface PlacementInput {
   /** In any order, with distinct ids. */
   readonly members: readonly PlacementMember[]
   readonly shardCount: number
@@ -66,7 +66,7 @@ export function votersFor(replicationFactor: number, members: number): number {
 }
 
 /** Returns the target placement, or the current one if no member is eligible. */
-export function place(input: PlaceInput): Placement {
+export function computePlacement(input: PlacementInput): Placement {
   const { shardCount, replicationFactor, today } = input
   assert(
     isShardCount(shardCount),

@@ -7,13 +7,13 @@ import { trimAllocator } from '../log/libc.ts'
 import type { ProcessMemory } from './memory-governor.ts'
 
 /** Below this limit, the heap grows in small steps. Above it, fewer collections are worth the garbage between them. */
-const roomyBytes = 2 * 1024 ** 3
+const largeMemoryBytes = 2 * 1024 ** 3
 
 /** V8 derives the allocation rate from the intervals between its last ten collections. */
 const allocationSamples = 10
 
 export function processMemory(limitBytes: number): ProcessMemory {
-  if (limitBytes < roomyBytes) setFlagsFromString('--heap-growing-percent=50')
+  if (limitBytes < largeMemoryBytes) setFlagsFromString('--heap-growing-percent=50')
   setFlagsFromString('--expose-gc')
   const collectGarbage = runInNewContext('gc') as (options?: object) => void
   const holdsFreedPages = Number.parseInt(process.versions.v8, 10) >= 12

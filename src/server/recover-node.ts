@@ -39,18 +39,18 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
         group: null,
         isMeta: false,
         kind: 'unusable',
-        why: 'its configuration is lost',
+        reason: 'its configuration is lost',
       })
       continue
     }
     const noted = decodeConfiguration(recovery.configuration)
     const named = { ...facts, group: noted.group, isMeta: noted.group === metaGroup }
-    const why =
+    const reason =
       noted.quarantined ??
       (recovery.damaged === null ? null : 'its log is damaged') ??
       (damaged.includes(replica) ? 'its state is damaged' : null)
-    if (why !== null) {
-      groups.push({ ...named, kind: 'unusable', why })
+    if (reason !== null) {
+      groups.push({ ...named, kind: 'unusable', reason })
       continue
     }
     const start = { replica, lastIndex, hardState, ...startOf(noted, state.open(replica).checkpointed) }

@@ -33,13 +33,13 @@ export function scheduleBackups(
       return meta.leader === node.nodeId && !isRestoring && node.isServing()
     },
     latest: () => node.status().backups[0] ?? null,
-    note: made => copies.note(made),
+    note: created => copies.note(created),
     source: () => {
       const { clusterId, shardCount } = node.status()
       return {
         ...{ clusterId, shardCount },
-        cut: () => copies.cut(),
-        copy: (shard, cut) => copies.make(shard, cut),
+        takeBarrier: () => copies.takeBarrier(),
+        copy: (shard, barrier) => copies.create(shard, barrier),
         read: ({ node: at, id }, part, position, length) =>
           copies.read(at, { snapshot: id, part, position, length }),
         drop: ({ node: at, id }) => copies.drop(at, id),

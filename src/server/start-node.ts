@@ -184,7 +184,7 @@ async function bind(
     random: systemRandom,
     budgetBytes: settings.journalBudgetBytes,
     cacheBytes: plan.journalCacheBytes,
-    onNoSpace: () => space.refused(),
+    onNoSpace: () => space.noteNoSpace(),
   })
   opened.push(
     () =>
@@ -197,10 +197,10 @@ async function bind(
     log.warn('journal: discarded a torn last frame', { path: torn.path, position: torn.position })
   for (const each of damage) log.error('journal: damaged', { ...each })
   const lost = await examineCrash(path)
-  for (const { replica, trouble } of lost)
+  for (const { replica, failure } of lost)
     log.error('the previous process crashed while reading a replica whose state is damaged', {
       replica,
-      trouble,
+      trouble: failure,
     })
   const state = new LmdbStateStore({
     directory: path,
@@ -322,11 +322,11 @@ async function bind(
     isSuspect: !directory.wasClean,
     replicas: () => state.replicas().filter(replica => !host.quarantined.has(replica)),
     journal,
-    onBrokenState: (replica, why) => {
+    onBrokenState: (replica, reason) => {
       state.declareLost(replica)
-      host.declareLost(replica, why)
+      host.declareLost(replica, reason)
     },
-    onBrokenEntry: (replica, index, why) => host.entryLost(replica, index, why),
+    onBrokenEntry: (replica, index, reason) => host.entryLost(replica, index, reason),
     onReaderGone: () => state.forgetDeadReaders(),
   })
   opened.push(async () => {
@@ -431,8 +431,8 @@ function warnOfOpenPorts(settings: Settings, log: Logger): void {
     ...{ 'gRPC, HTTP and Redis': [port, secondPort], HTTP: [httpPort], Redis: [redisPort, redisClusterPort] },
     Loggerhead: [settings.loggerheadReadPort, settings.loggerheadWritePort, settings.loggerheadSubPort],
   }
-  const open = Object.entries(ports).flatMap(([wire, numbers]) =>
-    numbers.filter(Boolean).map(number => `${joinAddress(host, number!)} (${wire})`),
+  const open = Object.entries(ports).flatMap(([protocol, numbers]) =>
+    numbers.filter(Boolean).map(number => `${joinAddress(host, number!)} (${protocol})`),
   )
   const text = 'clients are not authenticated: anyone who can reach these ports can read and write everything'
   const isLocal = host === 'localhost' || host === '::1' || host.startsWith('127.')

@@ -141,10 +141,10 @@ export class Applier {
     const { clock } = this.options
     const before = replica.appliedIndex
     const expiredBefore = replica.changes.expiredKeys
-    const beganMs = clock.now()
+    const startedMs = clock.now()
     const isThrough = replica.applyCommitted(untilMs, budget)
     if (replica.appliedIndex > before) {
-      this.durations.observe('', clock.now() - beganMs)
+      this.durations.observe('', clock.now() - startedMs)
       this.count += replica.appliedIndex - before
       if (replica.isLeader) this.expiredKeys += replica.changes.expiredKeys - expiredBefore
       this.onProgress(replica)

@@ -81,7 +81,7 @@ export class BackgroundBudget {
     for (const step of this.steps.splice(0)) step()
   }
 
-  beginTurn(): void {
+  startTurn(): void {
     const nowMs = this.clock.now()
     this.leftMs = Math.min(backgroundMsPerTurn, this.leftMs + nowMs - this.refilledMs)
     this.refilledMs = nowMs

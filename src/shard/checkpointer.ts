@@ -30,7 +30,7 @@ export class Checkpointer {
   /** The earliest retry after a checkpoint ran out of space, on the monotonic clock. */
   private nextMs = 0
   /** When the last checkpoint started. */
-  private begunMs = Number.NEGATIVE_INFINITY
+  private startedMs = Number.NEGATIVE_INFINITY
   /** A replica whose last checkpoint started before this time is due. */
   private dueBeforeMs = Number.NEGATIVE_INFINITY
   count = 0
@@ -141,7 +141,7 @@ export class Checkpointer {
     if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
     // All replicas reach the age limit together. Back-to-back checkpoints would stall writes, so space them out.
     const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)
-    return nowMs - replica.checkpointedAtMs > checkpointAgeMsMax && nowMs - this.begunMs >= pauseMs
+    return nowMs - replica.checkpointedAtMs > checkpointAgeMsMax && nowMs - this.startedMs >= pauseMs
   }
 
   /** The work applied since the replica's last checkpoint, in shares (host-options.ts). */
@@ -187,12 +187,12 @@ export class Checkpointer {
     return null
   }
 
-  /** Compacts the journal up to the checkpoint, retaining `kept` entries for followers that were briefly down. */
-  compact(replica: Replica, kept = this.limits.entriesKept): void {
+  /** Compacts the journal up to the checkpoint, retaining `retained` entries for followers that were briefly down. */
+  compact(replica: Replica, retained = this.limits.entriesRetained): void {
     const { journal } = this.options
     const checkpoint = replica.state.checkpointed?.index ?? 0
     const index = Math.min(
-      checkpoint - kept,
+      checkpoint - retained,
       this.snapshotter.pinnedIndex(replica) ?? Number.MAX_SAFE_INTEGER,
     )
     if (index < journal.firstIndex(replica.id)) return
@@ -222,12 +222,12 @@ export class Checkpointer {
     const { clock, log, onFatal } = this.options
     const started = clock.now()
     const meta = replica.prepareCheckpoint()
-    replica.checkpointedAtMs = this.begunMs = started
+    replica.checkpointedAtMs = this.startedMs = started
     replica.appliedBytes = replica.sharingWrites = 0
     try {
       // The rows are frozen when the call returns, so applying can continue.
       const durable = replica.state.checkpoint(meta)
-      replica.beginMark()
+      replica.startMark()
       this.loop.touch(replica)
       await durable
     } catch (error) {

@@ -34,8 +34,8 @@ export function configurationAtEnd(
     id,
     { hardState, confState: configuration.confState },
     () => null,
-    why => {
-      throw new RoundhouseError('CORRUPT', { where: `the journal of replica ${id}`, what: why })
+    reason => {
+      throw new RoundhouseError('CORRUPT', { where: `the journal of replica ${id}`, what: reason })
     },
   )
   const raft = new RawNode({ ...productionConfig, id, applied, random }, storage)

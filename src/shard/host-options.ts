@@ -54,7 +54,7 @@ export interface HostLimits {
   readonly busySharesMax: number
   readonly nodeSharesMax: number
   /** The number of checkpointed entries that the journal retains while it has space. */
-  readonly entriesKept: number
+  readonly entriesRetained: number
   /** The most messages that may wait for a turn. Further ones are dropped, and Raft resends them. */
   readonly inboxMax: number
   /** The most undecided read rounds. Beyond this, reads use Raft's heartbeats or are forwarded. */
@@ -67,7 +67,7 @@ export const hostLimits: HostLimits = {
   checkpointAgeMsMax: 30_000,
   busySharesMax: 8,
   nodeSharesMax: 32,
-  entriesKept: 4_000,
+  entriesRetained: 4_000,
   inboxMax: 100_000,
   readRoundsMax: 4_096,
 }

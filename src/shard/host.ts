@@ -63,7 +63,7 @@ export class Host implements Loop {
     messagesIn: 0,
     messagesDropped: 0,
     /** Entries and snapshots dropped because the disk is full. */
-    messagesWithoutRoom: 0,
+    messagesWithoutSpace: 0,
   }
   /** Snapshot durations by step: make, receive, install. */
   readonly snapshotDurations = new Durations(longDurationBoundsMs)
@@ -192,16 +192,16 @@ export class Host implements Loop {
   }
 
   /** Quarantines a replica whose rows were found corrupt, so that it is replaced. */
-  declareLost(id: number, why: string): void {
-    this.recovery.declareLost(id, why)
+  declareLost(id: number, reason: string): void {
+    this.recovery.declareLost(id, reason)
   }
 
   /** Handles a journal entry that was found unreadable. */
-  entryLost(id: number, index: number, why: string): void {
+  entryLost(id: number, index: number, reason: string): void {
     const replica = this.replicas.get(id)
     // A checkpoint can preserve the entry once it is applied.
     if (replica !== undefined) this.applier.catchUp(replica)
-    if (replica?.halted === null) this.checkpointer.entryLost(replica, index, why)
+    if (replica?.halted === null) this.checkpointer.entryLost(replica, index, reason)
   }
 
   /** The latest timestamp applied on this node, in Unix milliseconds, or 0. */
@@ -269,7 +269,7 @@ export class Host implements Loop {
   }
 
   /** Reports that the process of `node` is down, so that its local followers need not wait for a timeout. */
-  refused(node: string): void {
+  onConnectionRefused(node: string): void {
     this.elections.noteDead(node)
   }
 
@@ -331,7 +331,7 @@ export class Host implements Loop {
 
   private turn(): void {
     this.counters.turns++
-    this.background.beginTurn()
+    this.background.startTurn()
     this.stepInbox()
     this.rounds.stepInbox()
     const completions = this.completions
@@ -403,7 +403,7 @@ export class Host implements Loop {
       if (replica === undefined || replica.halted !== null) continue
       if (this.elections.isStandingDown && message.kind === 'MsgTimeoutNow') continue
       if (isFull && freeSpace.isOfUsers(replica.group) && storesData(message, tableOf(replica.group))) {
-        this.counters.messagesWithoutRoom++
+        this.counters.messagesWithoutSpace++
         continue
       }
       replica.noteSender(message.from, from)

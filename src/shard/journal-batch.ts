@@ -50,11 +50,11 @@ function merge(earlier: JournalRecord, later: JournalRecord): JournalRecord {
   const configuration = later.configuration ?? earlier.configuration
   const reset = later.reset ?? earlier.reset
   // A reset empties the log, including the entries that were about to be written.
-  const kept = later.reset === undefined ? earlier.entries : []
+  const retained = later.reset === undefined ? earlier.entries : []
   return {
     replica: later.replica,
     hardState: later.hardState ?? earlier.hardState,
-    entries: join(kept, later.entries),
+    entries: join(retained, later.entries),
     ...(configuration === undefined ? {} : { configuration }),
     ...(reset === undefined ? {} : { reset }),
   }

@@ -28,7 +28,7 @@ export class JournalWriter {
   /** Ticks since the write in flight started. */
   ticks = 0
   /** When the current or last write started, on the monotonic clock. */
-  private beganMs = 0
+  private startedMs = 0
   private lastWriteMs = 0
 
   constructor(options: HostOptions, loop: Loop, onDurable: (batch: JournalBatch) => void) {
@@ -84,7 +84,7 @@ export class JournalWriter {
     const { journal, clock, log } = this.options
     const removal = this.removals.shift()
     if (removal !== undefined) {
-      this.begin()
+      this.start()
       journal.remove(removal.id, error => this.written(error, () => removal.done(error)))
       return
     }
@@ -93,9 +93,9 @@ export class JournalWriter {
     this.next = new JournalBatch()
     this.nextDone = []
     this.inFlight = batch
-    this.begin()
+    this.start()
     journal.write(batch.recordsInOrder(), error => {
-      const ms = Math.round(clock.now() - this.beganMs)
+      const ms = Math.round(clock.now() - this.startedMs)
       if (ms >= slowSyncMs) log.warn('slow sync', { ms, replicas: batch.size })
       this.written(error, () => {
         for (const done of nextDone) done(error)
@@ -104,14 +104,14 @@ export class JournalWriter {
     })
   }
 
-  private begin(): void {
+  private start(): void {
     this.isWriting = true
     this.ticks = 0
-    this.beganMs = this.options.clock.now()
+    this.startedMs = this.options.clock.now()
   }
 
   private written(error: Error | null, then: () => void): void {
-    this.lastWriteMs = this.options.clock.now() - this.beganMs
+    this.lastWriteMs = this.options.clock.now() - this.startedMs
     this.loop.complete(() => {
       if (this.isHung && error === null)
         this.options.log.warn('the disk has recovered', { ticks: this.ticks })
@@ -135,7 +135,7 @@ export class JournalWriter {
 
   /** The duration of the last write, or of the one in flight if that is longer. 0 if there was no recent write. */
   get syncMs(): number {
-    const sinceMs = this.options.clock.now() - this.beganMs
+    const sinceMs = this.options.clock.now() - this.startedMs
     if (this.isWriting) return Math.max(sinceMs, this.lastWriteMs)
     return sinceMs < freshSyncMs ? this.lastWriteMs : 0
   }

@@ -179,9 +179,9 @@ export interface PeerMessage {
 export type RoundFrame = RoundRequest | RoundResponse
 
 /** A question is the replica that is asked, the replica that asks, and the term. */
-export const questionCells = 3
+export const queryCells = 3
 /** A grant is the position of its question, and the leader's commit index, configuration index and clock. */
-export const grantCells = 4
+export const confirmationCells = 4
 
 export interface RoundRequest {
   readonly kind: 'request'
@@ -208,7 +208,7 @@ export interface Outbox {
    * The `appends` lane carries MsgApp and MsgSnap. The `control` lane carries heartbeats, votes and acknowledgments, so
    * that a vote never waits behind a megabyte of entries.
    */
-  send(node: string, lane: 'appends' | 'control', frame: readonly PeerMessage[]): void
+  send(node: string, trafficClass: 'appends' | 'control', frame: readonly PeerMessage[]): void
   /** Uses the `control` lane. */
   sendRound(node: string, frame: RoundFrame): void
 }

@@ -13,14 +13,14 @@ export class RaftStorage implements Storage {
   private readonly replica: number
   private readonly initial: { readonly hardState: HardState; readonly confState: ConfState }
   private readonly snapshotFor: (to: number) => Snapshot | null
-  private readonly onCorrupt: (why: string) => void
+  private readonly onCorrupt: (reason: string) => void
 
   constructor(
     journal: Journal,
     replica: number,
     initial: { readonly hardState: HardState; readonly confState: ConfState },
     snapshotFor: (to: number) => Snapshot | null,
-    onCorrupt: (why: string) => void,
+    onCorrupt: (reason: string) => void,
   ) {
     this.journal = journal
     this.replica = replica

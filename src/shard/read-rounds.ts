@@ -11,7 +11,13 @@
  */
 import { isJointQuorum } from '../raft/quorum.ts'
 import type { HostLimits, HostOptions, Loop } from './host-options.ts'
-import { grantCells, questionCells, type RoundFrame, type RoundRequest, type RoundResponse } from './ports.ts'
+import {
+  confirmationCells,
+  queryCells,
+  type RoundFrame,
+  type RoundRequest,
+  type RoundResponse,
+} from './ports.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 
@@ -23,7 +29,7 @@ const roundTicksMax = 4
 const lagEntriesMax = 1_000
 
 /** One group's part of a round. */
-interface Question {
+interface ReadQuery {
   readonly replica: Replica
   /** The last batch of reads that had arrived when the round started. */
   readonly batch: number
@@ -32,14 +38,14 @@ interface Question {
   /** The leader's commit index, or 0 until its grant arrives. */
   index: number
   /** On a follower, the leader's clock and configuration index from the grant. */
-  grant: { readonly stampMs: number; readonly configurationIndex: number } | null
+  confirmation: { readonly stampMs: number; readonly configurationIndex: number } | null
   /** The number of outstanding responses, or 0 once the question is decided. */
   awaited: number
 }
 
 interface Round {
   /** The requests without a response, by node. */
-  readonly requests: Map<string, { readonly questions: Question[]; readonly cells: number[] }>
+  readonly requests: Map<string, { readonly queries: ReadQuery[]; readonly cells: number[] }>
   /** The number of questions that wait for responses. */
   undecided: number
   ticks: number
@@ -75,7 +81,7 @@ export class ReadRounds {
     if (!replica.reads.closeBatch()) return
     if (this.isAvailable && !replica.raft.isSoleVoter) {
       this.next ??= { requests: new Map(), undecided: 0, ticks: 0 }
-      this.ask(this.next, replica)
+      this.enqueue(this.next, replica)
     } else replica.reads.fallBack()
   }
 
@@ -91,17 +97,17 @@ export class ReadRounds {
       this.options.outbox.sendRound(node, { kind: 'request', epoch: this.epoch, number, cells })
   }
 
-  private ask(round: Round, replica: Replica): void {
+  private enqueue(round: Round, replica: Replica): void {
     const { id, raft, reads, configuration } = replica
     const { confState } = configuration
     const { voters, votersOutgoing } = confState
     const index = raft.completeCommit
-    const question: Question = {
+    const query: ReadQuery = {
       replica,
       batch: reads.lastBatch,
       agreed: [id],
       index,
-      grant: null,
+      confirmation: null,
       awaited: 0,
     }
     if (replica.isLeader ? index > 0 : reads.mayFollow) {
@@ -111,23 +117,23 @@ export class ReadRounds {
         if (to === id || (isLeaderEnough ? to !== raft.lead : !isVoter)) continue
         let request = round.requests.get(node)
         if (request === undefined) {
-          request = { questions: [], cells: [] }
+          request = { queries: [], cells: [] }
           round.requests.set(node, request)
         }
-        request.questions.push(question)
+        request.queries.push(query)
         request.cells.push(to, id, raft.term)
-        question.awaited++
+        query.awaited++
       }
     }
-    if (question.awaited > 0) round.undecided++
+    if (query.awaited > 0) round.undecided++
     else reads.fallBack()
   }
 
   /** Queues a frame for the next turn. Returns false if it ends within a row or the queue is full. */
   receive(from: string, frame: RoundFrame): boolean {
-    if (frame.cells.length % (frame.kind === 'request' ? questionCells : grantCells) !== 0) return false
-    if (this.inboxCells >= questionCells * this.limits.inboxMax) return false
-    this.inboxCells += questionCells + frame.cells.length
+    if (frame.cells.length % (frame.kind === 'request' ? queryCells : confirmationCells) !== 0) return false
+    if (this.inboxCells >= queryCells * this.limits.inboxMax) return false
+    this.inboxCells += queryCells + frame.cells.length
     if (frame.kind === 'response') this.inboxCells += frame.agreed.length
     this.inbox.push({ from, frame })
     return true
@@ -144,24 +150,24 @@ export class ReadRounds {
     }
   }
 
-  private respond({ epoch, number, cells: questions }: RoundRequest): RoundResponse {
-    const count = questions.length / questionCells
+  private respond({ epoch, number, cells: queries }: RoundRequest): RoundResponse {
+    const count = queries.length / queryCells
     const agreed = new Uint8Array(Math.ceil(count / 8))
     const cells: number[] = []
     for (let position = 0; position < count; position++) {
-      const at = position * questionCells
+      const at = position * queryCells
       // Replica IDs are unique in the cluster, so a request that reaches the wrong node after a change of address gets no bit.
-      const replica = this.replicas.get(questions[at]!)
+      const replica = this.replicas.get(queries[at]!)
       if (replica === undefined || replica.halted !== null || replica.isDiverged) continue
       const { raft } = replica
       // A replica that has not heard from the leader since it started may have lost its state without knowing it yet.
-      if (raft.term !== questions[at + 2] || raft.lead === 0) continue
+      if (raft.term !== queries[at + 2] || raft.lead === 0) continue
       agreed[position >> 3]! |= 1 << (position & 7)
       // A new leader's commit index may be behind its predecessor's (Raft §8).
       const commit = raft.completeCommit
       if (commit === 0) continue
       // In this state, the follower's log has been compared with the leader's, and it needs no snapshot.
-      const progress = raft.progressOf(questions[at + 1]!)
+      const progress = raft.progressOf(queries[at + 1]!)
       if (progress?.state !== 'replicate' || progress.match + lagEntriesMax < commit) continue
       const stampMs = replica.stampMs()
       if (stampMs !== null) cells.push(position, commit, replica.configuration.index, stampMs)
@@ -169,36 +175,36 @@ export class ReadRounds {
     return { kind: 'response', epoch, number, agreed, cells }
   }
 
-  private count(from: string, { epoch, number, agreed, cells: grants }: RoundResponse): void {
+  private count(from: string, { epoch, number, agreed, cells: confirmations }: RoundResponse): void {
     const round = epoch === this.epoch ? this.rounds.get(number) : undefined
     const request = round?.requests.get(from)
     if (round === undefined || request === undefined) return
     round.requests.delete(from)
-    const { questions, cells } = request
-    for (let at = 0; at < grants.length; at += grantCells) {
-      const question = questions[grants[at]!]
-      if (question === undefined || question.index > 0) continue
-      question.index = grants[at + 1]!
-      question.grant = { configurationIndex: grants[at + 2]!, stampMs: grants[at + 3]! }
+    const { queries, cells } = request
+    for (let at = 0; at < confirmations.length; at += confirmationCells) {
+      const query = queries[confirmations[at]!]
+      if (query === undefined || query.index > 0) continue
+      query.index = confirmations[at + 1]!
+      query.confirmation = { configurationIndex: confirmations[at + 2]!, stampMs: confirmations[at + 3]! }
     }
-    for (let position = 0; position < questions.length; position++) {
-      const question = questions[position]!
-      if (question.awaited === 0) continue
-      question.awaited--
+    for (let position = 0; position < queries.length; position++) {
+      const query = queries[position]!
+      if (query.awaited === 0) continue
+      query.awaited--
       const isAgreed = ((agreed[position >> 3] ?? 0) & (1 << (position & 7))) !== 0
-      if (isAgreed) question.agreed.push(cells[position * questionCells]!)
-      if (isConfirmed(question)) {
-        const { replica, batch, index, grant } = question
-        question.awaited = 0
-        replica.reads.confirm(batch, index, grant?.stampMs ?? null)
+      if (isAgreed) query.agreed.push(cells[position * queryCells]!)
+      if (isConfirmed(query)) {
+        const { replica, batch, index, confirmation } = query
+        query.awaited = 0
+        replica.reads.confirm(batch, index, confirmation?.stampMs ?? null)
         this.loop.dirty.add(replica)
-      } else if (question.awaited === 0) this.fallBack(question)
-      if (question.awaited === 0) round.undecided--
+      } else if (query.awaited === 0) this.fallBack(query)
+      if (query.awaited === 0) round.undecided--
     }
     if (round.undecided === 0) this.rounds.delete(number)
   }
 
-  private fallBack({ replica, batch }: Question): void {
+  private fallBack({ replica, batch }: ReadQuery): void {
     if (!replica.reads.isUnconfirmed(batch)) return
     replica.reads.fallBack()
     this.loop.dirty.add(replica)
@@ -209,9 +215,9 @@ export class ReadRounds {
   }
 }
 
-function isConfirmed({ replica, agreed, index, grant }: Question): boolean {
+function isConfirmed({ replica, agreed, index, confirmation }: ReadQuery): boolean {
   const { configuration } = replica
   // Only the leader's configuration is certain to intersect that of any later leader (Raft §6).
-  if (grant !== null && grant.configurationIndex !== configuration.index) return false
+  if (confirmation !== null && confirmation.configurationIndex !== configuration.index) return false
   return index > 0 && isJointQuorum(configuration.confState, agreed)
 }

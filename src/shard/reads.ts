@@ -41,7 +41,7 @@ export class Reads {
   private readonly replica: ReplicaView
   private readonly options: ReadsOptions
   private queued: Read[] = []
-  private asked: Batch[] = []
+  private requested: Batch[] = []
   private confirmed: Batch[] = []
   /** Reads of a key that has expired by the wall clock but not by the log clock. They rerun after a clock entry. */
   private awaitingClock: Read[] = []
@@ -65,7 +65,7 @@ export class Reads {
 
   /** Whether any read has left the queue and is not settled yet. */
   get isWaiting(): boolean {
-    return this.asked.length + this.confirmed.length + this.awaitingClock.length > 0
+    return this.requested.length + this.confirmed.length + this.awaitingClock.length > 0
   }
 
   /** Whether this is a follower that can expect to serve a read sooner than forwarding would. */
@@ -79,7 +79,7 @@ export class Reads {
 
   /** Whether a batch up to `number` waits for its confirmation. */
   isUnconfirmed(number = this.lastBatch): boolean {
-    return this.asked.length > 0 && this.asked[0]!.number <= number
+    return this.requested.length > 0 && this.requested[0]!.number <= number
   }
 
   enqueue(read: Read): void {
@@ -89,7 +89,7 @@ export class Reads {
   /** Turns the queued reads into a batch. Returns false if there are none. */
   closeBatch(): boolean {
     if (this.queued.length === 0) return false
-    this.asked.push({ number: ++this.lastBatch, reads: this.queued, ticks: 0, index: 0, leaderMs: null })
+    this.requested.push({ number: ++this.lastBatch, reads: this.queued, ticks: 0, index: 0, leaderMs: null })
     this.queued = []
     return true
   }
@@ -112,7 +112,7 @@ export class Reads {
   /** Records that the batches up to `number` may be served once `index` is applied. */
   confirm(number: number, index: number, leaderMs: number | null = null): void {
     while (this.isUnconfirmed(number)) {
-      const batch = this.asked.shift()!
+      const batch = this.requested.shift()!
       batch.index = index
       batch.leaderMs = leaderMs
       this.confirmed.push(batch)
@@ -148,7 +148,7 @@ export class Reads {
       // Only the leader can commit an expiry or wait for a lock. The later reads go there too, so that none overtakes this one.
       this.confirmed.unshift({ ...batch, reads: batch.reads.slice(i) })
       this.failAll()
-      if (result.kind === 'refused' && result.error.code === 'CORRUPT')
+      if (result.kind === 'rejected' && result.error.code === 'CORRUPT')
         this.replica.halt(result.error.message)
       return
     }
@@ -167,7 +167,7 @@ export class Reads {
     const result = this.run(read, wallNowMs)
     if (result.kind === 'reply') {
       read.settle({ ok: true, replies: [result.reply], index: result.revision })
-    } else if (result.kind === 'refused') {
+    } else if (result.kind === 'rejected') {
       if (result.error.code === 'CORRUPT') this.replica.halt(result.error.message)
       read.settle({ ok: false, error: result.error, isDefinite: true })
     } else {
@@ -186,17 +186,17 @@ export class Reads {
         what: 'steps of read-only scripts',
         max: scriptStepsMax,
       })
-      return { kind: 'refused', error, revision: this.options.machine.revision }
+      return { kind: 'rejected', error, revision: this.options.machine.revision }
     }
     return this.options.machine.read(command, args, { wallNowMs, database })
   }
 
   /** Rejects all pending reads with NOT_LEADER, so that their callers try the leader. */
   failAll(): void {
-    const batches = [...this.confirmed, ...this.asked]
+    const batches = [...this.confirmed, ...this.requested]
     const reads = [...this.awaitingClock, ...batches.flatMap(batch => batch.reads), ...this.queued]
     this.queued = []
-    this.asked = []
+    this.requested = []
     this.confirmed = []
     this.awaitingClock = []
     // A clock entry may be lost with the leadership.
@@ -214,16 +214,16 @@ export class Reads {
       read.settle({ ok: false, error, isDefinite: true })
       return false
     }
-    for (const batch of [...this.confirmed, ...this.asked]) {
+    for (const batch of [...this.confirmed, ...this.requested]) {
       batch.reads = batch.reads.filter(isInTime)
       batch.ticks++
     }
-    this.asked = this.asked.filter(batch => batch.reads.length > 0)
+    this.requested = this.requested.filter(batch => batch.reads.length > 0)
     this.confirmed = this.confirmed.filter(batch => batch.reads.length > 0)
     this.awaitingClock = this.awaitingClock.filter(isInTime)
     const isLate = this.replica.raft.isLeader
-      ? this.asked.some(({ number, ticks }) => number > this.lastRaftBatch && ticks >= leaderTicksMax)
-      : ((this.confirmed[0] ?? this.asked[0])?.ticks ?? 0) >= followerTicksMax
+      ? this.requested.some(({ number, ticks }) => number > this.lastRaftBatch && ticks >= leaderTicksMax)
+      : ((this.confirmed[0] ?? this.requested[0])?.ticks ?? 0) >= followerTicksMax
     if (isLate) this.fallBack()
   }
 }

@@ -149,8 +149,9 @@ export class ReadyHandler {
       return
     }
     const frame = this.frameTo(node)
-    const lane = message.kind === 'MsgApp' || message.kind === 'MsgSnap' ? frame.appends : frame.control
-    lane.push({ group: replica.group, message })
+    const trafficClass =
+      message.kind === 'MsgApp' || message.kind === 'MsgSnap' ? frame.appends : frame.control
+    trafficClass.push({ group: replica.group, message })
   }
 
   private frameTo(node: string): Frame {

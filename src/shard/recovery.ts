@@ -104,13 +104,13 @@ export class Recovery {
   }
 
   /** Quarantines a replica whose rows were found corrupt, so that it is replaced. */
-  declareLost(id: number, why: string): void {
+  declareLost(id: number, reason: string): void {
     const unreadable = this.replicas.unreadable.get(id)
-    if (unreadable === undefined) this.replicas.get(id)?.halt(why)
-    else this.quarantine(unreadable.recovery, why)
+    if (unreadable === undefined) this.replicas.get(id)?.halt(reason)
+    else this.quarantine(unreadable.recovery, reason)
   }
 
-  private quarantine(recovery: ReplicaRecovery, why: string): void {
+  private quarantine(recovery: ReplicaRecovery, reason: string): void {
     const { replica: id, configuration: bytes } = recovery
     let configuration: Configuration | null = null
     try {
@@ -123,7 +123,7 @@ export class Recovery {
     } catch {
       // The group stays unknown. That is safe: a replica without a checkpoint or configuration is never opened.
     }
-    this.replicas.quarantine(id, configuration, why)
+    this.replicas.quarantine(id, configuration, reason)
   }
 }
 

@@ -16,5 +16,5 @@ export interface ReplicaView {
   stampMs(): number | null
   clockUnknown(): RoundhouseError
   notLeader(): RoundhouseError
-  halt(why: string): void
+  halt(reason: string): void
 }

@@ -64,7 +64,7 @@ export interface ReplicaOptions {
   /** Returns a snapshot for replica `to`, or null while one is being prepared. */
   readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
   /** Called when the replica halts. A lasting halt must survive restarts. */
-  readonly onHalt: (replica: Replica, why: string, isLasting: boolean) => void
+  readonly onHalt: (replica: Replica, reason: string, isPermanent: boolean) => void
   /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
   readonly clusterMs: (voters: readonly string[]) => number
   /** The cluster's feature level as far as this node knows it. */
@@ -103,7 +103,7 @@ const writesBetweenClockChecks = 64
 const gatheredBytesMax = 64 * 1024
 
 const noResults: readonly Applied[] = []
-const divergedWhy = 'the leader contradicts entries that were committed here'
+const divergedReason = 'the leader contradicts entries that were committed here'
 
 interface ApplyBatch {
   readonly entries: readonly Entry[]
@@ -209,7 +209,7 @@ export class Replica {
       options.id,
       { hardState: options.hardState, confState: options.configuration.confState },
       to => options.snapshotFor(this, to),
-      why => this.halt(why),
+      reason => this.halt(reason),
     )
     this.raft = new RawNode(
       {
@@ -256,7 +256,7 @@ export class Replica {
   peek(command: Command, args: readonly Uint8Array[]): Reply | null {
     if (this.halted !== null || this.isInstalling) return null
     const result = this.machine.read(command, args, { wallNowMs: null })
-    if (result.kind === 'refused' && result.error.code === 'CORRUPT') this.halt(result.error.message)
+    if (result.kind === 'rejected' && result.error.code === 'CORRUPT') this.halt(result.error.message)
     return result.kind === 'reply' ? result.reply : null
   }
 
@@ -282,7 +282,7 @@ export class Replica {
   }
 
   /** Whether any request is still pending, even after a loss of leadership. */
-  get owesAnswers(): boolean {
+  get hasPendingRequests(): boolean {
     return this.hasQueued || this.waitsForDeadlines
   }
 
@@ -375,7 +375,7 @@ export class Replica {
       lagMs += clocksApartMsMax
     }
     assert(result.kind !== 'clock-wanted', 'a stale read requested a clock entry')
-    if (result.kind === 'refused') {
+    if (result.kind === 'rejected') {
       if (result.error.code === 'CORRUPT') this.halt(result.error.message)
       throw result.error
     }
@@ -396,7 +396,7 @@ export class Replica {
   /** The halt is not durable yet: after a crash, the replica opens again and finds the same conflict. */
   private diverge(): void {
     this.isDiverged = true
-    if (this.appliedIndex >= this.raft.raft.log.committed) this.halt(divergedWhy, false)
+    if (this.appliedIndex >= this.raft.raft.log.committed) this.halt(divergedReason, false)
   }
 
   /** The rows of a diverged replica were saved, so it may be quarantined durably and replaced. */
@@ -520,7 +520,7 @@ export class Replica {
   }
 
   /** A checkpoint has frozen the rows at the mark, so applying resumes. `verified` is set once it is durable. */
-  beginMark(): void {
+  startMark(): void {
     this.marking = this.markedAt
     this.markedAt = null
   }
@@ -739,10 +739,10 @@ export class Replica {
   }
 
   /** Stops participating. The halt must be lasting if votes or acknowledged entries may be lost. */
-  halt(why: string, isLasting = true): void {
+  halt(why: string, isPermanent = true): void {
     if (this.halted !== null) return
     this.halted = why
-    this.options.onHalt(this, why, isLasting)
+    this.options.onHalt(this, why, isPermanent)
     this.close(new RoundhouseError('QUARANTINED', { shard: this.group, why }))
   }
 

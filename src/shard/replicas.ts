@@ -24,7 +24,7 @@ export interface StartingPoint {
 /** A replica that must never participate again. `group` is null if its configuration is lost. */
 export interface Quarantined {
   readonly group: number | null
-  readonly why: string
+  readonly reason: string
 }
 
 export interface Unreadable {
@@ -125,8 +125,8 @@ export class Replicas {
       hardState,
       configuration,
       applied,
-      onHalt: (halted, why, isLasting) => {
-        if (isLasting) this.quarantine(id, halted.configuration, why)
+      onHalt: (halted, why, isPermanent) => {
+        if (isPermanent) this.quarantine(id, halted.configuration, why)
         else log.error('replica is quarantined', { group: halted.group, replica: id, why })
         onHalt(halted)
       },
@@ -145,13 +145,13 @@ export class Replicas {
   }
 
   /** Permanently excludes a replica. It never sends messages or votes again, even after a restart. */
-  quarantine(id: number, configuration: Configuration | null, why: string): void {
+  quarantine(id: number, configuration: Configuration | null, reason: string): void {
     const group = configuration?.group ?? null
-    this.options.host.log.error('replica is quarantined', { group, replica: id, why })
+    this.options.host.log.error('replica is quarantined', { group, replica: id, why: reason })
     this.unreadable.delete(id)
-    this.quarantined.set(id, { group, why })
+    this.quarantined.set(id, { group, reason })
     if (configuration === null || configuration.quarantined !== undefined) return
-    const bytes = encodeConfiguration({ ...configuration, quarantined: why })
+    const bytes = encodeConfiguration({ ...configuration, quarantined: reason })
     this.options.journal.add({ replica: id, hardState: null, entries: [], configuration: bytes })
     this.options.loop.wake()
   }

@@ -47,7 +47,7 @@ export interface Offer {
 interface Incoming {
   readonly staged: StagedSnapshot
   readonly message: Message
-  isCancelled: boolean
+  isCanceled: boolean
   /** True once Raft's log starts after this snapshot. No other snapshot may replace it then, from any leader. */
   isTaken: boolean
 }
@@ -74,7 +74,7 @@ export class SnapshotReceiver {
   forget({ id }: Replica): void {
     const incoming = this.incoming.get(id)
     if (incoming === undefined) return
-    incoming.isCancelled = true
+    incoming.isCanceled = true
     this.incoming.delete(id)
   }
 
@@ -102,7 +102,7 @@ export class SnapshotReceiver {
     const manifest = { ...offer.manifest, configuration: fromUtf8(offer.manifest.configuration) }
     const staged = this.stage(replica, manifest)
     if (staged === null) return
-    const incoming: Incoming = { staged, message, isCancelled: false, isTaken: false }
+    const incoming: Incoming = { staged, message, isCanceled: false, isTaken: false }
     this.incoming.set(replica.id, incoming)
     this.options.log.debug('snapshot pull', {
       group: replica.group,
@@ -129,15 +129,15 @@ export class SnapshotReceiver {
 
   private async pull(replica: Replica, node: string, incoming: Incoming): Promise<void> {
     const { clock, durations } = this.options
-    const beganMs = clock.now()
+    const startedMs = clock.now()
     try {
       await this.pullParts(replica, node, incoming)
-      if (incoming.isCancelled) return
+      if (incoming.isCanceled) return
       await incoming.staged.verify()
       this.complete(() => {
-        if (incoming.isCancelled) return
+        if (incoming.isCanceled) return
         this.counters.received++
-        durations.observe('receive', clock.now() - beganMs)
+        durations.observe('receive', clock.now() - startedMs)
         replica.step(incoming.message)
         this.options.touch(replica)
         // Raft ignores the snapshot if there is a newer leader or the log already covers it. No install follows then.
@@ -153,7 +153,7 @@ export class SnapshotReceiver {
           node,
           error: message,
         })
-        if (incoming.isCancelled) return
+        if (incoming.isCanceled) return
         this.incoming.delete(replica.id)
         this.options.reportFailure(node, replica.group, replica.id)
       })
@@ -163,20 +163,20 @@ export class SnapshotReceiver {
   private async pullParts(replica: Replica, node: string, incoming: Incoming): Promise<void> {
     const { staged } = incoming
     let failures = 0
-    for (let next = staged.next(); next !== null && !incoming.isCancelled; next = staged.next()) {
+    for (let next = staged.next(); next !== null && !incoming.isCanceled; next = staged.next()) {
       try {
         await this.pace.turn(next.length)
-        if (incoming.isCancelled) return
-        const askedMs = this.options.clock.now()
+        if (incoming.isCanceled) return
+        const sentMs = this.options.clock.now()
         const bytes = await this.options.fetch(node, {
           shard: replica.group,
           snapshot: staged.manifest.id,
           ...next,
         })
-        if (incoming.isCancelled) return
+        if (incoming.isCanceled) return
         staged.write(next.part, next.position, bytes)
         this.counters.bytesReceived += bytes.length
-        this.pace.note(Math.max(this.options.clock.now() - askedMs, this.options.syncMs()))
+        this.pace.note(Math.max(this.options.clock.now() - sentMs, this.options.syncMs()))
         failures = 0
       } catch (error) {
         if (++failures >= fetchAttemptsMax || isGoneAtSender(error)) throw error
@@ -198,11 +198,11 @@ export class SnapshotReceiver {
       return
     }
     const { clock, durations } = this.options
-    const beganMs = clock.now()
+    const startedMs = clock.now()
     incoming.staged.install().then(
       () =>
         this.complete(() => {
-          durations.observe('install', clock.now() - beganMs)
+          durations.observe('install', clock.now() - startedMs)
           this.incoming.delete(replica.id)
           done(null)
         }),
@@ -211,7 +211,7 @@ export class SnapshotReceiver {
   }
 
   private drop(replica: Replica, incoming: Incoming): void {
-    incoming.isCancelled = true
+    incoming.isCanceled = true
     this.incoming.delete(replica.id)
     incoming.staged.discard()
   }

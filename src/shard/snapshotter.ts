@@ -45,7 +45,7 @@ interface Outgoing {
   readonly pin: Pin
   /** When the copy was last offered or read, on the monotonic clock. */
   usedAtMs: number
-  readonly madeAtMs: number
+  readonly createdAtMs: number
   readonly receivers: Set<number>
 }
 
@@ -136,8 +136,8 @@ export class Snapshotter {
     if (![...receivers].some(to => namesReplica(meta.configuration, to))) return
     if (replica.raft.firstIndex > meta.index + 1) return
     this.wanted.delete(replica)
-    const beganMs = this.options.clock.now()
-    const pin: Pin = { index: meta.index, sinceMs: beganMs, usedAtMs: beganMs, isLifted: false }
+    const startedMs = this.options.clock.now()
+    const pin: Pin = { index: meta.index, sinceMs: startedMs, usedAtMs: startedMs, isLifted: false }
     this.taking.set(replica.id, pin)
     replica.state.takeSnapshot().then(
       snapshot =>
@@ -155,10 +155,10 @@ export class Snapshotter {
             return
           }
           const now = this.options.clock.now()
-          const outgoing = { snapshot, pin, usedAtMs: now, madeAtMs: now, receivers: new Set<number>() }
+          const outgoing = { snapshot, pin, usedAtMs: now, createdAtMs: now, receivers: new Set<number>() }
           this.outgoing.set(replica.id, [...this.outgoingOf(replica.id), outgoing])
           this.counters.sent++
-          this.options.durations.observe('make', now - beganMs)
+          this.options.durations.observe('make', now - startedMs)
           for (const to of receivers) replica.raft.retry(to)
           this.options.touch(replica)
         }),
@@ -240,11 +240,11 @@ export class Snapshotter {
       if (idle.length === 0) continue
       const replica = this.options.find(id)
       for (const outgoing of idle) {
-        const { madeAtMs, receivers, snapshot } = outgoing
+        const { createdAtMs, receivers, snapshot } = outgoing
         // Raft is still waiting for a receiver: the offer or its response was lost, or the install is slow. Keep the
         // copy and offer it again. A receiver that already has it ignores the offer.
         const waiting = [...receivers].filter(to => replica?.raft.progressOf(to)?.state === 'snapshot')
-        if (replica !== undefined && waiting.length > 0 && now - madeAtMs < ageMsMax) {
+        if (replica !== undefined && waiting.length > 0 && now - createdAtMs < ageMsMax) {
           outgoing.usedAtMs = now
           for (const to of waiting) this.failed(replica, to)
           continue

@@ -200,11 +200,11 @@ export class Writes {
   }
 
   /** Reports the outcome of the writes that were proposed up to an index as unknown. Their sessions can still tell. */
-  abandonUpTo(indexMax: number, why: string): void {
+  abandonUpTo(indexMax: number, reason: string): void {
     for (const [index, { writes }] of this.proposed.entries()) {
       if (index > indexMax) continue
       this.proposed.delete(index)
-      abandon(writes, why)
+      abandon(writes, reason)
     }
   }
 
@@ -236,6 +236,6 @@ function abandon(writes: readonly (Write | null)[], why: string): void {
 }
 
 function settledOf(applied: Applied): Settled {
-  if (applied.kind === 'refused') return { ok: false, error: applied.error, isDefinite: true }
+  if (applied.kind === 'rejected') return { ok: false, error: applied.error, isDefinite: true }
   return { ok: true, replies: applied.replies, index: applied.revision }
 }

@@ -53,7 +53,7 @@ export class ClockFile implements ClockMemory {
     this.written = this.saved
   }
 
-  recall(): number | null {
+  load(): number | null {
     if (this.saved === null) return null
     // The difference is negative if a container with its own uptime has restarted.
     const sleptMs = this.sleptMs - this.saved.sleptMs

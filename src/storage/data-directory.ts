@@ -87,7 +87,7 @@ export async function openDataDirectory({
   readIdentity(path, nodeId)
   let lock = await lockDirectory(path, random)
   if (lock.kind === 'no_space' && releaseReserve(path)) lock = await lockDirectory(path, random)
-  if (lock.kind !== 'locked') throw dataDirError(path, lock.why)
+  if (lock.kind !== 'locked') throw dataDirError(path, lock.reason)
   try {
     const found = readIdentity(path, nodeId)
     const identity: NodeIdentity =
@@ -210,21 +210,22 @@ function makeDirectory(path: string, nodeId: string | null): void {
       const first = mkdirSync(path, { recursive: true, mode: 0o700 })
       // A new directory is durable once its parent is synced.
       if (first !== undefined) {
-        for (let made = path; made.length >= first.length; made = dirname(made)) syncDirectory(dirname(made))
+        for (let created = path; created.length >= first.length; created = dirname(created))
+          syncDirectory(dirname(created))
       }
     } else if (!found.isDirectory()) throw dataDirError(path, 'it is not a directory')
   } catch (error) {
     if (error instanceof RoundhouseError) throw error
     throw dataDirError(path, `it can't be accessed or created: ${systemReason(error)}`)
   }
-  for (const [mode, what] of [
+  for (const [mode, description] of [
     [constants.R_OK | constants.X_OK, 'read'],
     [constants.W_OK, 'written'],
   ] as const) {
     try {
       accessSync(path, mode)
     } catch (error) {
-      throw dataDirError(path, `it can't be ${what}: ${systemReason(error)}`)
+      throw dataDirError(path, `it can't be ${description}: ${systemReason(error)}`)
     }
   }
 }
@@ -266,8 +267,8 @@ function readSmallFile(file: string): Buffer | null {
 
 /** Parses node.json. Returns an error message if it is invalid. */
 export function parseIdentity(bytes: Uint8Array): NodeIdentity | string {
-  const damaged = (what: string) =>
-    `${fileName} is damaged: ${what}; nothing was changed: restore the file, or replace this node by a new one`
+  const damaged = (description: string) =>
+    `${fileName} is damaged: ${description}; nothing was changed: restore the file, or replace this node by a new one`
   if (bytes.length === 0) return damaged('it is empty')
   if (bytes.length > fileBytesMax) return damaged(`it is longer than ${fileBytesMax} bytes`)
   let value: unknown

@@ -36,10 +36,10 @@ const heldReason = 'another process holds it'
 
 export type LockResult =
   | { readonly kind: 'locked'; release(): void }
-  /** `why` is a message for the operator that refers to the directory as "it". */
-  | { readonly kind: 'refused'; readonly why: string }
+  /** `reason` is a message for the operator that refers to the directory as "it". */
+  | { readonly kind: 'rejected'; readonly reason: string }
   /** The lock is free, but the disk has no space for it. */
-  | { readonly kind: 'no_space'; readonly why: string }
+  | { readonly kind: 'no_space'; readonly reason: string }
 
 /** Whether `name` is a lock or a flag, live or stale. */
 export function isLockName(name: string): boolean {
@@ -61,8 +61,8 @@ export async function lockDirectory(
     sockets = socketDirectory(directory, flag)
   } catch (error) {
     return {
-      kind: 'refused',
-      why: `its path is too long for a socket, and a shorter link can't be created: ${systemReason(error)}`,
+      kind: 'rejected',
+      reason: `its path is too long for a socket, and a shorter link can't be created: ${systemReason(error)}`,
     }
   }
   try {
@@ -102,11 +102,11 @@ async function lockThrough(
   try {
     await listen(server, join(prefix, flag))
   } catch (error) {
-    const why = `its lock socket can't be created: ${systemReason(error)}`
-    if (!isNoSpace(error)) return { kind: 'refused', why }
+    const reason = `its lock socket can't be created: ${systemReason(error)}`
+    if (!isNoSpace(error)) return { kind: 'rejected', reason }
     const holder = await connect(join(prefix, lockName))
     if (holder.kind === 'alive') holder.socket.destroy()
-    return holder.kind === 'dead' ? { kind: 'no_space', why } : { kind: 'refused', why: heldReason }
+    return holder.kind === 'dead' ? { kind: 'no_space', reason } : { kind: 'rejected', reason: heldReason }
   }
   const withdraw = () => {
     rmSync(join(directory, flag), { force: true })
@@ -114,7 +114,7 @@ async function lockThrough(
   }
   try {
     const outcome = await checkContenders(directory, prefix, flag, waitMsMax)
-    if (outcome.kind === 'refused') {
+    if (outcome.kind === 'rejected') {
       withdraw()
       return outcome
     }
@@ -134,8 +134,8 @@ async function lockThrough(
   } catch (error) {
     withdraw()
     const { code } = error as NodeJS.ErrnoException
-    if (code === 'ENOENT') return { kind: 'refused', why: 'another process took its lock meanwhile' }
-    return { kind: 'refused', why: `its lock can't be taken: ${systemReason(error)}` }
+    if (code === 'ENOENT') return { kind: 'rejected', reason: 'another process took its lock meanwhile' }
+    return { kind: 'rejected', reason: `its lock can't be taken: ${systemReason(error)}` }
   }
 }
 
@@ -145,8 +145,8 @@ async function checkContenders(
   prefix: string,
   own: string,
   waitMsMax: number,
-): Promise<{ kind: 'alone'; dead: string[] } | { kind: 'refused'; why: string }> {
-  const refused = (why: string) => ({ kind: 'refused', why }) as const
+): Promise<{ kind: 'alone'; dead: string[] } | { kind: 'rejected'; reason: string }> {
+  const rejection = (reason: string) => ({ kind: 'rejected', reason }) as const
   const deadline = performance.now() + waitMsMax
   for (;;) {
     const dead: string[] = []
@@ -155,7 +155,7 @@ async function checkContenders(
       const path = join(directory, name)
       const found = statOf(path)
       if (found !== null && !found.isSocket()) {
-        return refused(
+        return rejection(
           `${name} in it is not a socket, so Roundhouse did not create it; move it away if it is not needed`,
         )
       }
@@ -165,19 +165,19 @@ async function checkContenders(
         continue
       }
       if (probe.kind === 'unknown')
-        return refused(`the state of ${name} in it can't be determined: ${probe.why}`)
+        return rejection(`the state of ${name} in it can't be determined: ${probe.reason}`)
       waited = true
       if (probe.kind === 'leaving') continue
       if (name === lockName || name < own) {
         if (probe.kind === 'alive') probe.socket.destroy()
-        return refused(name === lockName ? heldReason : 'another process is opening it')
+        return rejection(name === lockName ? heldReason : 'another process is opening it')
       }
       const isGone =
         probe.kind === 'alive' && (await isClosedWithin(probe.socket, deadline - performance.now()))
-      if (!isGone) return refused('another process is opening it and has stalled')
+      if (!isGone) return rejection('another process is opening it and has stalled')
     }
     if (!waited) return { kind: 'alone', dead }
-    if (performance.now() > deadline) return refused('other processes keep competing for its lock')
+    if (performance.now() > deadline) return rejection('other processes keep competing for its lock')
   }
 }
 
@@ -193,10 +193,10 @@ function socketDirectory(directory: string, longestName: string): SocketDirector
   const draft = (parent: string) => join(parent, 'lock-')
   const parent = [tmpdir(), '/tmp'].find(each => isFit(join(`${draft(each)}XXXXXX`, 'd'))) ?? '/tmp'
   // Use a private directory, so that no other user can redirect the link.
-  const home = mkdtempSync(draft(parent))
-  const remove = () => rmSync(home, { recursive: true, force: true })
+  const baseDir = mkdtempSync(draft(parent))
+  const remove = () => rmSync(baseDir, { recursive: true, force: true })
   try {
-    const prefix = join(home, 'd')
+    const prefix = join(baseDir, 'd')
     symlinkSync(resolve(directory), prefix)
     return { prefix, remove }
   } catch (error) {
@@ -220,7 +220,7 @@ type Probe =
   /** The socket closed during the connect. Check again. */
   | { readonly kind: 'leaving' }
   | { readonly kind: 'dead' }
-  | { readonly kind: 'unknown'; readonly why: string }
+  | { readonly kind: 'unknown'; readonly reason: string }
 
 /** The kernel completes the connect for the listener, so a stopped or busy process counts as alive. */
 function connect(path: string): Promise<Probe> {
@@ -232,7 +232,7 @@ function connect(path: string): Promise<Probe> {
       if (code === 'ECONNREFUSED' || code === 'ENOENT') settle({ kind: 'dead' })
       else if (code === 'ECONNRESET') settle({ kind: 'leaving' })
       else if (code === 'EAGAIN') settle({ kind: 'unresponsive' })
-      else settle({ kind: 'unknown', why: systemReason(error) })
+      else settle({ kind: 'unknown', reason: systemReason(error) })
     })
   })
 }

@@ -99,7 +99,7 @@ export class DiskSpace {
   }
 
   /** Reports that a write failed for lack of space. */
-  refused(): void {
+  noteNoSpace(): void {
     this.fullUntilMs = this.options.clock.now() + noSpaceHoldMs
     this.updateState()
   }

@@ -10,6 +10,6 @@ const numbers = codes.map(code => constants.errno[code as 'ENOSPC'])
  */
 export function isNoSpace(error: unknown): boolean {
   const { code, syscall } = error as { code?: unknown; syscall?: unknown }
-  const isMeant = typeof code === 'number' ? numbers.includes(code) : codes.includes(String(code))
-  return isMeant && syscall !== 'fdatasync' && syscall !== 'fsync'
+  const matches = typeof code === 'number' ? numbers.includes(code) : codes.includes(String(code))
+  return matches && syscall !== 'fdatasync' && syscall !== 'fsync'
 }

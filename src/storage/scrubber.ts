@@ -27,9 +27,9 @@ export interface ScrubberOptions {
   readonly replicas: () => readonly number[]
   readonly journal: ScrubbedJournal
   /** Called when a replica's rows are corrupt. */
-  readonly onBrokenState: (replica: number, why: string) => void
+  readonly onBrokenState: (replica: number, reason: string) => void
   /** Called when a synced entry is unreadable. */
-  readonly onBrokenEntry: (replica: number, index: number, why: string) => void
+  readonly onBrokenEntry: (replica: number, index: number, reason: string) => void
   /** Called after the child process has exited, possibly in the middle of a read. */
   readonly onReaderGone: () => void
   readonly scrub?: (options: ScrubOptions) => Promise<ScrubFinding[]>
@@ -49,7 +49,7 @@ export interface ScrubbedJournal {
   ): {
     readonly next: number | null
     readonly bytes: number
-    readonly broken: { readonly index: number; readonly why: string } | null
+    readonly broken: { readonly index: number; readonly reason: string } | null
   }
 }
 
@@ -70,7 +70,7 @@ export class Scrubber {
 
   /** Must be called after the node has opened its replicas. */
   start(): void {
-    if (this.options.isSuspect) this.begin(null)
+    if (this.options.isSuspect) this.startOperation(null)
     else this.wait()
   }
 
@@ -88,10 +88,12 @@ export class Scrubber {
   private wait(): void {
     const { clock, intervalMs, bytesPerSecond } = this.options
     if (intervalMs === 0 || this.isClosed) return
-    this.cancelTimer = clock.after(Math.min(intervalMs, timerMsMax), () => this.begin(bytesPerSecond))
+    this.cancelTimer = clock.after(Math.min(intervalMs, timerMsMax), () =>
+      this.startOperation(bytesPerSecond),
+    )
   }
 
-  private begin(bytesPerSecond: number | null): void {
+  private startOperation(bytesPerSecond: number | null): void {
     this.running = this.round(bytesPerSecond)
       .catch((error: Error) => this.options.log.warn('scrub aborted', { error: error.message }))
       .finally(() => this.wait())
@@ -116,11 +118,11 @@ export class Scrubber {
         replicas: replicas(),
         signal: this.abort.signal,
         ...(bytesPerSecond === null ? {} : { bytesPerSecond }),
-        onFinding: ({ replica, trouble }) => {
+        onFinding: ({ replica, failure }) => {
           this.counters.statesRead++
-          if (trouble === null || this.isClosed) return
+          if (failure === null || this.isClosed) return
           this.counters.statesBroken++
-          onBrokenState(replica, `scrub: ${trouble}`)
+          onBrokenState(replica, `scrub: ${failure}`)
         },
       })
       return findings.length
@@ -137,7 +139,7 @@ export class Scrubber {
         const { next, bytes, broken } = journal.check(replica, from, pieceBytes)
         if (broken !== null) {
           this.counters.entriesBroken++
-          onBrokenEntry(replica, broken.index, `scrub: ${broken.why}`)
+          onBrokenEntry(replica, broken.index, `scrub: ${broken.reason}`)
         }
         total += bytes
         from = next

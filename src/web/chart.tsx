@@ -1,7 +1,7 @@
 /** A line chart of the last five minutes. Hovering shows the values at that time; screen readers get a summary. */
 import { useState } from 'preact/hooks'
 
-export interface Line {
+export interface ChartLine {
   readonly name: string
   readonly tone: 'first' | 'second' | 'bad'
   /** A null value is a gap. */
@@ -21,7 +21,7 @@ export function Chart({
 }: {
   readonly title: string
   /** All lines have the same length, with one value per second up to now. */
-  readonly lines: readonly Line[]
+  readonly lines: readonly ChartLine[]
   readonly text: (value: number) => string
 }) {
   const [at, setAt] = useState<number | null>(null)

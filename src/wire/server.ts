@@ -3,17 +3,17 @@
 import { authenticator } from '../auth/authenticator.ts'
 import { RejectionReporter } from '../net/refusals.ts'
 import { GrpcService } from './grpc/service.ts'
-import { Http1Wire } from './http/http1.ts'
+import { Http1Protocol } from './http/http1.ts'
 import { Http2Requests } from './http/http2.ts'
 import { httpService } from './http/routes.ts'
-import { KafkaWire } from './kafka/wire.ts'
-import { LoggerheadWire } from './loggerhead/wire.ts'
+import { KafkaProtocol } from './kafka/wire.ts'
+import { LoggerheadProtocol } from './loggerhead/wire.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
-import { RespWire } from './resp/wire.ts'
+import { RespProtocol } from './resp/wire.ts'
 import { AddressChooser } from './shared/advertised.ts'
 import { Connections } from './shared/connections.ts'
-import { Http2Wire } from './shared/http2.ts'
-import { Listener, type Wire } from './shared/listener.ts'
+import { Http2Protocol } from './shared/http2.ts'
+import { Listener, type Protocol } from './shared/listener.ts'
 import {
   connectionLimits,
   connectionsWithin,
@@ -31,7 +31,7 @@ export interface Server {
   /**
    * Serves the shared port's protocols, or only the named one. Returns the port. Rejects with PORT_IN_USE or CONFIG.
    */
-  listen(host: string, port: number, wire?: string): Promise<number>
+  listen(host: string, port: number, protocol?: string): Promise<number>
   /**
    * Stops listening and tells clients to go elsewhere, but serves the calls that they start before they notice.
    * Resolves when they have left, or after `graceMs`. Other nodes stay connected.
@@ -57,20 +57,20 @@ export function createServer(given: ServerOptions): Server {
   const authenticate = authenticator({ service, peerService, clock, checksCertificates, access })
   const grpc = new GrpcService(options, connections)
   const http = httpService(options, service, connections)
-  const http1 = new Http1Wire(http, options.messageTimeoutMs)
+  const http1 = new Http1Protocol(http, options.messageTimeoutMs)
   const http2 = new Http2Requests(http, options.messageTimeoutMs)
   const redis = new Dispatcher(options, connections)
-  const wires: readonly Wire[] = [
-    new Http2Wire([grpc, http2]),
+  const protocols: readonly Protocol[] = [
+    new Http2Protocol([grpc, http2]),
     http1,
-    new KafkaWire(options),
-    new RespWire(redis, 'standalone'),
+    new KafkaProtocol(options),
+    new RespProtocol(redis, 'standalone'),
   ]
   /** These need ports of their own, because their first bytes do not distinguish them from the others. */
-  const apart: readonly Wire[] = [
-    new RespWire(redis, 'cluster'),
-    new LoggerheadWire('read', options),
-    new LoggerheadWire('write', options),
+  const apart: readonly Protocol[] = [
+    new RespProtocol(redis, 'cluster'),
+    new LoggerheadProtocol('read', options),
+    new LoggerheadProtocol('write', options),
   ]
   const listener = new Listener(connections, authenticate, clock, certificates)
 
@@ -98,12 +98,12 @@ export function createServer(given: ServerOptions): Server {
 
   return {
     connectionsMax: limits.connectionsMax,
-    protocols: [...wires, ...apart].map(({ name }) => name),
+    protocols: [...protocols, ...apart].map(({ name }) => name),
     listen: (host, port, name) =>
       listener.listen(
         host,
         port,
-        name === undefined ? wires : [...wires, ...apart].filter(wire => wire.name === name),
+        name === undefined ? protocols : [...protocols, ...apart].filter(protocol => protocol.name === name),
       ),
     drain,
     close: async graceMs => {

@@ -22,16 +22,16 @@ const clock: Clock = {
 /** A stream that does not exist at first, and rejects appends while `failure` is set. */
 class Target {
   failure: Error | null = null
-  isMade = false
+  isCreated = false
   readonly tries: Batch[] = []
   readonly records: Record<string, unknown>[] = []
   readonly streams = {
     create: async () => {
-      this.isMade = true
+      this.isCreated = true
     },
     produce: async (batch: Batch) => {
       this.tries.push(batch)
-      if (!this.isMade) throw new RoundhouseError('NO_SUCH_STREAM', { stream: batch.stream })
+      if (!this.isCreated) throw new RoundhouseError('NO_SUCH_STREAM', { stream: batch.stream })
       if (this.failure !== null) throw this.failure
       this.records.push(...batch.records.map(({ value }) => JSON.parse(Buffer.from(value).toString())))
     },
@@ -58,7 +58,7 @@ describe('the audit trail', () => {
   it('writes a retried event once, and reports how many events a full queue dropped', async () => {
     const target = new Target()
     const audit = trail()
-    target.isMade = true
+    target.isCreated = true
     target.failure = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'for the test' })
     audit.open(target.streams)
     for (let i = 0; i < auditLimits.queueMax + 5; i++) audit.note(event(`${i}`))
@@ -79,15 +79,15 @@ describe('auditing of access events', () => {
     const audit = trail()
     audit.open(target.streams)
     const onEvent = accessEvents(clock, silentLogger, audit)
-    const refuse = (who: string, from: string) => onEvent({ event: 'refusal', who, from, what: 'no' })
-    for (let i = 0; i < 1_000; i++) refuse('an unknown user', `10.0.0.1:${i}`)
-    refuse('an unknown user', '10.0.0.2:1')
-    refuse('rita', '10.0.0.1:1')
+    const reject = (who: string, from: string) => onEvent({ event: 'refusal', who, from, what: 'no' })
+    for (let i = 0; i < 1_000; i++) reject('an unknown user', `10.0.0.1:${i}`)
+    reject('an unknown user', '10.0.0.2:1')
+    reject('rita', '10.0.0.1:1')
     for (let i = 0; i < 100; i++)
       onEvent({ event: 'login', who: 'bob', what: 'password', from: `10.0.0.3:${i}` })
     await until('it is written', () => target.records.length === 13)
     assert.deepEqual(
-      target.records.slice(-3).map(({ who, from }) => `${who} ${from}`),
+      target.records.slice(-3).map(({ who: caller, from }) => `${caller} ${from}`),
       ['an unknown user 10.0.0.2:1', 'rita 10.0.0.1:1', 'bob 10.0.0.3:0'],
     )
   })

@@ -118,14 +118,14 @@ describe('a custom Casbin model', () => {
 
   it('is rejected when Casbin would ignore a rule or fail on every request', async () => {
     const model = modelOf('r.obj == p.obj')
-    for (const [text, policy, why] of [
+    for (const [text, policy, reason] of [
       [model, 'p, bob, key:a, read, Deny', /line 1: invalid effect "Deny"/],
       [model.replace('[role_definition]\ng = _, _\n', ''), 'g, bob, staff', /line 1: .*role_definition/],
       [model.replace('r = sub,', 'r = sub, dom,'), 'p, bob, key:a, read, deny', /three fields/],
       [modelOf('r.obj == (p.obj'), 'p, bob, key:a, read, deny', /cannot use the model/],
     ] as const) {
       const rules = await loadRules(text, policy)
-      assert.match(rules.ok ? 'accepted' : rules.problems.join(), why)
+      assert.match(rules.ok ? 'accepted' : rules.problems.join(), reason)
     }
   })
 })

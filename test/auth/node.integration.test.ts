@@ -28,8 +28,8 @@ const names = ['ops', 'alice', 'bob', 'auditor', 'rita']
 const changeMsMax = 15_000
 
 describe('a real node with users and rules', () => {
-  const home = mkdtempSync(join(tmpdir(), 'roundhouse-access-'))
-  const file = (name: string) => join(home, name)
+  const directory = mkdtempSync(join(tmpdir(), 'roundhouse-access-'))
+  const file = (name: string) => join(directory, name)
   const clients = new Map<string, Client>()
   let cluster: Awaited<ReturnType<typeof startCluster>>
   const as = (name: string) => clients.get(name)!
@@ -53,7 +53,7 @@ describe('a real node with users and rules', () => {
   after(async () => {
     for (const client of clients.values()) await client.close()
     await cluster.stop()
-    rmSync(home, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   })
 
   const isDenied = { code: 'DENIED' }
@@ -71,13 +71,13 @@ describe('a real node with users and rules', () => {
   it('notifies rita only of keys that she may read', async () => {
     const [host, port] = cluster.addresses[0]!.split(':')
     const listener = new Redis({ host: host!, port: Number(port), username: 'rita', password })
-    const heard: string[] = []
-    listener.on('message', (_, key) => heard.push(key))
+    const received: string[] = []
+    listener.on('message', (_, key) => received.push(key))
     await listener.subscribe('__keyevent@0__:set')
     await assert.rejects(listener.psubscribe('*'), /NOPERM/)
     for (const key of ['c8', 'a8', 'c9', 'a9']) await as('bob').set(key, '1')
-    await until('she hears of both', () => heard.length >= 2)
-    assert.deepEqual(heard.sort(), ['a8', 'a9'])
+    await until('she hears of both', () => received.length >= 2)
+    assert.deepEqual(received.sort(), ['a8', 'a9'])
     listener.disconnect()
   })
 
@@ -128,9 +128,9 @@ describe('a real node with users and rules', () => {
   it('records who did what in the audit stream, which clients cannot write to', async () => {
     await assert.rejects(as('ops').produce('audit', 'a lie'), isDenied)
     const found: Record<string, string>[] = []
-    const has = (event: string, who: string, what: RegExp) =>
-      found.some(each => each.event === event && each.who === who && what.test(each.what!))
-    const isThere = () =>
+    const has = (event: string, caller: string, description: RegExp) =>
+      found.some(each => each.event === event && each.who === caller && description.test(each.what!))
+    const exists = () =>
       has('login', 'bob', /^password$/) &&
       has('refusal', 'alice', /may not produce stream:orders/) &&
       has('refusal', 'ops', /may not produce stream:audit/) &&
@@ -138,7 +138,7 @@ describe('a real node with users and rules', () => {
       cluster.nodes.every(({ id }) => has('rules', id, /^reloaded/))
     for await (const { value } of as('auditor').consume('audit', { from: 'earliest', follow: true })) {
       found.push(JSON.parse(value) as Record<string, string>)
-      if (isThere()) break
+      if (exists()) break
     }
   })
 })
@@ -160,9 +160,9 @@ class Connection {
   get(path: string): Promise<number> {
     const { agent, headers } = this
     return new Promise((resolve, reject) => {
-      const sent: ClientRequest = request(`http://${this.address}${path}`, { agent, headers }, answer => {
+      const sent: ClientRequest = request(`http://${this.address}${path}`, { agent, headers }, response => {
         if (!sent.reusedSocket) this.connections++
-        answer.resume().on('end', () => resolve(answer.statusCode!))
+        response.resume().on('end', () => resolve(response.statusCode!))
       })
       sent.on('error', reject).end()
     })

@@ -26,7 +26,7 @@ export async function restored(
 ): Promise<Shard> {
   const shard = new Shard()
   shard.nowMs = clockMs
-  const place = (stream: string, partition: number) => [
+  const locate = (stream: string, partition: number) => [
     `${stream}/${partition}`,
     stream.slice(1) || '1',
     String(partition),
@@ -38,7 +38,7 @@ export async function restored(
       return Array.from(letters, letter => (letter === 'w' ? 'keys' : letter === 'k' ? 'kept' : 'expired'))
     },
     rangeOf: async (stream, partition) => {
-      const [start, end] = (shard.call('STREAM.INFO', ...place(stream, partition)) as string[]).map(Number)
+      const [start, end] = (shard.call('STREAM.INFO', ...locate(stream, partition)) as string[]).map(Number)
       return { start: start!, end: end! }
     },
     copy: async (stream, partition, offset, records, offsets) => {
@@ -48,13 +48,13 @@ export async function restored(
       })
       shard.call(
         offsets === null ? 'STREAM.COPY' : 'STREAM.PLACE',
-        ...place(stream, partition),
+        ...locate(stream, partition),
         String(offset),
         ...parts,
       )
     },
     truncate: async (stream, partition, before) =>
-      void shard.call('STREAM.TRIM', ...place(stream, partition), String(before)),
+      void shard.call('STREAM.TRIM', ...locate(stream, partition), String(before)),
     produce: () => Promise.reject(new Error('a backup has no record without an offset')),
   }
   const selection = {

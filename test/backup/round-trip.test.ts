@@ -10,7 +10,7 @@ import { randomCall } from '../commands/redis/random-calls.ts'
 import { Shard } from '../commands/shard.ts'
 import { comparable, linesOf, restored } from './one-shard.ts'
 
-const place = ['s/0', '1', '0'] as const
+const partitionArgs = ['s/0', '1', '0'] as const
 
 /** Runs a random client command. A rejected command changes nothing. */
 function attempt(shard: Shard, name: string, ...args: (string | Bytes)[]): void {
@@ -33,15 +33,19 @@ function append(shard: Shard, random: Prng): void {
         : []
     return encodeRecord({ value: random.bytes(random.below(5)), key, headers, type: random.below(2) })
   })
-  shard.call('STREAM.APPEND', ...place, ...records)
+  shard.call('STREAM.APPEND', ...partitionArgs, ...records)
 }
 
 function compact(shard: Shard): void {
-  const result = shard.read('STREAM.COMPACTABLE', [...place, String(shard.nowMs + 1), '0'], shard.nowMs)
+  const result = shard.read(
+    'STREAM.COMPACTABLE',
+    [...partitionArgs, String(shard.nowMs + 1), '0'],
+    shard.nowMs,
+  )
   assert.ok(result.kind === 'reply' && result.reply.kind === 'list')
   const [from, to] = Buffer.from(result.reply.cursor!).toString().split(' ')
-  const kept = result.reply.items.flatMap(({ key, value }) => [key!, value!])
-  shard.call('STREAM.COMPACT', ...place, from!, to!, '0', ...kept)
+  const retained = result.reply.items.flatMap(({ key, value }) => [key!, value!])
+  shard.call('STREAM.COMPACT', ...partitionArgs, from!, to!, '0', ...retained)
 }
 
 describe('a restored shard', () => {
@@ -54,7 +58,7 @@ describe('a restored shard', () => {
         const draw = random.below(20)
         if (draw === 0) append(shard, random)
         else if (draw === 1) compact(shard)
-        else if (draw === 2) attempt(shard, 'STREAM.TRIM', ...place, String(random.below(i)))
+        else if (draw === 2) attempt(shard, 'STREAM.TRIM', ...partitionArgs, String(random.below(i)))
         else if (draw === 3)
           attempt(shard, 'HSET', 'h', `f${random.below(3)}`, 'v', String(1 + random.below(60)))
         else attempt(shard, ...(randomCall(random, name => commands.has(name)) as [string, ...string[]]))

@@ -28,11 +28,11 @@ const sumOf = (values: readonly unknown[]) => values.reduce<number>((sum, value)
 describe('a backup of a cluster with transactions across shards', () => {
   let cluster: Cluster
   let client: Client
-  let home: string
+  let baseDir: string
   let acknowledged = 0
   const random = new Prng(1)
   before(async () => {
-    home = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+    baseDir = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
     // More shards than a backup copies at once, so that transfers fall between the copies.
     cluster = await startCluster({ nodes: 1, shardCount: 8 })
     client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
@@ -41,7 +41,7 @@ describe('a backup of a cluster with transactions across shards', () => {
   after(async () => {
     await client?.close()
     await cluster?.stop()
-    await rm(home, { recursive: true, force: true })
+    await rm(baseDir, { recursive: true, force: true })
   })
 
   /** Keeps the total at zero, and the count equal to the number of records. */
@@ -77,7 +77,7 @@ describe('a backup of a cluster with transactions across shards', () => {
 
   /** Takes a backup and checks that it has whole transfers only. Returns whether it used a barrier. */
   async function backUp(name: string, ...flags: string[]): Promise<boolean> {
-    const [directory, least] = [join(home, name), acknowledged]
+    const [directory, min] = [join(baseDir, name), acknowledged]
     await run(cluster, ['backup', directory, '--full-speed', ...flags])
     const manifest = (await readManifest(directory, 'manifest.json'))!
     const lines: { key?: string; offset?: number; value: string }[] = []
@@ -86,7 +86,7 @@ describe('a backup of a cluster with transactions across shards', () => {
     const count = Number(lines.find(({ key }) => key === 'count')?.value ?? 0)
     assert.equal(sumOf(lines.filter(({ key }) => key?.startsWith('account:')).map(({ value }) => value)), 0)
     assert.equal(lines.filter(({ offset }) => offset !== undefined).length, count)
-    assert.ok(count >= least, `${count} of ${least} acknowledged transfers`)
+    assert.ok(count >= min, `${count} of ${min} acknowledged transfers`)
     return manifest.held_ms !== null
   }
 
@@ -100,7 +100,7 @@ describe('a backup of a cluster with transactions across shards', () => {
   })
 
   it('does not resume across a transaction', async () => {
-    const directory = join(home, 'resumed')
+    const directory = join(baseDir, 'resumed')
     await backUp('resumed')
     const manifest = (await readManifest(directory, 'manifest.json'))!
     const unfinished = { ...manifest, finished: null, shards: manifest.shards.slice(0, 4) }
@@ -114,7 +114,7 @@ describe('a backup of a cluster with transactions across shards', () => {
   it('has only whole transactions under load, whether plain, incremental or with --barrier', async () => {
     await duringTransfers(async () => {
       assert.equal(await backUp('plain'), true)
-      await backUp('incremental', '--since', join(home, 'plain'))
+      await backUp('incremental', '--since', join(baseDir, 'plain'))
       await backUp('barrier', '--barrier')
       await run(cluster, ['verify'])
     })

@@ -104,8 +104,8 @@ req/s           :    3087.41     3087.41     3087.41        0.00   100.00%
 
 describe('the ratio of two sides', () => {
   it('is the ratio of the medians, bounded by the ratios of adjacent runs', () => {
-    const readings = [100, 50, 120, 80, 90, 30].map((value, place) => ({
-      side: place % 2 === 0 ? ('roundhouse' as const) : ('etcd' as const),
+    const readings = [100, 50, 120, 80, 90, 30].map((value, index) => ({
+      side: index % 2 === 0 ? ('roundhouse' as const) : ('etcd' as const),
       value,
     }))
     assert.deepEqual(ratioOf(readings), { ours: 100, theirs: 50, ratio: 2, min: 1.5, max: 3 })
@@ -246,11 +246,11 @@ describe('bench --against', () => {
       ...{ calls: ['set', 'get'], inFlight: [4], rounds: 1, warmUpMs: 100, durationMs: 500 },
       ...{ keys: 20, keyBytes: 16, valueBytes: 128, kills: 1, mayUseH2load: true, nodes: 3, shardCount: 4 },
     }
-    const said: string[] = []
+    const output: string[] = []
     const result = await runAgainst(small, {
       program: [process.execPath, programPath()],
       running: null,
-      onProgress: ({ text: line }) => said.push(line),
+      onProgress: ({ text: line }) => output.push(line),
       signal: new AbortController().signal,
     })
     const callers = inPath('h2load') === null ? 1 : 2
@@ -274,7 +274,7 @@ describe('bench --against', () => {
         ['etcd', true],
       ],
     )
-    assert.ok(said.some(line => line.includes('leader killed')))
+    assert.ok(output.some(line => line.includes('leader killed')))
     assert.deepEqual(leftovers(), before)
   })
 })

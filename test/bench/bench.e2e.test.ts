@@ -10,7 +10,7 @@ import { runCli } from '../../src/cli/core/cli.ts'
 import { Interrupted } from '../../src/cli/core/shell.ts'
 import { Read } from '../../src/gen/clusterpb/cluster.ts'
 import { MapResponse, StatsResponse } from '../../src/gen/roundhouse/v1/admin.ts'
-import { type FakeNode, fakeNode, fakeShell, nil, refusal, success } from '../cli/fake-cluster.ts'
+import { type FakeNode, fakeNode, fakeShell, nil, rejection, success } from '../cli/fake-cluster.ts'
 import { Cluster } from '../lib/cluster-harness.ts'
 
 const shardCount = 4
@@ -30,18 +30,18 @@ async function withCluster(use: (nodes: [FakeNode, FakeNode]) => Promise<void>):
   const map = () =>
     MapResponse.fromPartial({
       shardCount,
-      nodes: nodes.map((node, place) => ({
-        nodeId: `n${place}`,
+      nodes: nodes.map((node, index) => ({
+        nodeId: `n${index}`,
         clientAddress: node.address,
         state: 'alive',
       })),
       leaders,
     })
-  for (const place of [0, 1]) {
+  for (const index of [0, 1]) {
     const stats = () => {
-      const calls = nodes[place]!.requests.length
-      const counters = { calls_forwarded: 0, ...(place === 1 ? { journal_fsyncs: calls } : {}) }
-      return StatsResponse.fromPartial({ nodeId: `n${place}`, cpuS: calls / 10_000, counters })
+      const calls = nodes[index]!.requests.length
+      const counters = { calls_forwarded: 0, ...(index === 1 ? { journal_fsyncs: calls } : {}) }
+      return StatsResponse.fromPartial({ nodeId: `n${index}`, cpuS: calls / 10_000, counters })
     }
     nodes.push(
       await fakeNode({
@@ -97,10 +97,10 @@ describe('the bench', () => {
         assert.equal(code, 0)
         const [found] = JSON.parse(out).cases
         assert.deepEqual([found.workload, found.calls, found.in_flight], ['set', calls, 4])
-        nodes.forEach((node, place) => {
+        nodes.forEach((node, index) => {
           const sets = node.requests.filter(({ command }) => command === 'SET')
           assert.ok(sets.length > 0)
-          assert.ok(sets.every(({ key, session }) => leaderOf(key) === place && session.length === 0))
+          assert.ok(sets.every(({ key, session }) => leaderOf(key) === index && session.length === 0))
         })
         assert.ok(found.operations >= 190 && found.operations <= 200, `${found.operations}`)
         assert.ok(found.latency_ms.p50 > 0 && found.latency_ms.p50 <= found.latency_ms.p99)
@@ -134,7 +134,7 @@ describe('the bench', () => {
       // One request per shard, because a multi-shard request would create an entry in each.
       for (const command of ['MSET', 'DEL']) {
         const shards = named(command).map(({ key, args }) => {
-          const keys = [key, ...args.filter((_, place) => command === 'DEL' || place % 2 === 1).map(String)]
+          const keys = [key, ...args.filter((_, index) => command === 'DEL' || index % 2 === 1).map(String)]
           const all = new Set(keys.map(each => shardOfSlot(slotOf(Buffer.from(each)), shardCount)))
           assert.equal(all.size, 1)
           return [...all][0]!
@@ -165,7 +165,7 @@ describe('the bench', () => {
         const sorted = sequences.toSorted((a, b) => Number(a - b))
         assert.deepEqual(
           sorted,
-          sorted.map((_, place) => BigInt(place + 1)),
+          sorted.map((_, index) => BigInt(index + 1)),
         )
       }
     })
@@ -211,7 +211,7 @@ describe('the bench', () => {
       command: request => {
         measured(request)
         return request.command === 'SET'
-          ? refusal(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED slow down')
+          ? rejection(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED slow down')
           : success(true)
       },
     })

@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type Begin, type Driven, type DriveOptions, drive } from '../../src/bench/drive.ts'
+import { type Driven, type DriveOptions, drive, type StartOperation } from '../../src/bench/drive.ts'
 import { Latencies } from '../../src/bench/latencies.ts'
 
-function run(begin: Begin, more: Partial<DriveOptions> = {}): Promise<Driven> {
+function run(start: StartOperation, more: Partial<DriveOptions> = {}): Promise<Driven> {
   return drive({
     inFlight: 4,
     rate: null,
     warmUpMs: 20,
     durationMs: 300,
     signal: new AbortController().signal,
-    begin,
+    start,
     onOpen: () => {},
     onClose: () => {},
     onTick: () => {},
@@ -19,7 +19,7 @@ function run(begin: Begin, more: Partial<DriveOptions> = {}): Promise<Driven> {
 }
 
 /** A server that responds after `ms`, but stalls between `from` and `to` after its start. */
-function server(ms: number, from = 0, to = 0): Begin {
+function server(ms: number, from = 0, to = 0): StartOperation {
   const born = performance.now()
   return (_slot, done) => {
     const now = performance.now() - born
@@ -31,17 +31,17 @@ function server(ms: number, from = 0, to = 0): Begin {
 describe('a closed loop', () => {
   it('keeps the requested number of operations in flight, and never more', async () => {
     let running = 0
-    let most = 0
+    let max = 0
     const { operations, bytes, durationMs } = await run((slot, done) => {
       assert.ok(slot >= 0 && slot < 4)
       running += 1
-      most = Math.max(most, running)
+      max = Math.max(max, running)
       setTimeout(() => {
         running -= 1
         done(null, 10)
       }, 2)
     })
-    assert.deepEqual([most, running], [4, 0])
+    assert.deepEqual([max, running], [4, 0])
     assert.ok(operations > 4)
     assert.equal(bytes, operations * 10)
     assert.ok(durationMs >= 295)
@@ -60,26 +60,26 @@ describe('a closed loop', () => {
   })
 
   it('counts failures by kind, separately from operations, and backs off after them', async () => {
-    let asked = 0
+    let requested = 0
     const driven = await run(
       (_slot, done) => {
-        asked += 1
-        setImmediate(done, asked % 2 === 0 ? 'OVERLOADED' : 'NO_LEADER', 0)
+        requested += 1
+        setImmediate(done, requested % 2 === 0 ? 'OVERLOADED' : 'NO_LEADER', 0)
       },
       { warmUpMs: 0, durationMs: 200 },
     )
     assert.equal(driven.operations, 0)
     assert.deepEqual(driven.failures.map(({ what }) => what).toSorted(), ['NO_LEADER', 'OVERLOADED'])
-    assert.ok(asked <= 4 * 21, `${asked} in 200 ms`)
+    assert.ok(requested <= 4 * 21, `${requested} in 200 ms`)
   })
 
   it('stops early on request and returns partial results', async () => {
     const controller = new AbortController()
-    let answered = 0
+    let responded = 0
     const driven = await run(
       (_slot, done) => {
-        answered += 1
-        if (answered === 20) controller.abort()
+        responded += 1
+        if (responded === 20) controller.abort()
         setTimeout(done, 1, null, 10)
       },
       { durationMs: 60_000, warmUpMs: 0, signal: controller.signal },
@@ -90,14 +90,14 @@ describe('a closed loop', () => {
 
 describe('a fixed rate', () => {
   it('starts the given number of operations per second', async () => {
-    let begun = 0
-    const answer = server(1)
-    const begin: Begin = (slot, done) => {
-      begun += 1
-      answer(slot, done)
+    let started = 0
+    const respond = server(1)
+    const start: StartOperation = (slot, done) => {
+      started += 1
+      respond(slot, done)
     }
-    const { durationMs } = await run(begin, { rate: 200, warmUpMs: 0, durationMs: 500, inFlight: 32 })
-    assert.ok(begun >= 50 && begun <= durationMs / 5 + 1, `${begun} in ${durationMs} ms`)
+    const { durationMs } = await run(start, { rate: 200, warmUpMs: 0, durationMs: 500, inFlight: 32 })
+    assert.ok(started >= 50 && started <= durationMs / 5 + 1, `${started} in ${durationMs} ms`)
   })
 
   it('counts the wait of every operation that was due during a stall', async () => {

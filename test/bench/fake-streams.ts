@@ -41,7 +41,7 @@ export interface FakeStreams {
   readonly records: ReadonlyMap<string, readonly Record[]>
 }
 
-export interface FakeBehaviour {
+export interface FakeBehavior {
   /** Called with each produce request before the append. A returned error rejects the request. */
   onProduce?: (request: ProduceRequest) => ServiceError | 'no answer' | undefined
   /** Overrides what is delivered to a consumer. */
@@ -52,7 +52,7 @@ export interface FakeBehaviour {
 
 /** Runs two nodes that lead the even and the odd shards. */
 export async function withStreams(
-  behaviour: FakeBehaviour,
+  behavior: FakeBehavior,
   use: (streams: FakeStreams) => Promise<void>,
 ): Promise<void> {
   const addresses: string[] = []
@@ -92,11 +92,11 @@ export async function withStreams(
     }
     const wake = () => {
       const log = records.get(`${stream}/${partition}`) ?? []
-      const step = behaviour.responseRecords ?? 100
+      const step = behavior.responseRecords ?? 100
       for (; next < log.length; next = Math.min(log.length, next + step)) {
         const some = log.slice(next, next + step)
-        if (behaviour.deliver === undefined) send(some)
-        else behaviour.deliver(some, send)
+        if (behavior.deliver === undefined) send(some)
+        else behavior.deliver(some, send)
       }
       if (idleMs === 0) call.end()
     }
@@ -105,29 +105,29 @@ export async function withStreams(
     wakers.add(wake)
     call.once('cancelled', () => wakers.delete(wake))
   }
-  const servers = [0, 1].map(place => {
+  const servers = [0, 1].map(index => {
     const server = new Server()
     server.addService(LogService, {
       produce: (call, callback) => {
-        streams.produced[place]!.push(call.request)
-        const answer = behaviour.onProduce?.(call.request)
-        if (answer instanceof Error) callback(answer)
+        streams.produced[index]!.push(call.request)
+        const reply = behavior.onProduce?.(call.request)
+        if (reply instanceof Error) callback(reply)
         else {
           const response = append(call.request)
-          if (answer !== 'no answer') callback(null, response)
+          if (reply !== 'no answer') callback(null, response)
         }
       },
       produceStream: (call: ServerDuplexStream<ProduceRequest, ProduceResponse>) => {
         call.on('data', (request: ProduceRequest) => {
-          streams.produced[place]!.push(request)
-          const answer = behaviour.onProduce?.(request)
-          if (answer instanceof Error) call.emit('error', answer)
+          streams.produced[index]!.push(request)
+          const response = behavior.onProduce?.(request)
+          if (response instanceof Error) call.emit('error', response)
           else call.write(append(request))
         })
         call.on('end', () => call.end())
       },
       consumeStream: call => {
-        streams.consumed[place]!.push(call.request)
+        streams.consumed[index]!.push(call.request)
         follow(call)
       },
     } as LogServer)
@@ -152,7 +152,7 @@ export async function withStreams(
       },
     } as ShardsServer)
     server.addService(AdminService, {
-      stats: (_call, callback) => callback(null, StatsResponse.fromPartial({ nodeId: `n${place}`, cpuS: 1 })),
+      stats: (_call, callback) => callback(null, StatsResponse.fromPartial({ nodeId: `n${index}`, cpuS: 1 })),
     } as AdminServer)
     return server
   })

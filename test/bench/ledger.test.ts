@@ -7,7 +7,7 @@ describe('the ledger of a recorded workload', () => {
     ...{ key: 'k', value: 'v', written: 'ok', removed: null, expiry: null },
     ...facts,
   })
-  const judged = (facts: Partial<Once>, text: string | null, nowMs = 0) => {
+  const verdictOf = (facts: Partial<Once>, text: string | null, nowMs = 0) => {
     const ledger = new Ledger('')
     ledger.checkOnce(once(facts), text, nowMs, nowMs, 10, 'node1')
     return Object.entries(ledger.verdicts).flatMap(([name, count]) => (count > 0 ? [name] : []))
@@ -15,19 +15,19 @@ describe('the ledger of a recorded workload', () => {
   const expiry = { earliestMs: 1_000, latestMs: 1_200 }
 
   it('detects lost, resurrected and never-written keys, and accepts valid outcomes', () => {
-    assert.deepEqual(judged({}, 'v'), [])
-    assert.deepEqual(judged({}, null), ['lost'])
-    assert.deepEqual(judged({}, 'other'), ['strange'])
-    assert.deepEqual(judged({ written: 'unknown' }, null), [])
-    assert.deepEqual(judged({ written: 'unknown' }, 'v'), [])
-    assert.deepEqual(judged({ written: 'refused' }, 'v'), ['strange'])
-    assert.deepEqual(judged({ removed: 'ok' }, 'v'), ['resurrected'])
-    assert.deepEqual(judged({ removed: 'unknown' }, 'v'), [])
-    assert.deepEqual(judged({ removed: 'unknown' }, null), [])
-    assert.deepEqual(judged({ expiry }, null, 500), ['lost'])
-    assert.deepEqual(judged({ expiry }, 'v', 1_100), [])
-    assert.deepEqual(judged({ expiry }, null, 1_100), [])
-    assert.deepEqual(judged({ expiry }, 'v', 1_300), ['resurrected'])
+    assert.deepEqual(verdictOf({}, 'v'), [])
+    assert.deepEqual(verdictOf({}, null), ['lost'])
+    assert.deepEqual(verdictOf({}, 'other'), ['strange'])
+    assert.deepEqual(verdictOf({ written: 'unknown' }, null), [])
+    assert.deepEqual(verdictOf({ written: 'unknown' }, 'v'), [])
+    assert.deepEqual(verdictOf({ written: 'refused' }, 'v'), ['strange'])
+    assert.deepEqual(verdictOf({ removed: 'ok' }, 'v'), ['resurrected'])
+    assert.deepEqual(verdictOf({ removed: 'unknown' }, 'v'), [])
+    assert.deepEqual(verdictOf({ removed: 'unknown' }, null), [])
+    assert.deepEqual(verdictOf({ expiry }, null, 500), ['lost'])
+    assert.deepEqual(verdictOf({ expiry }, 'v', 1_100), [])
+    assert.deepEqual(verdictOf({ expiry }, null, 1_100), [])
+    assert.deepEqual(verdictOf({ expiry }, 'v', 1_300), ['resurrected'])
   })
 
   it('detects missing and duplicated increments and elements', () => {

@@ -10,9 +10,9 @@ import { planOf } from '../../src/cli/bench/plan.ts'
 import { runCli } from '../../src/cli/core/cli.ts'
 import { streamSubcommands } from '../../src/cli/streams/streams.ts'
 import { ConsumeResponse, type Record } from '../../src/gen/log/v1/log.ts'
-import { fakeShell, refusal } from '../cli/fake-cluster.ts'
+import { fakeShell, rejection } from '../cli/fake-cluster.ts'
 import { Cluster } from '../lib/cluster-harness.ts'
-import { type FakeBehaviour, type FakeStreams, shardCount, withStreams } from './fake-streams.ts'
+import { type FakeBehavior, type FakeStreams, shardCount, withStreams } from './fake-streams.ts'
 
 const subcommand = benchSubcommand(
   async () => runBench,
@@ -24,12 +24,12 @@ const leaderOf = (key: string) => shardOfSlot(slotOf(Buffer.from(key)), shardCou
 async function bench(
   args: readonly string[],
   enough: (streams: FakeStreams) => boolean,
-  behaviour: FakeBehaviour = {},
+  behavior: FakeBehavior = {},
 ): Promise<FakeStreams & { readonly code: number; readonly out: string }> {
   const shell = fakeShell()
   let found: (FakeStreams & { code: number; out: string }) | null = null
-  await withStreams(behaviour, async streams => {
-    const looks = setInterval(() => {
+  await withStreams(behavior, async streams => {
+    const poller = setInterval(() => {
       if (enough(streams)) shell.controller.abort()
     }, 2)
     try {
@@ -38,7 +38,7 @@ async function bench(
       assert.equal(shell.stderr.text(), '')
       found = { ...streams, code, out: shell.stdout.text() }
     } finally {
-      clearInterval(looks)
+      clearInterval(poller)
     }
   })
   return found!
@@ -56,12 +56,12 @@ describe('produce', () => {
       const { name, partitions } = created[0]!
       assert.match(name, /^bench-[0-9a-f]{8}$/)
       assert.deepEqual([partitions, deleted], [8, [name]])
-      produced.forEach((all, place) => {
+      produced.forEach((all, index) => {
         assert.ok(all.length > 0)
         for (const { stream, partition, records, session } of all) {
           assert.deepEqual(
             [leaderOf(`${stream}/${partition}`), records.length, session.length],
-            [place, 7, 0],
+            [index, 7, 0],
           )
           assert.ok(records.every(({ value, type }) => value.length === 128 && type === 0))
         }
@@ -91,7 +91,7 @@ describe('produce', () => {
   })
 
   it('counts errors as failures, including those that end a pipelined call', async () => {
-    const onProduce = () => refusal(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED slow down')
+    const onProduce = () => rejection(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED slow down')
     for (const calls of ['unary', 'pipelined']) {
       const { code, out, deleted } = await bench(['produce', '--calls', calls, '-c', '4'], requests(8), {
         onProduce,
@@ -122,9 +122,9 @@ describe('consume', () => {
     const lengths = [...records.values()].map(each => each.length)
     assert.deepEqual([lengths.length, lengths.reduce((a, b) => a + b, 0)], [3, 300])
     assert.ok(produced.flat().every(({ records: { length } }) => length === 100))
-    consumed.forEach((all, place) => {
+    consumed.forEach((all, index) => {
       for (const { stream, partition, offset, batches, idleMs } of all)
-        assert.deepEqual([leaderOf(`${stream}/${partition}`), offset, batches, idleMs], [place, 0n, true, 0])
+        assert.deepEqual([leaderOf(`${stream}/${partition}`), offset, batches, idleMs], [index, 0n, true, 0])
     })
     assert.equal(new Set(consumed.flat().map(each => each.partition)).size, 3)
     const { cases } = JSON.parse(out)
@@ -139,7 +139,7 @@ describe('consume', () => {
   })
 
   it('counts a skipped offset and an empty partition as failures', async () => {
-    const deliver: FakeBehaviour['deliver'] = (some, send) =>
+    const deliver: FakeBehavior['deliver'] = (some, send) =>
       send(some.filter(({ offset }) => offset !== 120n))
     const gap = await bench(['consume'], passes(10), { deliver, responseRecords: 40 })
     assert.match(gap.out, /failed \d+ × .*expected offset 120 but received 121/)
@@ -160,7 +160,7 @@ describe('consume', () => {
 describe('end-to-end', () => {
   it('measures the time until the last record reaches a consumer, at 1,000 records per second', async () => {
     const delayMs = 60
-    const deliver: FakeBehaviour['deliver'] = (some, send) => void setTimeout(send, delayMs, some)
+    const deliver: FakeBehavior['deliver'] = (some, send) => void setTimeout(send, delayMs, some)
     const args = [
       'end-to-end',
       '--partitions',
@@ -198,10 +198,10 @@ describe('end-to-end', () => {
 
   it('resumes after a consumer fails, and counts the records in flight as failed', async () => {
     let isBroken = false
-    const deliver: FakeBehaviour['deliver'] = (some, send) => {
+    const deliver: FakeBehavior['deliver'] = (some, send) => {
       const isLate = some.some(({ offset }) => offset === 20n) && !isBroken
       isBroken ||= isLate
-      send(isLate ? some.slice(0, -1).concat(outOfPlace) : some)
+      send(isLate ? some.slice(0, -1).concat(outOfOrder) : some)
     }
     const { out, consumed } = await bench(['end-to-end', '-o', 'json'], requests(400), {
       deliver,
@@ -218,14 +218,14 @@ describe('end-to-end', () => {
   })
 
   it('counts rejected requests', async () => {
-    const onProduce = () => refusal(status.UNAVAILABLE, 'NO_LEADER', 'NO_LEADER nobody')
+    const onProduce = () => rejection(status.UNAVAILABLE, 'NO_LEADER', 'NO_LEADER nobody')
     const { code, out } = await bench(['end-to-end'], requests(20), { onProduce })
     assert.equal(code, 1)
     assert.match(out, /failed \d+ × UNAVAILABLE: NO_LEADER nobody \(end-to-end, 64 in flight\)/)
   })
 })
 
-const outOfPlace: Record = {
+const outOfOrder: Record = {
   value: Buffer.from('x'),
   offset: 777n,
   term: 1n,
@@ -238,12 +238,12 @@ describe('a response parsed by a consumer', () => {
   const response = (offsets: readonly number[]) =>
     ConsumeResponse.encode(
       ConsumeResponse.fromPartial({
-        records: offsets.map((offset, place) => ({
+        records: offsets.map((offset, index) => ({
           ...{
             value: Buffer.alloc(offset % 300, 1),
             offset: BigInt(offset),
             term: 70_000n,
-            type: place % 2 === 0 ? 0 : offset,
+            type: index % 2 === 0 ? 0 : offset,
           },
           ...{ key: Buffer.from('key'), headers: [{ name: 'a', value: Buffer.from('b') }] },
           ...{ timestampMs: 1_790_000_000_000n, crc: 7 },

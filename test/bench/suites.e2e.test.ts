@@ -11,7 +11,7 @@ import { cellText, kneeOf, kneeText, sectionOf, tableText } from './suites/markd
 import { memoryIn } from './suites/memory.ts'
 import { axisOf, type Chart, countText, svgOf } from './suites/plot.ts'
 import { shortage, sparedBytes } from './suites/room.ts'
-import { type Context, eachOf, sizeText, telling } from './suites/suite.ts'
+import { type Context, eachOf, progressReporter, sizeText } from './suites/suite.ts'
 
 describe('an axis', () => {
   it('has a few round ticks that start at 0 and cover all values', () => {
@@ -180,7 +180,7 @@ describe('the Markdown section', () => {
 
 describe('a long run', () => {
   const contextOf = (signal: AbortSignal) =>
-    ({ signal, say: () => {} }) satisfies Partial<Context> as unknown as Context
+    ({ signal, print: () => {} }) satisfies Partial<Context> as unknown as Context
 
   it('keeps its successful measurements and lists the failed ones', async () => {
     const done: number[] = []
@@ -196,10 +196,10 @@ describe('a long run', () => {
 
   it('starts nothing new after an abort', async () => {
     const controller = new AbortController()
-    const made = await eachOf(contextOf(controller.signal), [1, 2, 3], String, async () =>
+    const created = await eachOf(contextOf(controller.signal), [1, 2, 3], String, async () =>
       controller.abort(new Error('stopped')),
     )
-    assert.deepEqual(made, ['2: stopped', '3: stopped'])
+    assert.deepEqual(created, ['2: stopped', '3: stopped'])
   })
 
   it('is rejected with advice if the disk is too small', () => {
@@ -209,12 +209,12 @@ describe('a long run', () => {
   })
 
   it('reports a new phase immediately and throttles progress updates', () => {
-    const said: string[] = []
-    const tell = telling(line => said.push(line))
-    tell('fill of keys', 0.1, 5)
-    tell('fill of keys', 0.2, 5)
-    tell('get', 0, 5)
-    assert.deepEqual(said, ['fill of keys', 'get'])
+    const output: string[] = []
+    const report = progressReporter(line => output.push(line))
+    report('fill of keys', 0.1, 5)
+    report('fill of keys', 0.2, 5)
+    report('get', 0, 5)
+    assert.deepEqual(output, ['fill of keys', 'get'])
   })
 })
 

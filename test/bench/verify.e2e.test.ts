@@ -9,7 +9,7 @@ import { readHistory } from '../../src/bench/linearizability/read-history.ts'
 import { Recorder } from '../../src/bench/linearizability/recorder.ts'
 import type { RunVerify, VerifyCluster, VerifyResult } from '../../src/bench/ports.ts'
 import { Ledger } from '../../src/bench/verify/ledger.ts'
-import { judge } from '../../src/bench/verify/verdict.ts'
+import { verifyHistory } from '../../src/bench/verify/verdict.ts'
 import { runVerify } from '../../src/bench/verify/verify.ts'
 import { benchSubcommand } from '../../src/cli/bench/bench.ts'
 import { verifyPlanOf } from '../../src/cli/bench/verify.ts'
@@ -133,15 +133,15 @@ describe('bench --verify', () => {
   it('passes a real cluster, detects every injected fault, keeps the relevant histories, and leaves no keys', async () => {
     await Cluster.with({ shardCount: 4 }, async cluster => {
       address = cluster.node(1).address
-      const kept = join(directory, 'kept.jsonl')
-      const [good, bad] = await Promise.all([verify(honest, '--history', kept), verify(liar)])
+      const retained = join(directory, 'kept.jsonl')
+      const [good, bad] = await Promise.all([verify(honest, '--history', retained), verify(liar)])
       assert.deepEqual([good.found.mistakes, good.found.doubts, good.code], [[], [], 0])
       assert.equal(good.found.verdict, 'linearizable')
       assert.deepEqual([...good.found.nodes_read].sort(), ['node1', 'node2', 'node3'])
       for (const kind of ['get', 'set', 'incr', 'put']) assert.ok(good.found.operations[kind]!.ok > 0)
       assert.ok(good.found.checked_operations > 200)
-      assert.equal(good.found.history, kept)
-      assert.equal(await checked(kept), 'linearizable')
+      assert.equal(good.found.history, retained)
+      assert.equal(await checked(retained), 'linearizable')
 
       const { lost, doubled, resurrected, window, history } = bad.found
       assert.deepEqual([bad.code, bad.found.verdict], [1, 'not-linearizable'])
@@ -207,14 +207,19 @@ describe('the verdict', () => {
 
   it('is unknown if a key could not be read back, whatever the history shows', async () => {
     record(recorder => recorder.invoke('c1', 'set', 'k', ['v']).ok())
-    const { verdict, doubts } = await judge(path, new Ledger(''), { keys: 1, unreadable: ['k: no'] }, options)
-    assert.deepEqual([verdict, doubts], ['unknown', ['k: no']])
-    assert.equal((await judge(path, new Ledger(''), noKeys, options)).verdict, 'linearizable')
+    const { verdict, inconclusiveReasons } = await verifyHistory(
+      path,
+      new Ledger(''),
+      { keys: 1, unreadable: ['k: no'] },
+      options,
+    )
+    assert.deepEqual([verdict, inconclusiveReasons], ['unknown', ['k: no']])
+    assert.equal((await verifyHistory(path, new Ledger(''), noKeys, options)).verdict, 'linearizable')
   })
 
   it('is unknown if no call got a response', async () => {
     record(recorder => recorder.invoke('c1', 'set', 'k', ['v']).unknown('DEADLINE'))
-    assert.equal((await judge(path, new Ledger(''), noKeys, options)).verdict, 'unknown')
+    assert.equal((await verifyHistory(path, new Ledger(''), noKeys, options)).verdict, 'unknown')
   })
 
   it('is not linearizable if the ledger or the history proves a violation, even with other unknowns', async () => {
@@ -224,13 +229,13 @@ describe('the verdict', () => {
       for (let key = 0; key < 50; key++) recorder.invoke('c2', 'get', `other${key}`).ok(null)
     })
     const unreadable = { keys: 1, unreadable: ['k: no'] }
-    const stale = await judge(path, new Ledger(''), unreadable, options)
+    const stale = await verifyHistory(path, new Ledger(''), unreadable, options)
     assert.equal(stale.verdict, 'not-linearizable')
     assert.equal(stale.window?.key, 'k')
     record(recorder => recorder.invoke('c1', 'set', 'k', ['v']).ok())
     const ledger = new Ledger('')
-    ledger.mistake('k is gone', 'lost')
-    assert.deepEqual((await judge(path, ledger, unreadable, options)).mistakes, ['k is gone'])
+    ledger.recordViolation('k is gone', 'lost')
+    assert.deepEqual((await verifyHistory(path, ledger, unreadable, options)).violations, ['k is gone'])
   })
 })
 

@@ -43,7 +43,7 @@ describe('a workload', () => {
   it('named mset writes a batch of keys, each with a value', () => {
     for (const { request, bytes } of operations('mset')) {
       assert.equal(request.args.length, 19)
-      assert.ok(request.args.every((each, place) => each.length === (place % 2 === 0 ? 128 : 16)))
+      assert.ok(request.args.every((each, index) => each.length === (index % 2 === 0 ? 128 : 16)))
       assert.equal(bytes, 1_440)
     }
   })
@@ -51,7 +51,7 @@ describe('a workload', () => {
   it('fills and clears every key once', () => {
     const load = workload('set')
     const { request } = load.fill([0, 1, 2])
-    const names = [request.key, ...request.args.filter((_, place) => place % 2 === 1).map(String)]
+    const names = [request.key, ...request.args.filter((_, index) => index % 2 === 1).map(String)]
     assert.deepEqual(names, ['bench:0000000000', 'bench:0000000001', 'bench:0000000002'])
     const cleared = load.clear([0, 1, 2]).request
     assert.deepEqual([cleared.command, cleared.key, ...cleared.args.map(String)], ['DEL', ...names])

@@ -19,11 +19,11 @@ const callMsMax = 10_000
 /** While every shard has a quorum, no lock may outlive its coordinator by more than this. */
 const lockMsMax = 5_000
 /** The wait for a lock continues past its limit, so that the report says by how much it was missed. */
-const unlockPatienceMs = 60_000
+const unlockTimeoutMs = 60_000
 /** The transfers in flight when their coordinator is killed. */
 const orphanedTransfers = 30
 /** Further errors add no information. */
-const mistakesMax = 20
+const violationsMax = 20
 
 interface Teller {
   readonly counter: string
@@ -32,7 +32,7 @@ interface Teller {
 }
 
 export class Bank {
-  readonly mistakes: string[] = []
+  readonly violations: string[] = []
   readonly counts = { transfers: 0, unknown: 0, audits: 0, longestLockMs: 0 }
   private readonly members: Members
   private readonly random: Random
@@ -70,15 +70,15 @@ export class Bank {
 
   /** Writes to every account, which waits for its lock. Call it when every shard has a quorum. */
   async awaitUnlocked(after: string, sinceMs = performance.now()): Promise<void> {
-    const patient = this.client.with({ timeout: unlockPatienceMs })
+    const patient = this.client.with({ timeout: unlockTimeoutMs })
     try {
       await Promise.all(accounts.map(account => patient.incrby(account, 0)))
     } catch (error) {
-      this.mistake(`an account cannot be written after ${after}: ${(error as Error).message}`)
+      this.error(`an account cannot be written after ${after}: ${(error as Error).message}`)
     }
     const lockedMs = Math.round(performance.now() - sinceMs)
     this.counts.longestLockMs = Math.max(this.counts.longestLockMs, lockedMs)
-    if (lockedMs > lockMsMax) this.mistake(`an account was still locked ${lockedMs} ms after ${after}`)
+    if (lockedMs > lockMsMax) this.error(`an account was still locked ${lockedMs} ms after ${after}`)
   }
 
   /**
@@ -117,12 +117,12 @@ export class Bank {
     this.isStopping = true
     await this.running
     if (this.counts.transfers === 0 || this.counts.audits === 0)
-      this.mistake(`only ${this.counts.transfers} transfers and ${this.counts.audits} audits succeeded`)
+      this.error(`only ${this.counts.transfers} transfers and ${this.counts.audits} audits succeeded`)
     await this.audit()
     for (const { counter, acknowledged, unknown } of this.tellers) {
       const applied = Number(await this.client.get(counter))
       if (applied < acknowledged || applied > acknowledged + unknown)
-        this.mistake(
+        this.error(
           `${counter} is ${applied} after ${acknowledged} acknowledged and ${unknown} unknown transfers`,
         )
     }
@@ -131,7 +131,7 @@ export class Bank {
   private async repeat(pauseMs: number, work: () => Promise<void>): Promise<void> {
     while (!this.isStopping) {
       await work().catch((error: Error) => {
-        if (!isCausedByFault(error)) this.mistake(`a transaction failed: ${error.message}`)
+        if (!isCausedByFault(error)) this.error(`a transaction failed: ${error.message}`)
       })
       await sleep(pauseMs)
     }
@@ -175,7 +175,7 @@ export class Bank {
     const sum = balances.reduce<number>((sum, balance) => sum + Number(balance), 0)
     this.counts.audits++
     if (sum !== total)
-      this.mistake(`${isPlain ? 'MGET' : 'ATOMIC'} found a total of ${sum} instead of ${total}`)
+      this.error(`${isPlain ? 'MGET' : 'ATOMIC'} found a total of ${sum} instead of ${total}`)
   }
 
   private twoAccounts(): [string, string] {
@@ -184,8 +184,8 @@ export class Bank {
     return [accounts[from]!, accounts[to]!]
   }
 
-  private mistake(text: string): void {
-    if (this.mistakes.length < mistakesMax) this.mistakes.push(text)
+  private error(text: string): void {
+    if (this.violations.length < violationsMax) this.violations.push(text)
   }
 }
 

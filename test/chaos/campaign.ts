@@ -11,7 +11,7 @@ import { Recorder } from '../../src/bench/linearizability/recorder.ts'
 import { type FinalReads, readEverything } from '../../src/bench/verify/final-reads.ts'
 import { HistoryFile } from '../../src/bench/verify/history-file.ts'
 import type { Kind, Outcome, Verdicts } from '../../src/bench/verify/ledger.ts'
-import { type Judgement, judge } from '../../src/bench/verify/verdict.ts'
+import { type Verification, verifyHistory } from '../../src/bench/verify/verdict.ts'
 import { Workload } from '../../src/bench/verify/workload.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { programPath } from '../lib/cluster-program.ts'
@@ -54,7 +54,7 @@ export interface ChaosResult {
   readonly keysRead: number
   readonly records: RecordLoad['counts']
   readonly bank: Bank['counts']
-  readonly verdict: Judgement['verdict']
+  readonly verdict: Verification['verdict']
   readonly checkedOperations: number
   readonly replicasEqual: boolean
   /** All failures. The run has passed if this is empty. */
@@ -75,7 +75,7 @@ const replicationFactor = 3
 const tryAgain = 75
 const verifyTriesMax = 3
 /** Further errors add no information. */
-const recordMistakesMax = 20
+const recordViolationsMax = 20
 
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const { seed, directory, onProgress } = options
@@ -85,22 +85,22 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   const now = () => performance.now() - startMs
   const history = new HistoryFile(join(directory, 'history.jsonl'))
   const script = createWriteStream(join(directory, 'script.jsonl'))
-  const tell = (what: string, facts: object = {}) => {
+  const report = (what: string, facts: object = {}) => {
     script.write(`${JSON.stringify({ atMs: Math.round(now()), what, ...facts })}\n`)
     onProgress(`${(now() / 1000).toFixed(1).padStart(6)} s  ${what}  ${summary(facts)}`)
   }
-  tell('seed', { seed, nodes: options.nodes, minutes: options.minutes, shards: options.shardCount })
+  report('seed', { seed, nodes: options.nodes, minutes: options.minutes, shards: options.shardCount })
   const members = new Members({
-    ...{ nodes: options.nodes, shardCount: options.shardCount, flags, tell },
+    ...{ nodes: options.nodes, shardCount: options.shardCount, flags, report },
     random: random.fork(),
   })
   const plan = new Plan(random.fork(), options.kinds)
-  const mistakes: string[] = []
-  const attempt = async (what: string, work: () => Promise<void>) => {
+  const violations: string[] = []
+  const attempt = async (description: string, work: () => Promise<void>) => {
     try {
       await work()
     } catch (error) {
-      mistakes.push(`${what}: ${(error as Error).message}`)
+      violations.push(`${description}: ${(error as Error).message}`)
     }
   }
   // Logs are written however the run ends, because one that is killed from outside needs investigating.
@@ -116,7 +116,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   process.once('SIGINT', stop)
   try {
     await members.start()
-    tell('the cluster is in place')
+    report('the cluster is in place')
     const recorder = new Recorder({
       model: 'kv',
       about: `chaos, seed ${seed}`,
@@ -140,14 +140,14 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     bank = await Bank.start(members, random.fork())
     const { acknowledgedMs } = workload
     nemesis = new Nemesis({
-      ...{ members, plan, nodes: options.nodes, replicationFactor, tell, now },
+      ...{ members, plan, nodes: options.nodes, replicationFactor, report, now },
       acknowledgedMs: () => acknowledgedMs,
       probe: shard => workload!.probe(shard),
       onRecovered: () => bank!.awaitUnlocked('every shard had recovered'),
     })
     await nemesis.run(now() + options.minutes * 60_000)
     const healedMs = now()
-    tell('all is healed')
+    report('all is healed')
     await attempt('background', () => nemesis!.finished(settleMsMax))
     await attempt('the workload', () => workload!.stop())
     await attempt('the producers', () => records!.stop())
@@ -156,7 +156,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       await members.whole(settleMsMax)
       settledMs = now() - healedMs
     })
-    tell('settled', { ms: settledMs === null ? null : Math.round(settledMs) })
+    report('settled', { ms: settledMs === null ? null : Math.round(settledMs) })
     // With fewer nodes, a shard has one voter, and so no quorum while it is down.
     if (settledMs !== null && members.members.length >= replicationFactor)
       await attempt('a killed coordinator', async () => {
@@ -164,30 +164,39 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
         await members.settled(settleMsMax)
       })
     await attempt('the accounts', () => bank!.finish())
-    tell('audited', bank.counts)
+    report('audited', bank.counts)
     const addresses = members.members.map(({ id, process }) => ({ id, address: process.address }))
     let finalReads: FinalReads = { keys: 0, unreadable: ['nothing was read at the end'] }
     await attempt('the final reads', async () => {
       finalReads = await readEverything(workload!, addresses)
     })
     await attempt('the records', () => records!.readEverything(addresses))
-    tell('read', { keys: finalReads.keys, nodes: addresses.length, records: records.counts.read })
+    report('read', { keys: finalReads.keys, nodes: addresses.length, records: records.counts.read })
     let replicasEqual = false
     await attempt('verify', async () => {
       await verify(addresses[0]!.address)
       replicasEqual = true
     })
     history.close()
-    const judgement = await judge(history.path, workload.ledger, finalReads, {
+    const verification = await verifyHistory(history.path, workload.ledger, finalReads, {
       timeoutMs: checkMsMax,
       onProgress: () => {},
     })
-    tell('checked', { operations: judgement.operations, verdict: judgement.verdict })
-    mistakes.push(...judgement.mistakes, ...judgement.doubts, ...nemesis.mistakes, ...members.deaths)
-    mistakes.push(...records.mistakes.slice(0, recordMistakesMax), ...bank.mistakes)
+    report('checked', { operations: verification.operations, verdict: verification.verdict })
+    violations.push(
+      ...verification.violations,
+      ...verification.inconclusiveReasons,
+      ...nemesis.violations,
+      ...members.deaths,
+    )
+    violations.push(...records.violations.slice(0, recordViolationsMax), ...bank.violations)
     return resultOf(options, workload, nemesis, {
-      ...{ settledMs, replicasEqual, mistakes, judgedS: (now() - healedMs) / 1000 },
-      ...{ keysRead: finalReads.keys, verdict: judgement.verdict, checkedOperations: judgement.operations },
+      ...{ settledMs, replicasEqual, mistakes: violations, judgedS: (now() - healedMs) / 1000 },
+      ...{
+        keysRead: finalReads.keys,
+        verdict: verification.verdict,
+        checkedOperations: verification.operations,
+      },
       records: records.counts,
       bank: bank.counts,
     })
@@ -244,7 +253,7 @@ function resultOf(options: ChaosOptions, workload: Workload, nemesis: Nemesis, r
     ...{ seed: options.seed, minutes: options.minutes, nodes: options.nodes },
     operations: Object.fromEntries(ledger.counts) as Record<Kind, Record<Outcome, number>>,
     retried: ledger.retried,
-    troubles: Object.fromEntries([...ledger.troubles].sort(([, a], [, b]) => b - a)),
+    troubles: Object.fromEntries([...ledger.failures].sort(([, a], [, b]) => b - a)),
     faults: Object.fromEntries(
       faultKinds.flatMap(kind => (nemesis.counts.has(kind) ? [[kind, nemesis.counts.get(kind)!]] : [])),
     ),

@@ -54,9 +54,9 @@ async function echoing(
   }
 }
 
-const told = (seen: readonly Buffer[]) => Buffer.concat(seen).toString()
+const reported = (seen: readonly Buffer[]) => Buffer.concat(seen).toString()
 
-function heard(socket: Socket): { text: string; isClosed: boolean } {
+function received(socket: Socket): { text: string; isClosed: boolean } {
   const state = { text: '', isClosed: false }
   socket.on('data', (piece: Buffer) => {
     state.text += piece.toString()
@@ -72,13 +72,13 @@ describe('the network of a chaos run', () => {
     await echoing(async (network, dial, seen) => {
       const two = dial('node2')
       const three = dial('node3')
-      const atTwo = heard(two)
-      const atThree = heard(three)
+      const atTwo = received(two)
+      const atThree = received(three)
       network.change([['node1', 'node2']], { isSilent: true })
       two.write('a')
       three.write('b')
       // The data from node2 arrives, but the response does not. node3 is unaffected.
-      await eventually('node1 hears both', withinMs, () => told(seen).length === 2)
+      await eventually('node1 hears both', withinMs, () => reported(seen).length === 2)
       await eventually('node3 is answered', withinMs, () => atThree.text === 'b')
       assert.equal(atTwo.text, '')
       network.heal([['node1', 'node2']])
@@ -89,13 +89,13 @@ describe('the network of a chaos run', () => {
   it('resets existing and new connections on a refusing path, and no others', async () => {
     await echoing(async (network, dial) => {
       const [two, three] = [dial('node2'), dial('node3')]
-      const atTwo = heard(two)
-      const atThree = heard(three)
+      const atTwo = received(two)
+      const atThree = received(three)
       two.write('a')
       await eventually('it works', withinMs, () => atTwo.text === 'a')
-      network.change([['node2', 'node1']], { isRefusing: true })
+      network.change([['node2', 'node1']], { isRejecting: true })
       await eventually('it is reset', withinMs, () => atTwo.isClosed)
-      const again = heard(dial('node2'))
+      const again = received(dial('node2'))
       await eventually('so is the next', withinMs, () => again.isClosed)
       three.write('b')
       await eventually('node3 goes on', withinMs, () => atThree.text === 'b')
@@ -105,25 +105,25 @@ describe('the network of a chaos run', () => {
   it('delays bytes by the requested time and preserves their order', async () => {
     await echoing(async (network, dial, seen) => {
       const two = dial('node2')
-      const atTwo = heard(two)
+      const atTwo = received(two)
       network.change([['node2', 'node1']], { delayMs: 40, jitterMs: 40 })
       const startMs = performance.now()
       const text = Array.from({ length: 50 }, (_, number) => `${number},`)
       for (const each of text) two.write(each)
       await eventually('all is answered', withinMs, () => atTwo.text === text.join(''))
       assert.ok(performance.now() - startMs >= 40)
-      assert.equal(told(seen), text.join(''))
+      assert.equal(reported(seen), text.join(''))
     })
   })
 
   it('replays a caller’s data over a new connection', async () => {
     await echoing(async (network, dial, seen) => {
       const two = dial('node2')
-      const atTwo = heard(two)
+      const atTwo = received(two)
       two.write('vote')
       await eventually('it is answered', withinMs, () => atTwo.text === 'vote')
       assert.equal(network.replay('node2', 'node1'), 1)
-      await eventually('node1 hears it twice', withinMs, () => told(seen) === 'votevote')
+      await eventually('node1 hears it twice', withinMs, () => reported(seen) === 'votevote')
       assert.equal(atTwo.text, 'vote')
     })
   })
@@ -163,11 +163,11 @@ describe('flipped bits', () => {
   })
 
   it('are also in record files, however deeply nested', () => {
-    const home = join(directory, 'streams', '7', '1', '3', '0-12')
-    mkdirSync(home, { recursive: true })
-    writeFileSync(join(home, '0.store'), Buffer.alloc(100, 1))
+    const baseDir = join(directory, 'streams', '7', '1', '3', '0-12')
+    mkdirSync(baseDir, { recursive: true })
+    writeFileSync(join(baseDir, '0.store'), Buffer.alloc(100, 1))
     const [flip] = flipBits(directory, 'streams', new Prng(4))
     assert.equal(flip?.file, join('streams', '7', '1', '3', '0-12', '0.store'))
-    assert.notDeepEqual(readFileSync(join(home, '0.store')), Buffer.alloc(100, 1))
+    assert.notDeepEqual(readFileSync(join(baseDir, '0.store')), Buffer.alloc(100, 1))
   })
 })

@@ -37,19 +37,19 @@ const real = {
   writevSync: fs.writevSync,
   ftruncateSync: fs.ftruncateSync,
 }
-const places = { stall: 0, failSync: 1, full: 2, slowMs: 3, failed: 4 }
+const slots = { stall: 0, failSync: 1, full: 2, slowMs: 3, failed: 4 }
 const wheel = real.openSync(wheelPath, 'r+')
 const state = new Uint8Array(8)
 const own = new Set()
 const parking = new Int32Array(new SharedArrayBuffer(4))
 
-function look() {
+function check() {
   real.readSync(wheel, state, 0, state.length, 0)
   return state
 }
 
-function set(place, value) {
-  real.writeSync(wheel, Uint8Array.of(value), 0, 1, place)
+function set(location, value) {
+  real.writeSync(wheel, Uint8Array.of(value), 0, 1, location)
 }
 
 const sleepSync = ms => Atomics.wait(parking, 0, 0, ms)
@@ -58,16 +58,16 @@ const failure = (code, errno, syscall, text) =>
 
 /** Whether this sync is the one that fails. */
 function takesFailure() {
-  if (look()[places.failSync] === 0) return false
-  set(places.failSync, 0)
-  set(places.failed, 1)
+  if (check()[slots.failSync] === 0) return false
+  set(slots.failSync, 0)
+  set(slots.failed, 1)
   return true
 }
 
 const wrapSync = (name, syscall) => fd => {
   if (!own.has(fd)) return real[name](fd)
-  while (look()[places.stall] !== 0) sleepSync(stallCheckMs)
-  if (state[places.slowMs] > 0) sleepSync(state[places.slowMs])
+  while (check()[slots.stall] !== 0) sleepSync(stallCheckMs)
+  if (state[slots.slowMs] > 0) sleepSync(state[slots.slowMs])
   if (takesFailure()) throw failure('EIO', -5, syscall, 'i/o error')
   return real[name](fd)
 }
@@ -79,15 +79,15 @@ const wrapAsync = (name, syscall) => (fd, callback) => {
     else real[name](fd, callback)
   }
   const wait = () => {
-    if (look()[places.stall] !== 0) setTimeout(wait, stallCheckMs)
-    else if (state[places.slowMs] > 0) setTimeout(go, state[places.slowMs])
+    if (check()[slots.stall] !== 0) setTimeout(wait, stallCheckMs)
+    else if (state[slots.slowMs] > 0) setTimeout(go, state[slots.slowMs])
     else go()
   }
-  if (look()[places.stall] === 0 && state[places.slowMs] === 0) go()
+  if (check()[slots.stall] === 0 && state[slots.slowMs] === 0) go()
   else wait()
 }
 
-const isFull = fd => own.has(fd) && look()[places.full] !== 0
+const isFull = fd => own.has(fd) && check()[slots.full] !== 0
 const noSpace = syscall => failure('ENOSPC', -28, syscall, 'no space left on device')
 
 if (wheelPath !== undefined && data !== undefined) {

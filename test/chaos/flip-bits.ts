@@ -24,12 +24,12 @@ interface Page {
 
 /** Returns an empty list if the folder has no data. */
 export function flipBits(dataDir: string, folder: 'journal' | 'state' | 'streams', random: Random): Flip[] {
-  const home = join(dataDir, folder)
+  const directory = join(dataDir, folder)
   // A node that has just started does not have the folder yet.
-  if (!existsSync(home)) return []
-  const pages = readdirSync(home, { recursive: true, encoding: 'utf8' })
+  if (!existsSync(directory)) return []
+  const pages = readdirSync(directory, { recursive: true, encoding: 'utf8' })
     .sort()
-    .filter(name => statSync(join(home, name)).isFile())
+    .filter(name => statSync(join(directory, name)).isFile())
     // LMDB's lock file holds no data. It is recreated when the state is opened.
     .filter(name => !name.endsWith('lock.mdb'))
     .flatMap(name => writtenPages(dataDir, join(folder, name)))

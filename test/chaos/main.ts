@@ -86,11 +86,11 @@ function textOf(run: ChaosResult): string {
   const row = (name: string, ...cells: (string | number)[]) =>
     `${name.padEnd(22)}${cells.map(each => ` ${each}`.padStart(11)).join('')}`
   const seconds = (ms: number) => `${(ms / 1000).toFixed(1)} s`
-  const operations = Object.entries(run.operations).map(([kind, { ok, refused, unknown }]) =>
-    row(`  ${kind}`, ok, refused, unknown),
+  const operations = Object.entries(run.operations).map(([kind, { ok, refused: rejected, unknown }]) =>
+    row(`  ${kind}`, ok, rejected, unknown),
   )
   const faults = Object.entries(run.faults).map(([kind, count]) => `${kind} ${count}`)
-  const { lost, doubled, resurrected, strange } = run.verdicts
+  const { lost, doubled, resurrected, strange: unknown } = run.verdicts
   return [
     row('seed', run.seed),
     row('minutes', run.minutes),
@@ -113,7 +113,7 @@ function textOf(run: ChaosResult): string {
     row('lost', lost),
     row('doubled', doubled),
     row('resurrected', resurrected),
-    row('strange', strange),
+    row('strange', unknown),
     row('replicas equal', run.replicasEqual ? 'yes' : 'NO'),
     row('verdict', run.verdict, `of ${run.checkedOperations}`),
     ...(run.mistakes.length === 0

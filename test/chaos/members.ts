@@ -18,12 +18,12 @@ const wheelBytes = 32
 /** The delay before a process that exited on its own is restarted. */
 const restartMs = 500
 /** The interval between two checks of a cluster with a damaged disk. */
-const lookAgainMs = 1_000
+const pollIntervalMs = 1_000
 /** After this many unexplained exits the run has failed, and processes are no longer restarted. */
 const deathsMax = 10
 
 export type Wheel = 'stall' | 'failSync' | 'full' | 'slowMs' | 'failed'
-const wheelPlaces: Readonly<Record<Wheel, number>> = { stall: 0, failSync: 1, full: 2, slowMs: 3, failed: 4 }
+const wheelIndexes: Readonly<Record<Wheel, number>> = { stall: 0, failSync: 1, full: 2, slowMs: 3, failed: 4 }
 
 export interface Member {
   readonly id: string
@@ -32,7 +32,7 @@ export interface Member {
   readonly proxy: NodeProxy
   readonly wheelPath: string
   /** The desired state: `up` is running, `down` is stopped until a later restart, and `left` is permanently removed. */
-  wish: 'up' | 'down' | 'left'
+  desiredState: 'up' | 'down' | 'left'
   isLeaving: boolean
   /** What was damaged or lost, until the replicas are known to be repaired. Null if nothing was. */
   hurt: 'journal' | 'state' | 'streams' | 'all' | null
@@ -45,7 +45,7 @@ export interface MembersOptions {
   /** Flags that take a port. Each node gets a free one. */
   readonly portFlags?: readonly string[]
   readonly random: Random
-  readonly tell: (what: string, facts?: object) => void
+  readonly report: (description: string, facts?: object) => void
 }
 
 export class Members {
@@ -77,7 +77,7 @@ export class Members {
 
   /** The current and future members of the cluster. */
   get members(): Member[] {
-    return this.all.filter(each => each.wish !== 'left')
+    return this.all.filter(each => each.desiredState !== 'left')
   }
 
   /** Returns the address of a running node, if any. Clients cannot see which nodes are frozen or partitioned. */
@@ -119,7 +119,7 @@ export class Members {
       process,
       proxy,
       wheelPath,
-      wish: 'down',
+      desiredState: 'down',
       isLeaving: false,
       hurt: null,
     }
@@ -129,7 +129,7 @@ export class Members {
   }
 
   up(member: Member): void {
-    member.wish = 'up'
+    member.desiredState = 'up'
     if (member.process.isRunning || this.isClosing) return
     member.process.start()
     member.proxy.open()
@@ -138,7 +138,7 @@ export class Members {
 
   /** Kills or cleanly stops the node. It stays down until `up`. */
   async down(member: Member, how: 'kill' | 'stop'): Promise<Exit> {
-    member.wish = 'down'
+    member.desiredState = 'down'
     this.thaw(member)
     const exit = await (how === 'kill' ? member.process.kill() : member.process.stop())
     return exit
@@ -154,14 +154,14 @@ export class Members {
 
   turn(member: Member, wheel: Wheel, value: number): void {
     const file = openSync(member.wheelPath, 'r+')
-    writeSync(file, Uint8Array.of(value), 0, 1, wheelPlaces[wheel])
+    writeSync(file, Uint8Array.of(value), 0, 1, wheelIndexes[wheel])
     closeSync(file)
   }
 
   reading(member: Member, wheel: Wheel): number {
     const bytes = new Uint8Array(1)
     const file = openSync(member.wheelPath, 'r')
-    readSync(file, bytes, 0, 1, wheelPlaces[wheel])
+    readSync(file, bytes, 0, 1, wheelIndexes[wheel])
     closeSync(file)
     return bytes[0]!
   }
@@ -169,35 +169,35 @@ export class Members {
   /** Requests the leave until the cluster accepts it. The member is `left` once its process exits with status 0. */
   async leave(member: Member, untilMs: number): Promise<void> {
     member.isLeaving = true
-    while (Date.now() < untilMs && member.wish !== 'left') {
+    while (Date.now() < untilMs && member.desiredState !== 'left') {
       try {
         await this.client.leave(this.pick(), member.id)
         return
       } catch (error) {
-        this.options.tell('leave is refused', { node: member.id, why: (error as Error).message })
+        this.options.report('leave is refused', { node: member.id, why: (error as Error).message })
       }
       await new Promise(resolve => setTimeout(resolve, 500))
     }
   }
 
   /** Returns null if every member reports a settled cluster. */
-  async trouble(): Promise<string | null> {
+  async unsettledReason(): Promise<string | null> {
     const { members } = this
     const asleep = members.find(each => !each.process.isAwake)
     if (asleep !== undefined) return `${asleep.id} does not run`
     const leaving = members.find(each => each.isLeaving)
     if (leaving !== undefined) return `${leaving.id} is leaving`
     for (const member of members) {
-      const trouble = unsettled(await this.client.status(member.process.address), members)
-      if (trouble !== null) return `${member.id} says: ${trouble}`
+      const failure = unsettled(await this.client.status(member.process.address), members)
+      if (failure !== null) return `${member.id} says: ${failure}`
     }
     return null
   }
 
   async settled(withinMs: number): Promise<void> {
     await eventually('the cluster is in place', withinMs, async () => {
-      const trouble = await this.trouble()
-      if (trouble !== null) throw new Error(trouble)
+      const failure = await this.unsettledReason()
+      if (failure !== null) throw new Error(failure)
       return true
     })
   }
@@ -215,7 +215,7 @@ export class Members {
     })
     await this.settled(withinMs)
     // Damage that a start finds is reported to the other nodes a moment later.
-    if (hurt.length > 0) await new Promise(resolve => setTimeout(resolve, lookAgainMs))
+    if (hurt.length > 0) await new Promise(resolve => setTimeout(resolve, pollIntervalMs))
     await this.settled(withinMs)
     for (const each of hurt) each.hurt = null
   }
@@ -231,22 +231,22 @@ export class Members {
   /** Deletes the node's directory. Without one, even the bootstrap node joins through the others. */
   removeData(member: Member): void {
     const seeds = this.members.filter(each => each !== member).map(each => each.proxy.address)
-    const place = member.process.flags.findIndex(each => each === '--bootstrap' || each === '--seed')
-    member.process.flags = [...member.process.flags.slice(0, place), '--seed', seeds.join(',')]
+    const index = member.process.flags.findIndex(each => each === '--bootstrap' || each === '--seed')
+    member.process.flags = [...member.process.flags.slice(0, index), '--seed', seeds.join(',')]
     rmSync(member.process.dataDir, { recursive: true, force: true })
   }
 
   private ended(member: Member, exit: Exit): void {
     member.proxy.shut()
-    if (this.isClosing || member.wish !== 'up') return
+    if (this.isClosing || member.desiredState !== 'up') return
     if (member.isLeaving && exit.code === 0) {
-      member.wish = 'left'
-      this.options.tell('left', { node: member.id })
+      member.desiredState = 'left'
+      this.options.report('left', { node: member.id })
       return
     }
-    const after = this.reading(member, 'failed') !== 0 ? 'a failed sync' : refusedStart(member)
+    const after = this.reading(member, 'failed') !== 0 ? 'a failed sync' : rejectedStart(member)
     this.turn(member, 'failed', 0)
-    this.options.tell('ended by itself', { node: member.id, ...exit, after: after ?? 'nothing' })
+    this.options.report('ended by itself', { node: member.id, ...exit, after: after ?? 'nothing' })
     if (after === null) {
       const death = `${member.id} ended by itself (${exit.signal ?? exit.code}): ${lastError(member)}`
       this.deaths.push(death)
@@ -254,7 +254,7 @@ export class Members {
     }
     if (this.deaths.length >= deathsMax) return
     setTimeout(() => {
-      if (member.wish === 'up') this.up(member)
+      if (member.desiredState === 'up') this.up(member)
     }, restartMs)
   }
 }
@@ -265,7 +265,7 @@ function lastError({ process }: Member): string {
 }
 
 /** A running node survives a full disk. A starting node needs some space and reports that. */
-function refusedStart(member: Member): string | null {
+function rejectedStart(member: Member): string | null {
   const last = member.process.output.trimEnd().split('\n').at(-1) ?? ''
   return last.includes('"code":"DATA_DIR"') && last.includes('ENOSPC') ? 'a start on a full disk' : null
 }

@@ -116,7 +116,7 @@ export interface NemesisOptions {
   /** The initial number of members. Joins and leaves keep the size near it. */
   readonly nodes: number
   readonly replicationFactor: number
-  readonly tell: (what: string, facts?: object) => void
+  readonly report: (description: string, facts?: object) => void
   /** When each shard last acknowledged a write, and the current time on the same clock. */
   readonly acknowledgedMs: () => Readonly<Float64Array>
   readonly now: () => number
@@ -137,7 +137,7 @@ const checkMs = 50
 
 export class Nemesis {
   readonly counts = new Map<FaultKind, number>()
-  readonly mistakes: string[] = []
+  readonly violations: string[] = []
   /** The time from the end of each episode until all shards accepted writes again. */
   readonly recoveriesMs: number[] = []
   private readonly options: NemesisOptions
@@ -152,7 +152,7 @@ export class Nemesis {
 
   /** Runs episodes until `untilMs` on the `now` clock. All faults are healed when it resolves. */
   async run(untilMs: number): Promise<void> {
-    while (this.options.now() < untilMs && !this.isStopping && this.mistakes.length === 0) {
+    while (this.options.now() < untilMs && !this.isStopping && this.violations.length === 0) {
       const { faults, restMs: rest } = this.options.plan.next()
       await Promise.all(faults.map(fault => this.fault(fault, untilMs)))
       await this.heal()
@@ -174,20 +174,20 @@ export class Nemesis {
     while (this.background.size > 0 && this.options.now() < untilMs)
       await new Promise(resolve => setTimeout(resolve, checkMs))
     if (this.background.size > 0)
-      this.mistakes.push(
-        `after ${withinMs / 1000} s disks are not made anew: ${await this.options.members.trouble()}`,
+      this.violations.push(
+        `after ${withinMs / 1000} s disks are not made anew: ${await this.options.members.unsettledReason()}`,
       )
     this.stop()
   }
 
-  private get tell(): NemesisOptions['tell'] {
-    return this.options.tell
+  private get report(): NemesisOptions['report'] {
+    return this.options.report
   }
 
   private async fault(fault: Fault, untilMs: number): Promise<void> {
     await this.sleep(fault.startMs)
     if (this.isStopping || this.options.now() >= untilMs) return
-    const work = this.begin(fault)
+    const work = this.start(fault)
     if (work === null) return
     this.counts.set(fault.kind, (this.counts.get(fault.kind) ?? 0) + 1)
     const heal = await work()
@@ -197,21 +197,21 @@ export class Nemesis {
   }
 
   /** Returns null if the fault is not possible now. Otherwise the result injects it and returns how to heal it. */
-  private begin({
+  private start({
     kind,
     draws,
     lengthMs: length,
   }: Fault): (() => Promise<() => Promise<void> | void>) | null {
     const { members } = this.options
     const { network } = members
-    const [who, how, much] = draws as [number, number, number]
-    const free = members.members.filter(each => each.wish === 'up' && !this.busy.has(each))
-    const victim = free[Math.floor(who * free.length)]
+    const [caller, how, much] = draws as [number, number, number]
+    const free = members.members.filter(each => each.desiredState === 'up' && !this.busy.has(each))
+    const victim = free[Math.floor(caller * free.length)]
     if (victim === undefined) return null
     const others = members.members.filter(each => each !== victim)
     const pairs = (from: readonly Member[], to: readonly Member[]) =>
       from.flatMap(one => to.map((other): readonly [string, string] => [one.id, other.id]))
-    const note = (facts: object = {}) => this.tell(kind, { node: victim.id, ms: length, ...facts })
+    const note = (facts: object = {}) => this.report(kind, { node: victim.id, ms: length, ...facts })
     /** Changes paths and heals them at the end. */
     const onPaths = (
       its: readonly (readonly [string, string])[],
@@ -224,7 +224,7 @@ export class Nemesis {
         if (change.isSilent && (draws[3] ?? 0) < 0.5) for (const [from, to] of its) network.reset(from, to)
       }
     }
-    const silentOrRefusing = how < 0.7 ? { isSilent: true } : { isRefusing: true }
+    const silentOrRejecting = how < 0.7 ? { isSilent: true } : { isRejecting: true }
 
     switch (kind) {
       case 'kill':
@@ -240,7 +240,7 @@ export class Nemesis {
       case 'kill-all':
         return async () => {
           const all = free
-          this.tell(kind, { nodes: all.map(each => each.id).join(' ') })
+          this.report(kind, { nodes: all.map(each => each.id).join(' ') })
           for (const each of all) this.busy.add(each)
           await Promise.all(all.map(each => members.down(each, 'kill')))
           return () => {
@@ -262,8 +262,8 @@ export class Nemesis {
         }
       case 'isolate':
         return async () => {
-          note(silentOrRefusing)
-          return onPaths([...pairs([victim], others), ...pairs(others, [victim])], silentOrRefusing)
+          note(silentOrRejecting)
+          return onPaths([...pairs([victim], others), ...pairs(others, [victim])], silentOrRejecting)
         }
       case 'split':
         return async () => {
@@ -272,8 +272,8 @@ export class Nemesis {
           )
           const half = shuffled.slice(0, Math.floor(shuffled.length / 2))
           const rest = shuffled.slice(half.length)
-          this.tell(kind, { from: half.map(each => each.id).join(' '), ms: length, ...silentOrRefusing })
-          return onPaths([...pairs(half, rest), ...pairs(rest, half)], silentOrRefusing)
+          this.report(kind, { from: half.map(each => each.id).join(' '), ms: length, ...silentOrRejecting })
+          return onPaths([...pairs(half, rest), ...pairs(rest, half)], silentOrRejecting)
         }
       case 'one-way':
         return async () => {
@@ -330,14 +330,14 @@ export class Nemesis {
         if (members.members.length > this.options.nodes) return null
         return async () => {
           const member = await members.add()
-          this.tell(kind, { node: member.id })
+          this.report(kind, { node: member.id })
           return () => {}
         }
       case 'leave':
         if (members.members.some(each => each.isLeaving || each.hurt !== null)) return null
         if (members.members.length <= this.options.replicationFactor) return null
         return async () => {
-          this.tell(kind, { node: victim.id })
+          this.report(kind, { node: victim.id })
           this.inBackground(members.leave(victim, Date.now() + joinedMsMax))
           return () => {}
         }
@@ -372,10 +372,10 @@ export class Nemesis {
     if (folder !== 'journal' || exit.code === 0) {
       const flips = flipBits(victim.process.dataDir, folder, random)
       if (flips.length === 0) victim.hurt = null
-      this.tell('flipped-bits', { node: victim.id, flips })
+      this.report('flipped-bits', { node: victim.id, flips })
     } else {
       victim.hurt = null
-      this.tell('flipped-bits: left out, for the stop was not clean', { node: victim.id, ...exit })
+      this.report('flipped-bits: left out, for the stop was not clean', { node: victim.id, ...exit })
     }
     return () => {
       members.up(victim)
@@ -389,14 +389,14 @@ export class Nemesis {
     const { members } = this.options
     this.busy.add(victim)
     victim.hurt = 'all'
-    this.tell('lost-disk', { node: victim.id })
+    this.report('lost-disk', { node: victim.id })
     await members.down(victim, 'kill')
     members.removeData(victim)
     return () => {
       this.inBackground(
         (async () => {
           const untilMs = Date.now() + joinedMsMax
-          let told = ''
+          let reported = ''
           for (;;) {
             try {
               await members.client.replace(members.pick(), victim.id, victim.id)
@@ -404,16 +404,16 @@ export class Nemesis {
             } catch (error) {
               // The node must first be declared dead, and there must be a leader.
               const why = (error as Error).message
-              if (why !== told) this.tell('replace is refused', { node: victim.id, why })
-              told = why
+              if (why !== reported) this.report('replace is refused', { node: victim.id, why })
+              reported = why
               if (Date.now() > untilMs) {
-                this.mistakes.push(`${victim.id} can't be replaced: ${(error as Error).message}`)
+                this.violations.push(`${victim.id} can't be replaced: ${(error as Error).message}`)
                 return
               }
               await new Promise(resolve => setTimeout(resolve, 500))
             }
           }
-          this.tell('replaced', { node: victim.id })
+          this.report('replaced', { node: victim.id })
           members.up(victim)
           this.busy.delete(victim)
           await this.wholeAgain()
@@ -425,11 +425,11 @@ export class Nemesis {
   /** Polls for the repair, which ongoing faults may delay until the end of the run. */
   private async wholeAgain(): Promise<void> {
     const { members } = this.options
-    let told = ''
+    let reported = ''
     while (!this.isStopping && members.members.some(each => each.hurt !== null)) {
       await members.whole(2_000).catch((error: Error) => {
-        if (error.message !== told) this.tell('not whole yet', { why: error.message })
-        told = error.message
+        if (error.message !== reported) this.report('not whole yet', { why: error.message })
+        reported = error.message
       })
       await this.sleep(500)
     }
@@ -438,7 +438,7 @@ export class Nemesis {
   private inBackground(work: Promise<void>): void {
     const tracked = work
       .catch((error: Error) => {
-        this.mistakes.push(error.message)
+        this.violations.push(error.message)
       })
       .finally(() => this.background.delete(tracked))
     this.background.add(tracked)
@@ -462,7 +462,7 @@ export class Nemesis {
       const waiting = [...acknowledgedMs()].flatMap((ms, shard) => (ms > fromMs ? [] : [shard]))
       if (waiting.length === 0 || this.isStopping) break
       if (now() - fromMs > recoverMsMax) {
-        this.mistakes.push(
+        this.violations.push(
           `all faults were healed, and after ${recoverMsMax / 1000} s the shards ${waiting.join(' ')} took no write`,
         )
         return

@@ -18,7 +18,7 @@ export interface Path {
   /** Whether data is buffered instead of delivered. */
   isSilent: boolean
   /** Whether connections from either side are reset, as by a firewall. */
-  isRefusing: boolean
+  isRejecting: boolean
   delayMs: number
   /** The maximum extra delay, drawn for each chunk. */
   jitterMs: number
@@ -26,7 +26,7 @@ export interface Path {
   bytesPerSecond: number | null
 }
 
-const clear: Path = { isSilent: false, isRefusing: false, delayMs: 0, jitterMs: 0, bytesPerSecond: null }
+const clear: Path = { isSilent: false, isRejecting: false, delayMs: 0, jitterMs: 0, bytesPerSecond: null }
 
 export const networkLimits = {
   /** The bytes in flight per direction of a connection. Beyond this the sender waits, as with a full window. */
@@ -110,8 +110,8 @@ interface Connection {
   readonly caller: string
   readonly toNode: Pump
   readonly toCaller: Pump
-  readonly said: Buffer[]
-  saidBytes: number
+  readonly output: Buffer[]
+  outputBytes: number
   destroy(): void
 }
 
@@ -125,7 +125,7 @@ export class NodeProxy {
   private readonly replays = new Set<Socket>()
   private server: Server | null = null
   /** Counts the starts and exits of its process, so that work for an earlier one can be dropped. */
-  private lives = 0
+  private incarnations = 0
 
   constructor(network: Network, node: string, port: number, targetPort: number) {
     this.network = network
@@ -142,13 +142,13 @@ export class NodeProxy {
    * Called when the process starts. Listens only once the node does, so that the kernel refuses earlier connections.
    */
   open(): void {
-    const life = ++this.lives
+    const incarnation = ++this.incarnations
     const probe = () => {
-      if (this.lives !== life) return
+      if (this.incarnations !== incarnation) return
       const socket = connect({ host: '127.0.0.1', port: this.targetPort })
       socket.once('connect', () => {
         socket.destroy()
-        if (this.lives === life && this.server === null) this.listen()
+        if (this.incarnations === incarnation && this.server === null) this.listen()
       })
       socket.once('error', () => setTimeout(probe, networkLimits.probeMs))
     }
@@ -157,7 +157,7 @@ export class NodeProxy {
 
   /** Called when the process has exited. The kernel then refuses connections, as it would without a proxy. */
   shut(): void {
-    this.lives += 1
+    this.incarnations += 1
     this.server?.close()
     this.server = null
   }
@@ -170,9 +170,9 @@ export class NodeProxy {
 
   changed(from: string, to: string): void {
     for (const { caller, toNode, toCaller, destroy } of [...this.connections]) {
-      const isHere = (from === caller && to === this.node) || (from === this.node && to === caller)
-      if (!isHere) continue
-      if (this.isRefusing(caller)) destroy()
+      const isLocal = (from === caller && to === this.node) || (from === this.node && to === caller)
+      if (!isLocal) continue
+      if (this.isRejecting(caller)) destroy()
       else {
         toNode.kick()
         toCaller.kick()
@@ -193,9 +193,9 @@ export class NodeProxy {
 
   replay(caller: string): number {
     const its = [...this.ended, ...this.connections].filter(
-      each => each.caller === caller && each.saidBytes > 0,
+      each => each.caller === caller && each.outputBytes > 0,
     )
-    for (const { said } of its) {
+    for (const { output } of its) {
       const socket = connect({ host: '127.0.0.1', port: this.targetPort })
       this.replays.add(socket)
       const timer = setTimeout(() => socket.destroy(), networkLimits.replayMs)
@@ -205,7 +205,7 @@ export class NodeProxy {
         this.replays.delete(socket)
       })
       socket.resume()
-      for (const piece of said) socket.write(piece)
+      for (const piece of output) socket.write(piece)
     }
     return its.length
   }
@@ -215,14 +215,16 @@ export class NodeProxy {
     this.server.listen(this.port, '127.0.0.1')
   }
 
-  private isRefusing(caller: string): boolean {
-    return this.network.path(caller, this.node).isRefusing || this.network.path(this.node, caller).isRefusing
+  private isRejecting(caller: string): boolean {
+    return (
+      this.network.path(caller, this.node).isRejecting || this.network.path(this.node, caller).isRejecting
+    )
   }
 
   private accept(inbound: Socket): void {
     inbound.on('error', () => {})
     const caller = this.network.callerBehind(inbound.remoteAddress ?? '') ?? 'outside'
-    if (this.isRefusing(caller)) {
+    if (this.isRejecting(caller)) {
       inbound.resetAndDestroy()
       return
     }
@@ -246,13 +248,13 @@ export class NodeProxy {
     outbound.once('close', closed)
     const toNode = new Pump(inbound, outbound, this.network.path(caller, this.node), random, end)
     const toCaller = new Pump(outbound, inbound, this.network.path(this.node, caller), random, end)
-    const connection: Connection = { caller, toNode, toCaller, said: [], saidBytes: 0, destroy: end }
+    const connection: Connection = { caller, toNode, toCaller, output: [], outputBytes: 0, destroy: end }
     this.connections.add(connection)
     inbound.on('data', (piece: Buffer) => {
-      const left = networkLimits.replayBytesMax - connection.saidBytes
+      const left = networkLimits.replayBytesMax - connection.outputBytes
       if (left <= 0) return
-      connection.said.push(piece.subarray(0, left))
-      connection.saidBytes += Math.min(left, piece.length)
+      connection.output.push(piece.subarray(0, left))
+      connection.outputBytes += Math.min(left, piece.length)
     })
   }
 }

@@ -30,21 +30,21 @@ const valueBytes = { min: 100, max: 6_000 } as const
 const pauseMs = 60
 const attemptMsMax = 3_000
 /** After this time, the outcome of a batch is recorded as unknown. */
-const patienceMs = 20_000
+const timeoutMs = 20_000
 const retryMs = 100
 const readMsMax = 60_000
 
 export class RecordLoad {
   /** All violations found. */
-  readonly mistakes: string[] = []
+  readonly violations: string[] = []
   readonly counts = { produced: 0, unknown: 0, read: 0 }
   private readonly options: RecordLoadOptions
   private readonly clients = new Map<string, LogClient>()
   /** The acknowledged value at each offset, by partition. */
-  private readonly places = Array.from({ length: partitions }, () => new Map<number, string>())
+  private readonly positions = Array.from({ length: partitions }, () => new Map<number, string>())
   /** All values that were sent, and so may be in the stream. */
-  private readonly begun = new Set<string>()
-  private made = 0
+  private readonly started = new Set<string>()
+  private count = 0
   private isStopping = false
   private running: Promise<unknown> = Promise.resolve()
 
@@ -92,7 +92,7 @@ export class RecordLoad {
     while (!this.isStopping) {
       const partition = random.below(partitions)
       const values = Array.from({ length: 1 + random.below(batchMax) }, () => this.value())
-      for (const value of values) this.begun.add(idOf(value))
+      for (const value of values) this.started.add(idOf(value))
       const records = values.map(value => ({ value: Buffer.from(value) }))
       sequence++
       const request = { stream, partition, records, session, sequence, ackedBelow: sequence }
@@ -113,36 +113,36 @@ export class RecordLoad {
   private value(): string {
     const { random } = this.options
     const bytes = valueBytes.min + random.below(valueBytes.max - valueBytes.min)
-    return `${++this.made} ${'.'.repeat(bytes)}`
+    return `${++this.count} ${'.'.repeat(bytes)}`
   }
 
   private acknowledged(partition: number, offset: number, id: string): void {
-    const places = this.places[partition]!
-    const known = places.get(offset)
+    const positions = this.positions[partition]!
+    const known = positions.get(offset)
     if (known !== undefined)
-      this.mistakes.push(
+      this.violations.push(
         `${stream}/${partition}: record ${known} and record ${id} were acknowledged at ${offset}`,
       )
-    places.set(offset, id)
+    positions.set(offset, id)
   }
 
   /** Returns the offset of the first record, or null if the outcome is unknown. */
   private async produce(request: ProduceRequest): Promise<number | null> {
-    const untilMs = Date.now() + patienceMs
+    const untilMs = Date.now() + timeoutMs
     while (Date.now() < untilMs) {
       try {
         return await new Promise<number>((resolve, reject) =>
           this.at(this.options.pick()).produce(
             request,
             { deadline: Date.now() + attemptMsMax } as never,
-            (error: ServiceError | null, answer) =>
-              error === null ? resolve(Number(answer.offset)) : reject(error),
+            (error: ServiceError | null, response) =>
+              error === null ? resolve(Number(response.offset)) : reject(error),
           ),
         )
       } catch (error) {
         const { code, details } = error as ServiceError
         if (!passing.has(code)) {
-          this.mistakes.push(`a batch of records is refused: ${details}`)
+          this.violations.push(`a batch of records is refused: ${details}`)
           return null
         }
       }
@@ -164,7 +164,7 @@ export class RecordLoad {
             break
           } catch (error) {
             if (Date.now() < untilMs && passing.has((error as ServiceError).code)) continue
-            this.mistakes.push(
+            this.violations.push(
               `${stream}/${partition} can't be read through ${id}: ${(error as Error).message}`,
             )
             break
@@ -180,7 +180,7 @@ export class RecordLoad {
     for await (const { records } of call as AsyncIterable<ConsumeResponse>)
       for (const record of records) {
         if (Number(record.offset) !== found.length)
-          this.mistakes.push(`${stream}/${partition}: ${record.offset} comes after ${found.length - 1}`)
+          this.violations.push(`${stream}/${partition}: ${record.offset} comes after ${found.length - 1}`)
         found.push(idOf(record.value.toString()))
       }
     return found
@@ -188,15 +188,15 @@ export class RecordLoad {
 
   private check(node: string, partition: number, found: readonly string[]): void {
     const where = `${stream}/${partition}, read through ${node}`
-    for (const [offset, id] of this.places[partition]!)
+    for (const [offset, id] of this.positions[partition]!)
       if (found[offset] !== id)
-        this.mistakes.push(
+        this.violations.push(
           `${where}: ${found[offset] ?? 'nothing'} is at ${offset}, ${id} was acknowledged there`,
         )
     const seen = new Set<string>()
     for (const [offset, id] of found.entries()) {
-      if (!this.begun.has(id)) this.mistakes.push(`${where}: ${id} at ${offset}, which nobody produced`)
-      if (seen.has(id)) this.mistakes.push(`${where}: ${id} is there twice, at ${offset} again`)
+      if (!this.started.has(id)) this.violations.push(`${where}: ${id} at ${offset}, which nobody produced`)
+      if (seen.has(id)) this.violations.push(`${where}: ${id} is there twice, at ${offset} again`)
       seen.add(id)
     }
     this.counts.read += found.length

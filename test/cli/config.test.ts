@@ -66,9 +66,9 @@ describe('config check', () => {
   })
 
   it('prints JSON with -o json', async () => {
-    const answer = JSON.parse((await run(['config', 'check', bad, '-o', 'json'])).out)
-    assert.deepEqual([answer.file, answer.ok, answer.errors.length], [bad, false, 2])
-    assert.deepEqual(answer.mistakes, answer.errors)
+    const response = JSON.parse((await run(['config', 'check', bad, '-o', 'json'])).out)
+    assert.deepEqual([response.file, response.ok, response.errors.length], [bad, false, 2])
+    assert.deepEqual(response.mistakes, response.errors)
   })
 })
 
@@ -123,14 +123,14 @@ describe('config show', () => {
     const args = ['config', 'show', '--config-file', bad, '--prot', '1', '-o', 'xml']
     const { code, err } = await run(args, { RAFT_TICK: 'fast' })
     assert.equal(code, 2)
-    for (const mistake of [
+    for (const error of [
       /--output: /,
       /--prot: did you mean --port/,
       /RAFT_TICK: /,
       /:1: port: /,
       /:2: unknown/,
     ])
-      assert.match(err, mistake)
+      assert.match(err, error)
   })
 })
 
@@ -138,8 +138,17 @@ describe('config --help', () => {
   it('explains the sources and the syntax of settings, with examples', async () => {
     const { code, out } = await run(['config', '--help'])
     assert.equal(code, 0)
-    for (const said of ['config check', 'config show', 'flags', 'variables', '.env', '.toml', '10s', '64KiB'])
-      assert.ok(out.includes(said), said)
+    for (const output of [
+      'config check',
+      'config show',
+      'flags',
+      'variables',
+      '.env',
+      '.toml',
+      '10s',
+      '64KiB',
+    ])
+      assert.ok(out.includes(output), output)
   })
 })
 

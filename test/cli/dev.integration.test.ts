@@ -45,10 +45,10 @@ function run(...args: string[]): { shell: FakeShell; ended: Promise<number> } {
   return started
 }
 
-async function until(what: string, isTrue: () => boolean): Promise<void> {
+async function until(description: string, isTrue: () => boolean): Promise<void> {
   const deadline = Date.now() + deadlineMs
   while (!isTrue()) {
-    if (Date.now() > deadline) assert.fail(`not within ${deadlineMs} ms: ${what}`)
+    if (Date.now() > deadline) assert.fail(`not within ${deadlineMs} ms: ${description}`)
     await new Promise(wait => setTimeout(wait, 20))
   }
 }
@@ -75,7 +75,7 @@ async function basePort(): Promise<number> {
     })
   // Stay below the ephemeral port range.
   for (let base = 10_000 + (process.pid % 2_000) * 10; ; base += 10) {
-    const servers = await Promise.all([0, 1, 2, 3, 4].map(place => taken(base + place)))
+    const servers = await Promise.all([0, 1, 2, 3, 4].map(index => taken(base + index)))
     for (const server of servers)
       await new Promise(done => (server === null ? done(null) : server.close(done)))
     if (servers.every(server => server !== null)) return base
@@ -89,7 +89,7 @@ describe('a development cluster', () => {
   it('starts, grows, survives a killed node, lets one leave, stops, and starts again with all of its nodes', async () => {
     const data = folder()
     const base = String(await basePort())
-    const port = (place: number) => String(Number(base) + place)
+    const port = (index: number) => String(Number(base) + index)
     const first = run('start', '--data', data, '--base-port', base, '--nodes', '2')
     await until('the table', () => first.shell.stdout.text().includes('Ctrl-C stops'))
     const text = first.shell.stdout.text()
@@ -132,7 +132,7 @@ describe('a development cluster', () => {
       ),
     )
 
-    const byHand = await fakeNode({}, Number(port(1)))
+    const manual = await fakeNode({}, Number(port(1)))
     await until('the return', () =>
       first.shell.stdout.text().includes(`node2 is back at 127.0.0.1:${port(1)}`),
     )
@@ -144,7 +144,7 @@ describe('a development cluster', () => {
     first.shell.controller.abort()
     assert.equal(await endOf(first), 0)
     assert.match(first.shell.stdout.text(), /still running \(started manually\): node2/)
-    byHand.close()
+    manual.close()
     assert.ok(!existsSync(join(data, 'node1', 'address')))
     assert.ok(!existsSync(socketPath(data)))
 

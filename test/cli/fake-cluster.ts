@@ -24,7 +24,7 @@ import {
 import { ShardsService } from '../../src/gen/roundhouse/v1/shards.ts'
 import { type WatchRequest, type WatchResponse, WatchService } from '../../src/gen/roundhouse/v1/watch.ts'
 
-export interface FakeAnswers {
+export interface FakeResponses {
   command?: (request: CommandRequest) => CommandResponse | ServiceError | 'silence'
   status?: () => StatusResponse
   rebalance?: (action: string) => RebalanceStatus
@@ -45,26 +45,26 @@ const unimplemented = Object.assign(new Error('not in this test'), {
   code: status.UNIMPLEMENTED,
 }) as ServiceError
 
-export async function fakeNode(answers: FakeAnswers, port = 0): Promise<FakeNode> {
+export async function fakeNode(responses: FakeResponses, port = 0): Promise<FakeNode> {
   const requests: CommandRequest[] = []
   const server = new Server()
-  const reply = <T>(callback: sendUnaryData<T>, answer: T | ServiceError | undefined) => {
-    if (answer === undefined) callback(unimplemented)
-    else if (answer instanceof Error) callback(answer as ServiceError)
-    else callback(null, answer)
+  const reply = <T>(callback: sendUnaryData<T>, response: T | ServiceError | undefined) => {
+    if (response === undefined) callback(unimplemented)
+    else if (response instanceof Error) callback(response as ServiceError)
+    else callback(null, response)
   }
   server.addService(ClusterNodeService, {
     heartbeat: (_call, callback) => callback(unimplemented),
     streamCommand: call => {
-      if (answers.command === undefined) {
+      if (responses.command === undefined) {
         call.destroy(unimplemented)
         return
       }
       call.on('data', (request: CommandRequest) => {
         requests.push(request)
-        const answer = answers.command!(request)
-        if (answer instanceof Error) call.emit('error', answer)
-        else if (answer !== 'silence') call.write(answer)
+        const response = responses.command!(request)
+        if (response instanceof Error) call.emit('error', response)
+        else if (response !== 'silence') call.write(response)
       })
       call.on('end', () => call.end())
     },
@@ -73,33 +73,33 @@ export async function fakeNode(answers: FakeAnswers, port = 0): Promise<FakeNode
       const { key, keyBytes } = call.request
       const request = { ...call.request, key: key || keyBytes.toString() }
       requests.push(request)
-      const answer = answers.command?.(request)
-      if (answer !== 'silence') reply(callback, answer)
+      const response = responses.command?.(request)
+      if (response !== 'silence') reply(callback, response)
     },
   } as import('../../src/gen/clusterpb/cluster.ts').ClusterNodeServer)
   server.addService(AdminService, {
-    status: (_call, callback) => reply(callback, answers.status?.()),
-    map: (_call, callback) => reply(callback, answers.map?.()),
-    stats: (_call, callback) => reply(callback, answers.stats?.()),
-    leave: (call, callback) => reply(callback, answers.leave?.(call.request) ?? {}),
+    status: (_call, callback) => reply(callback, responses.status?.()),
+    map: (_call, callback) => reply(callback, responses.map?.()),
+    stats: (_call, callback) => reply(callback, responses.stats?.()),
+    leave: (call, callback) => reply(callback, responses.leave?.(call.request) ?? {}),
     rebalance: (call, callback) => {
-      const rebalance = answers.rebalance?.(call.request.action)
+      const rebalance = responses.rebalance?.(call.request.action)
       reply(callback, rebalance === undefined ? undefined : { rebalance })
     },
   } as import('../../src/gen/roundhouse/v1/admin.ts').AdminServer)
   server.addService(ShardsService, {
-    map: (_call, callback) => reply(callback, answers.map?.()),
+    map: (_call, callback) => reply(callback, responses.map?.()),
   } as import('../../src/gen/roundhouse/v1/shards.ts').ShardsServer)
   server.addService(WatchService, {
     watch: call => {
-      if (answers.watch === undefined) call.destroy(unimplemented)
-      else answers.watch(call)
+      if (responses.watch === undefined) call.destroy(unimplemented)
+      else responses.watch(call)
     },
   } as import('../../src/gen/roundhouse/v1/watch.ts').WatchServer)
   server.addService(HealthService, {
     check: (_call, callback) => {
       const { SERVING, NOT_SERVING } = HealthCheckResponse_ServingStatus
-      callback(null, { status: answers.isServing === false ? NOT_SERVING : SERVING })
+      callback(null, { status: responses.isServing === false ? NOT_SERVING : SERVING })
     },
     watch: call => call.destroy(unimplemented),
   } as import('../../src/gen/grpc/health/v1/health.ts').HealthServer)
@@ -112,7 +112,7 @@ export async function fakeNode(answers: FakeAnswers, port = 0): Promise<FakeNode
 }
 
 /** Builds an error as a node does: google.rpc.Status { 3: Any { type_url, ErrorInfo { reason, domain } } }. */
-export function refusal(grpcStatus: number, code: string, message: string): ServiceError {
+export function rejection(grpcStatus: number, code: string, message: string): ServiceError {
   const info = new BinaryWriter().uint32(10).string(code).uint32(18).string('roundhouse').finish()
   const any = new BinaryWriter().uint32(10).string('type.googleapis.com/google.rpc.ErrorInfo')
   const details = new BinaryWriter()
@@ -157,14 +157,14 @@ export function statusOf(
     epoch: 5n,
     restoring: false,
     backups: [],
-    nodes: Object.entries(nodes).map(([nodeId, address], place) => ({
+    nodes: Object.entries(nodes).map(([nodeId, address], index) => ({
       nodeId,
       address,
       clientAddress: address,
       state: 'alive',
       zone: '',
       replicas: 2,
-      leaders: place === 0 ? 2 : 0,
+      leaders: index === 0 ? 2 : 0,
       disk: 'ok',
       featureLevel: 1,
       rules: '',

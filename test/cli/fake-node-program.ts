@@ -6,7 +6,7 @@ import { existsSync, readdirSync, readFileSync, renameSync, rmSync, watch, write
 import { dirname, join } from 'node:path'
 import { fakeNode, statusOf } from './fake-cluster.ts'
 
-const lifeMsMax = 60_000
+const lifetimeMsMax = 60_000
 const option = (name: string) => process.argv[process.argv.indexOf(`--${name}`) + 1]!
 const dataDir = option('data-dir')
 const mark = join(dataDir, 'address')
@@ -49,5 +49,5 @@ renameSync(`${mark}.new`, mark)
 if (existsSync(join(dataDir, 'stubborn'))) {
   process.stdin.resume()
   // Exit eventually, even if no process is left to kill this one.
-  setTimeout(end, lifeMsMax)
+  setTimeout(end, lifetimeMsMax)
 } else process.stdin.on('end', end).resume()

@@ -86,8 +86,8 @@ describe("the client's commands", () => {
     assert.deepEqual(await geo.fences('vans'), [
       { name: 'depot', area: { circle }, stream: 'depot-events', detect: ['enter', 'exit', 'inside'] },
     ])
-    const refused = await errorOf(client.streams.delete('depot-events'))
-    assert.match(refused.message, /fence depot writes to depot-events/)
+    const rejected = await errorOf(client.streams.delete('depot-events'))
+    assert.match(rejected.message, /fence depot writes to depot-events/)
     assert.deepEqual(
       [await geo.deleteFence('vans', 'depot'), await geo.deleteFence('vans', 'depot')],
       [true, false],
@@ -98,13 +98,13 @@ describe("the client's commands", () => {
 
   it('watch objects move through an area', async () => {
     const { geo } = client
-    const place = (longitude: number) => ({ latitude: 0, longitude })
-    await geo.save('cabs', 'cab', place(9))
-    const circle = { ...place(0), meters: 200_000 }
+    const pointAt = (longitude: number) => ({ latitude: 0, longitude })
+    await geo.save('cabs', 'cab', pointAt(9))
+    const circle = { ...pointAt(0), meters: 200_000 }
     const watch = geo.watch('cabs', { area: { circle } })
     await watch.ready()
-    for (const longitude of [0, 1, 5, 1]) await geo.save('cabs', 'cab', place(longitude))
-    await geo.save('vans', 'cab', place(0))
+    for (const longitude of [0, 1, 5, 1]) await geo.save('cabs', 'cab', pointAt(longitude))
+    await geo.save('vans', 'cab', pointAt(0))
     await geo.delete('cabs', 'cab')
     const seen: string[] = []
     for await (const { event, id, longitude } of watch) {

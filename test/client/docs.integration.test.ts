@@ -25,7 +25,7 @@ const modules = {
 function programOf(
   text: string,
   addresses: string,
-  placeOf = (path: string) => path,
+  pathOf = (path: string) => path,
 ): { program: string; checks: number } {
   const imports = new Set([`import assert from 'node:assert/strict'`])
   const body: string[] = []
@@ -44,7 +44,7 @@ function programOf(
     body.push(...(kind === ' norun' ? ['if (Number.isNaN(0)) {', ...lines, '}'] : lines))
   }
   let program = [...imports, ...body].join('\n')
-  for (const [name, path] of Object.entries(modules)) program = program.replaceAll(name, `'${placeOf(path)}'`)
+  for (const [name, path] of Object.entries(modules)) program = program.replaceAll(name, `'${pathOf(path)}'`)
   program = program.replaceAll(/'127\.0\.0\.1:8081(,127\.0\.0\.1:8082)?'/g, `'${addresses}'`)
   return { program, checks }
 }

@@ -74,8 +74,8 @@ export class FakeNodes {
 
   static async start(count: number): Promise<FakeNodes> {
     const fakes = new FakeNodes()
-    for (let place = 0; place < count; place++) {
-      const node = new FakeNode(`n${place}`, fakes)
+    for (let index = 0; index < count; index++) {
+      const node = new FakeNode(`n${index}`, fakes)
       await node.listen()
       fakes.nodes.push(node)
     }

@@ -8,17 +8,17 @@ import { fakeShell } from '../cli/fake-cluster.ts'
 import { until } from '../wire/grpc/harness.ts'
 import { errorOf, type FakeNode, FakeNodes } from './fake-nodes.ts'
 
-async function make({ streams }: FakeNode, ...values: string[]): Promise<void> {
-  const kept = { retentionMs: null, retentionBytes: null }
-  await streams.create({ name: 's', partitions: 1, ...kept, ifMissing: false })
+async function create({ streams }: FakeNode, ...values: string[]): Promise<void> {
+  const retained = { retentionMs: null, retentionBytes: null }
+  await streams.create({ name: 's', partitions: 1, ...retained, ifMissing: false })
   const records = values.map(value => ({ value: fromUtf8(value), key: null, headers: [], type: 0 }))
   await streams.produce({ stream: 's', partition: 0, records, session: null, timeoutMs: 1_000 })
 }
 
-async function makeAnew(node: FakeNode): Promise<void> {
-  if (node.streams.list().length === 0) await make(node, 'first')
+async function recreate(node: FakeNode): Promise<void> {
+  if (node.streams.list().length === 0) await create(node, 'first')
   await node.streams.delete('s')
-  await make(node, 'other', 'records', 'of', 'another', 'stream')
+  await create(node, 'other', 'records', 'of', 'another', 'stream')
 }
 
 const waits = (node: FakeNode) => until('it waits for more', () => node.streams.waiting === 1)
@@ -29,7 +29,7 @@ describe('a consumer whose stream is deleted and recreated while its node is dow
   beforeEach(async () => {
     fakes = await FakeNodes.start(1)
     client = await fakes.connect({ timeout: 10_000 })
-    await make(fakes.nodes[0]!, 'a', 'b')
+    await create(fakes.nodes[0]!, 'a', 'b')
   })
   afterEach(async () => {
     await client.destroy()
@@ -52,12 +52,12 @@ describe('a consumer whose stream is deleted and recreated while its node is dow
       const ended = errorOf(read())
       await waits(node!)
       await node!.close()
-      await makeAnew(node!)
+      await recreate(node!)
       await node!.listen()
       const { code, outcome } = await ended
       assert.deepEqual([code, outcome, values], ['STREAM_REMADE', 'refused', before])
       await node!.streams.delete('s')
-      await make(node!, 'a', 'b')
+      await create(node!, 'a', 'b')
     }
   })
 
@@ -69,8 +69,8 @@ describe('a consumer whose stream is deleted and recreated while its node is dow
       const both = await FakeNodes.start(2)
       try {
         const [first, second] = both.nodes
-        await make(first!, 'a', 'b')
-        await makeAnew(second!)
+        await create(first!, 'a', 'b')
+        await recreate(second!)
         // Every client tries the first node first.
         await second!.close()
         const shell = fakeShell({ ROUNDHOUSE_NODE: both.nodes.map(({ address }) => address).join(',') })

@@ -141,7 +141,7 @@ describe('a retried write', () => {
     const marks = nodes[0]!.calls.map(call => [call.session!.sequence, call.session!.ackedBelow])
     assert.deepEqual(marks, [
       [1, 1],
-      ...keys.map((_, place) => [place + 2, 1]),
+      ...keys.map((_, index) => [index + 2, 1]),
       [keys.length + 2, keys.length + 2],
     ])
   })
@@ -189,22 +189,22 @@ describe('a retried write', () => {
 
   it('moves to another node when its node shuts down', async () => {
     nodes[1]!.onExecute = nodes[2]!.onExecute = async () => done
-    const begun = deferred<void>()
+    const started = deferred<void>()
     nodes[0]!.onExecute = call => {
-      begun.resolve()
+      started.resolve()
       return silence(call)
     }
     const client = await connected()
     const set = client.set('k', 'v')
-    await begun.promise
+    await started.promise
     await nodes[0]!.close(20)
     assert.equal(await set, true)
   })
 
   it('backs off when its node is overloaded', async () => {
-    let refusals = 2
+    let rejections = 2
     nodes[0]!.onExecute = async () => {
-      if (refusals-- > 0) throw new RoundhouseError('OVERLOADED', { what: 'calls in flight', max: 1 })
+      if (rejections-- > 0) throw new RoundhouseError('OVERLOADED', { what: 'calls in flight', max: 1 })
       return done
     }
     for (const other of nodes.slice(1)) other.onExecute = nodes[0]!.onExecute
@@ -396,10 +396,10 @@ describe('an AbortSignal', () => {
 describe('the limits of a client', () => {
   it('queue excess calls in order', async () => {
     let inFlight = 0
-    let most = 0
+    let max = 0
     const gate = deferred<void>()
     nodes[0]!.onExecute = async () => {
-      most = Math.max(most, ++inFlight)
+      max = Math.max(max, ++inFlight)
       await gate.promise
       inFlight--
       return done
@@ -409,7 +409,7 @@ describe('the limits of a client', () => {
     await eventually('four are under way', 2_000, () => inFlight === 4)
     gate.resolve()
     await Promise.all(writes)
-    assert.equal(most, 4)
+    assert.equal(max, 4)
     assert.deepEqual(
       nodes[0]!.commands,
       Array.from({ length: 50 }, (_, turn) => `SET k ${turn}`),
@@ -515,8 +515,8 @@ describe('a client that closes', () => {
     const set = client.set('k', 'v')
     await eventually('it is sent', 2_000, () => nodes[0]!.calls.length === 1)
     const closed = client.close()
-    const refused = await errorOf(client.get('k'))
-    assert.deepEqual([refused.code, refused.outcome], ['CLOSED', 'refused'])
+    const rejected = await errorOf(client.get('k'))
+    assert.deepEqual([rejected.code, rejected.outcome], ['CLOSED', 'refused'])
     gate.resolve(done)
     assert.equal(await set, true)
     await closed

@@ -5,7 +5,7 @@ import { connect } from '../../src/client/entry.ts'
 import { count, FakeNodes } from './fake-nodes.ts'
 
 /** A proxy that can black-hole its connections: each stays open but drops every byte from then on. */
-class ForgetfulWay {
+class BlackHoleProxy {
   address = ''
   private readonly ends: { isForgotten: boolean }[] = []
   private readonly sockets = new Set<Socket>()
@@ -45,40 +45,44 @@ class ForgetfulWay {
 
 describe('a black-holed connection', () => {
   let nodes: FakeNodes
-  let way: ForgetfulWay
+  let proxy: BlackHoleProxy
   before(async () => {
     nodes = await FakeNodes.start(1)
     const [node] = nodes.nodes
-    way = new ForgetfulWay(Number(node!.address.split(':')[1]))
-    await way.listen()
+    proxy = new BlackHoleProxy(Number(node!.address.split(':')[1]))
+    await proxy.listen()
     // This makes the shard map point to the proxy too.
-    node!.address = way.address
+    node!.address = proxy.address
     let calls = 0
     node!.onExecute = async () => count(++calls)
   })
   after(async () => {
-    way.close()
+    proxy.close()
     await nodes.close()
   })
 
   it('is dropped after one attempt without a response, and no call fails', async () => {
-    const client = await connect({ addresses: way.address, timeout: 10_000, retry: { attemptTimeout: 300 } })
+    const client = await connect({
+      addresses: proxy.address,
+      timeout: 10_000,
+      retry: { attemptTimeout: 300 },
+    })
     assert.equal(await client.incr('n'), 1)
-    way.forget()
+    proxy.forget()
     assert.deepEqual(await Promise.all([client.incr('n'), client.incr('n')]), [2, 3])
-    way.forget()
+    proxy.forget()
     assert.equal(await client.incr('n'), 4)
     await client.destroy()
   })
 
   it('is dropped even by calls whose timeout is shorter than an attempt', async () => {
-    const client = await connect({ addresses: way.address, timeout: 400 })
-    const answered = await client.incr('n')
-    way.forget()
+    const client = await connect({ addresses: proxy.address, timeout: 400 })
+    const responded = await client.incr('n')
+    proxy.forget()
     let failed = 0
     while ((await client.incr('n').catch(() => null)) === null)
       assert.ok(++failed <= 4, 'it goes on for ever')
-    assert.ok(failed > 0 && answered > 0)
+    assert.ok(failed > 0 && responded > 0)
     await client.destroy()
   })
 })

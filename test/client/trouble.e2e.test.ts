@@ -54,7 +54,7 @@ function assertOnce(all: readonly number[][]): void {
   for (const replies of all)
     assert.deepEqual(
       replies,
-      Array.from({ length: replies.length }, (_, place) => place + 1),
+      Array.from({ length: replies.length }, (_, index) => index + 1),
     )
 }
 
@@ -109,11 +109,11 @@ describe('the client of a failing cluster', () => {
       const keys = Array.from({ length: 20 }, (_, number) => `order:${number}`)
       const lists = await Promise.all(
         keys.map(async key => {
-          await Promise.all(Array.from({ length: 50 }, (_, place) => client.rpush(key, place)))
+          await Promise.all(Array.from({ length: 50 }, (_, index) => client.rpush(key, index)))
           return await client.lrange(key, 0, -1)
         }),
       )
-      const expected = Array.from({ length: 50 }, (_, place) => String(place))
+      const expected = Array.from({ length: 50 }, (_, index) => String(index))
       for (const list of lists) assert.deepEqual(list, expected)
       await using(cluster, client)
     } finally {
@@ -123,14 +123,14 @@ describe('the client of a failing cluster', () => {
   })
 
   it('supports TLS, even without an admin certificate, and explains a missing TLS configuration', async () => {
-    const home = new CertificateDirectory()
-    const { ca, ...node } = home.of('node1')
-    const { cert, key } = home.of('admin')
+    const certificates = new CertificateDirectory()
+    const { ca, ...node } = certificates.of('node1')
+    const { cert, key } = certificates.of('admin')
     const cluster = await startCluster({ nodes: 1, tls: { ca, node, admin: { cert, key } } })
     try {
       const addresses = cluster.addresses
       for (const name of ['admin', 'root']) {
-        const client = await connect({ addresses, tls: home.of(name) })
+        const client = await connect({ addresses, tls: certificates.of(name) })
         assert.equal(await client.set('who', name), true)
         assert.equal(await client.get('who'), name)
         await client.close()
@@ -138,8 +138,8 @@ describe('the client of a failing cluster', () => {
       const plain = await errorOf(connect({ addresses, timeout: 200 }))
       assert.match(plain.message, /the node requires TLS: pass the tls option to connect/)
       const other = new CertificateDirectory()
-      const stranger = await errorOf(connect({ addresses, timeout: 200, tls: { ca: other.of('root').ca } }))
-      assert.match(stranger.message, /the handshake failed/)
+      const outsider = await errorOf(connect({ addresses, timeout: 200, tls: { ca: other.of('root').ca } }))
+      assert.match(outsider.message, /the handshake failed/)
     } finally {
       await cluster.stop()
     }

@@ -1,12 +1,15 @@
 import { WatchChange, WatchResponse } from '../../src/gen/roundhouse/v1/watch.ts'
 
-/** Builds a watch response. `places` holds the positions of shards 0, 1, … */
-export function told(
+/** Builds a watch response. `positions` holds the positions of shards 0, 1, … */
+export function reported(
   $case: 'created' | 'progress' | 'compacted',
-  ...places: readonly number[]
+  ...positions: readonly number[]
 ): WatchResponse {
   return WatchResponse.fromPartial({
-    news: { $case, value: { places: Object.fromEntries(places.map((place, i) => [i, BigInt(place)])) } },
+    news: {
+      $case,
+      value: { places: Object.fromEntries(positions.map((position, i) => [i, BigInt(position)])) },
+    },
   })
 }
 

@@ -139,11 +139,11 @@ class Writing {
     await this.client.streams.create('live')
     const one = async (writer: number) => {
       for (let n = 1; !this.isOver; n++) {
-        const beganMs = performance.now()
+        const startedMs = performance.now()
         if (writer === writers) await this.client.produce('live', String(n))
         else await this.client.set(`writer:${writer}`, String(n))
         this.acknowledged[writer] = n
-        this.times.push(performance.now() - beganMs)
+        this.times.push(performance.now() - startedMs)
         await pause(writeEveryMs)
       }
     }
@@ -166,7 +166,7 @@ async function found(client: Client): Promise<number[]> {
 }
 
 async function roundhouse(t: TestContext, ...args: string[]): Promise<void> {
-  const beganMs = performance.now()
+  const startedMs = performance.now()
   const child = spawn(process.execPath, [programPath(), ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
     env: { PATH: process.env.PATH ?? '' },
@@ -180,7 +180,7 @@ async function roundhouse(t: TestContext, ...args: string[]): Promise<void> {
   ])
   process.removeListener('exit', kill)
   assert.equal(code, 0, err)
-  t.diagnostic(`${((performance.now() - beganMs) / 1_000).toFixed(1)} s: ${out.split('\n')[0]}`)
+  t.diagnostic(`${((performance.now() - startedMs) / 1_000).toFixed(1)} s: ${out.split('\n')[0]}`)
 }
 
 /** The reader exits at once. The subcommand must fail and remove its temporary files. */
@@ -198,8 +198,8 @@ async function failsIntoClosedPipe(...args: string[]): Promise<void> {
 }
 
 describe('a cluster that was destroyed', () => {
-  const kept = process.env.BACKUP_HOME
-  let home: string
+  const retained = process.env.BACKUP_HOME
+  let baseDir: string
   let directory: string
   /** The file next to the backup that holds the bounds of what `Writing` wrote. */
   let bounds: string
@@ -213,20 +213,20 @@ describe('a cluster that was destroyed', () => {
     }
   }
   before(() => {
-    home = kept ?? temporaryDirectory()
-    mkdirSync(home, { recursive: true })
-    directory = join(home, 'backup')
-    bounds = join(home, 'bounds.json')
+    baseDir = retained ?? temporaryDirectory()
+    mkdirSync(baseDir, { recursive: true })
+    directory = join(baseDir, 'backup')
+    bounds = join(baseDir, 'bounds.json')
   })
-  after(() => kept ?? removeDirectory(home))
+  after(() => retained ?? removeDirectory(baseDir))
 
   it('was backed up under concurrent writes', async t => {
     if (existsSync(bounds)) return t.skip('it was by an earlier run')
     await Cluster.with({ ...options, nodes: 3, shardCount: scale(4, 64) }, cluster =>
       withClient(cluster, async client => {
-        const beganMs = performance.now()
+        const startedMs = performance.now()
         await fill(client)
-        t.diagnostic(`filled in ${((performance.now() - beganMs) / 1_000).toFixed(1)} s`)
+        t.diagnostic(`filled in ${((performance.now() - startedMs) / 1_000).toFixed(1)} s`)
         // Files left by an interrupted run belong to a different cluster.
         rmSync(directory, { recursive: true, force: true })
         const writing = new Writing(client)
@@ -252,7 +252,7 @@ describe('a cluster that was destroyed', () => {
         await roundhouse(t, 'restore', directory, '--node', cluster.node(1).address)
         await roundhouse(t, 'verify', '--node', cluster.node(1).address)
         await withClient(cluster, async client => {
-          const beganMs = performance.now()
+          const startedMs = performance.now()
           await compare(client)
           const { earliest, latest } = JSON.parse(readFileSync(bounds, 'utf8')) as Record<string, number[]>
           for (const [writer, number] of (await found(client)).entries())
@@ -260,7 +260,7 @@ describe('a cluster that was destroyed', () => {
               number >= earliest![writer]! && number <= latest![writer]!,
               `writer ${writer}: ${number}`,
             )
-          t.diagnostic(`compared in ${((performance.now() - beganMs) / 1_000).toFixed(1)} s`)
+          t.diagnostic(`compared in ${((performance.now() - startedMs) / 1_000).toFixed(1)} s`)
         })
       })
     })

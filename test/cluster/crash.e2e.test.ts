@@ -69,10 +69,10 @@ describe('three nodes', () => {
     'respond to a pipeline in order, with errors in position',
     shared(async cluster => {
       const stream = cluster.client.stream(cluster.node(2).address)
-      const answers: CommandResponse[] = []
+      const responses: CommandResponse[] = []
       const ended = new Promise((resolve, reject) => {
         stream
-          .on('data', answer => answers.push(answer))
+          .on('data', response => responses.push(response))
           .on('end', resolve)
           .on('error', reject)
       })
@@ -82,18 +82,18 @@ describe('three nodes', () => {
       }
       stream.end()
       await ended
-      assert.equal(answers.length, count)
+      assert.equal(responses.length, count)
       const counts = new Map<string, number>()
-      for (const [i, answer] of answers.entries()) {
+      for (const [i, response] of responses.entries()) {
         const { command, key } = pipelined(i)
-        assert.equal(answer.id, BigInt(i))
+        assert.equal(response.id, BigInt(i))
         if (command === 'HSET') {
-          assert.equal(answer.code, 'WRONG_TYPE')
+          assert.equal(response.code, 'WRONG_TYPE')
           continue
         }
         // Every command, including a read, sees the effects of the commands before it.
         if (command === 'INCR') counts.set(key, (counts.get(key) ?? 0) + 1)
-        assert.equal(numberOf(answer), counts.get(key), `answer ${i}, ${command} ${key}`)
+        assert.equal(numberOf(response), counts.get(key), `answer ${i}, ${command} ${key}`)
       }
     }),
   )

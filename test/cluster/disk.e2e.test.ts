@@ -21,7 +21,7 @@ const mebibyte = 2 ** 20
 
 /** Lets the test make fdatasync fail or stall on any node. */
 const sickDisks = { NODE_OPTIONS: `--import ${new URL('./sick-disk.mjs', import.meta.url).href}` }
-const say = (node: NodeProcess, order: 'fail' | 'stall' | 'full') =>
+const print = (node: NodeProcess, order: 'fail' | 'stall' | 'full') =>
   writeFileSync(`${node.dataDir}.sick`, order)
 const heal = (node: NodeProcess) => rmSync(`${node.dataDir}.sick`)
 
@@ -43,10 +43,10 @@ describe('a failing disk', () => {
       load.start()
       const ended = () =>
         Promise.race([node.ended, new Promise<null>(resolve => setTimeout(resolve, 100, null))])
-      const failAndStartWithoutRoom = async () => {
+      const failAndStartWithoutSpace = async () => {
         await load.writesMore(50)
         const failedFrom = node.output.length
-        say(node, 'fail')
+        print(node, 'fail')
         assert.deepEqual(await eventually('the node ends', 20_000, ended), { code: 1, signal: null })
         const lines = node.output.slice(failedFrom).split('\n')
         assert.match(
@@ -55,7 +55,7 @@ describe('a failing disk', () => {
         )
         await load.writesMore(200)
 
-        say(node, 'full')
+        print(node, 'full')
         writeFileSync(join(node.dataDir, 'reserve'), 'kept for this')
         const startedFrom = node.output.length
         node.start()
@@ -64,9 +64,9 @@ describe('a failing disk', () => {
         )
       }
       // A start must write unless the journal is sealed, which it is if the failed sync happened to be that of a seal.
-      let outcome = await failAndStartWithoutRoom()
+      let outcome = await failAndStartWithoutSpace()
       for (let again = 0; again < 3 && outcome === 'serves'; again++)
-        outcome = await failAndStartWithoutRoom()
+        outcome = await failAndStartWithoutSpace()
       assert.deepEqual(outcome, { code: 1, signal: null })
       assert.match(
         node.output.trimEnd().split('\n').at(-1)!,
@@ -95,7 +95,7 @@ describe('a failing disk', () => {
         return nodes.find(each => each.nodeId === node.id)!.leaders
       })
       await load.writesMore(50)
-      say(node, 'stall')
+      print(node, 'stall')
       const stalledMs = Date.now()
       await eventually('others lead all shards', 30_000, async () => {
         const { shards, meta } = await cluster.status(cluster.node(2))
@@ -192,8 +192,8 @@ describe('bit flips on the disk of a stopped node', () => {
   })
 })
 
-/** Flips a bit at `places` positions in the written part of the journal. */
-function flipJournal(node: NodeProcess, places: number): void {
+/** Flips a bit at `flips` positions in the written part of the journal. */
+function flipJournal(node: NodeProcess, flips: number): void {
   const random = new Prng(7)
   const directory = join(node.dataDir, 'journal')
   const name = readdirSync(directory).sort()[0]!
@@ -201,23 +201,23 @@ function flipJournal(node: NodeProcess, places: number): void {
   let used = bytes.length
   while (used > 0 && bytes[used - 1] === 0) used--
   assert.ok(used > 10_000, 'the first segment is not the one in use')
-  for (let place = 0; place < places; place++) bytes[random.below(used - 4096)]! ^= 4
+  for (let index = 0; index < flips; index++) bytes[random.below(used - 4096)]! ^= 4
   writeFileSync(join(directory, name), bytes)
 }
 
 /** Flips a bit in every copy of a record in the stream files. */
 function flipRecord(node: NodeProcess, needle: string): void {
-  const home = join(node.dataDir, 'streams')
-  const files = readdirSync(home, { recursive: true, encoding: 'utf8' }).filter(name =>
+  const directory = join(node.dataDir, 'streams')
+  const files = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(name =>
     name.endsWith('.store'),
   )
   let hits = 0
   for (const name of files) {
-    const bytes = readFileSync(join(home, name))
+    const bytes = readFileSync(join(directory, name))
     const at = bytes.indexOf(needle)
     if (at < 0) continue
     bytes[at + needle.length]! ^= 4
-    writeFileSync(join(home, name), bytes)
+    writeFileSync(join(directory, name), bytes)
     hits++
   }
   assert.equal(hits, 1, `${needle} is in a file`)
@@ -231,9 +231,9 @@ function flipRows(node: NodeProcess, keys: readonly string[]): void {
     let hits = 0
     for (let at = bytes.indexOf(key); at >= 0; at = bytes.indexOf(key, at + 1)) {
       // A value is a number padded with spaces. Other occurrences of the key are in branch pages.
-      const place = at + key.length + 40
-      if (bytes[place] !== 0x20) continue
-      bytes[place] = 0x21
+      const index = at + key.length + 40
+      if (bytes[index] !== 0x20) continue
+      bytes[index] = 0x21
       hits++
     }
     assert.ok(hits > 0, `${key} is in the state`)
@@ -242,7 +242,7 @@ function flipRows(node: NodeProcess, keys: readonly string[]): void {
 }
 
 describe('full disks', () => {
-  const disks = [SmallDisk.make(224 * mebibyte), SmallDisk.make(224 * mebibyte)]
+  const disks = [SmallDisk.create(224 * mebibyte), SmallDisk.create(224 * mebibyte)]
   after(() => {
     for (const disk of disks) disk?.remove()
   })
@@ -255,9 +255,9 @@ describe('full disks', () => {
     await Cluster.with({ nodes: 1, shardCount: 4, flags }, async cluster => {
       for (const disk of disks) {
         const node = await cluster.add()
-        const home = join(disk!.path, node.id)
-        mkdirSync(home)
-        symlinkSync(home, node.dataDir)
+        const directory = join(disk!.path, node.id)
+        mkdirSync(directory)
+        symlinkSync(directory, node.dataDir)
         node.start()
       }
       await cluster.settled()
@@ -288,16 +288,16 @@ describe('full disks', () => {
       disks[1]!.fill(6 * mebibyte)
       await eventually('node3 says that it is nearly full', 30_000, async () => (await diskOf(3)) !== 'ok')
       const set = { command: 'SET', key: 'full:new', args: ['v'] }
-      const refused = (what: string, address: () => string) =>
-        eventually(what, 30_000, () =>
+      const rejection = (description: string, address: () => string) =>
+        eventually(description, 30_000, () =>
           client.run(address(), set).then(
             () => false,
             error => (error as { code?: string }).code === 'DISK_FULL',
           ),
         )
-      await refused('writes are refused', anyNode)
+      await rejection('writes are refused', anyNode)
       // The write is rejected for any shard leader and through any node.
-      for (const node of cluster.nodes) await refused(`refused by ${node.id}`, () => node.address)
+      for (const node of cluster.nodes) await rejection(`refused by ${node.id}`, () => node.address)
       assert.equal(
         Number(textOf(await client.read(anyNode, { command: 'GET', key: 'full:3' }, soon()))) > 0,
         true,
@@ -305,7 +305,7 @@ describe('full disks', () => {
       await client.session().write(anyNode, { command: 'DEL', key: 'full:gone' }, soon())
       disks[1]!.fill()
       await eventually('node3 says that it is full', 30_000, async () => (await diskOf(3)) === 'full')
-      await refused('writes are still refused', anyNode)
+      await rejection('writes are still refused', anyNode)
       assert.equal(
         Number(textOf(await client.read(anyNode, { command: 'GET', key: 'full:5' }, soon()))) > 0,
         true,

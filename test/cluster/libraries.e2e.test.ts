@@ -73,9 +73,9 @@ describe('Redis libraries on three nodes', () => {
           await queue.add('bouncing', {}, { priority: 20, attempts: 2 }),
         ]
         const started: string[] = []
-        const send = async ({ name, attemptsMade }: Job) => {
+        const send = async ({ name, attemptsMade: attemptCount }: Job) => {
           started.push(name)
-          if (name === 'bouncing' && attemptsMade === 0) throw new Error('mailbox full')
+          if (name === 'bouncing' && attemptCount === 0) throw new Error('mailbox full')
           return `sent ${name}`
         }
         closedAfter(t, new Worker('mail', send, { connection: at(cluster.node(3), db) }))

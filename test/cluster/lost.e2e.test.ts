@@ -8,7 +8,7 @@ import { Load, textOf } from '../lib/cluster-load.ts'
 import { programPath } from '../lib/cluster-program.ts'
 
 const soon = () => Date.now() + 20_000
-const patienceMs = 90_000
+const timeoutMs = 90_000
 const accounts = Array.from({ length: 24 }, (_, i) => `account:${i}`)
 
 /** Runs a subcommand and returns its exit code and output. */
@@ -41,14 +41,14 @@ describe('a three-node cluster', () => {
       assert.match(early.text, /node2 cannot be replaced: it is not dead/)
       await two.kill()
       rmSync(two.dataDir, { recursive: true })
-      await eventually('node2 is dead', patienceMs, async () => {
+      await eventually('node2 is dead', timeoutMs, async () => {
         const { nodes } = await cluster.status(one)
         return nodes.some(node => node.nodeId === two.id && node.state === 'dead')
       })
       const replaced = cli('replace', two.id, two.id, '--node', one.address)
       two.flags = [...two.flags, '--seed', one.address]
       // The name stays taken until it is released, so the node reports that and exits.
-      await eventually('node2 is let in again', patienceMs, async () => {
+      await eventually('node2 is let in again', timeoutMs, async () => {
         two.start()
         const isIn = async () => {
           const { nodes } = await cluster.status(one)
@@ -62,7 +62,7 @@ describe('a three-node cluster', () => {
       const { code, text } = await replaced
       assert.equal(code, 0, text)
       assert.match(text, /balanced: nothing to move/)
-      await cluster.settled(patienceMs)
+      await cluster.settled(timeoutMs)
       await load.stop()
       await load.verify(cluster.nodes.map(node => node.address))
       assert.deepEqual(load.violations, [])
@@ -85,7 +85,7 @@ describe('a three-node cluster', () => {
         const { nodes } = await cluster.status(one)
         return nodes.find(node => node.nodeId === id)?.state ?? null
       }
-      await eventually('node2 is dead and node4 a member', patienceMs, async () => {
+      await eventually('node2 is dead and node4 a member', timeoutMs, async () => {
         return (await stateOf(two.id)) === 'dead' && (await stateOf(four.id)) === 'alive'
       })
       const unknown = await cli('replace', two.id, 'node9', '--node', one.address)
@@ -93,7 +93,7 @@ describe('a three-node cluster', () => {
       assert.match(unknown.text, /node9/)
       const { code, text } = await cli('replace', two.id, four.id, '--node', one.address)
       assert.equal(code, 0, text)
-      const { shards, nodes } = await cluster.settled(patienceMs)
+      const { shards, nodes } = await cluster.settled(timeoutMs)
       assert.deepEqual(nodes.map(node => node.nodeId).sort(), ['node1', 'node3', 'node4'])
       for (const { shardId, voters } of shards)
         assert.deepEqual([...voters].sort(), ['node1', 'node3', 'node4'], `shard ${shardId}`)
@@ -127,7 +127,7 @@ describe('a three-node cluster', () => {
           ])
       })
       const ended = Promise.allSettled(load)
-      await eventually('transfers succeed', patienceMs, async () => transfers > accounts.length)
+      await eventually('transfers succeed', timeoutMs, async () => transfers > accounts.length)
       await Promise.all(cluster.awake.map(node => node.kill()))
       await teller.destroy()
       await ended
@@ -137,9 +137,9 @@ describe('a three-node cluster', () => {
       assert.equal(usage.code, 2)
       assert.match(usage.text, /--unsafe/)
       assert.match(usage.text, /--lost/)
-      const stranger = await cli('recover', '--unsafe', '--data-dir', one.dataDir, '--lost', 'node9', '--yes')
-      assert.equal(stranger.code, 2)
-      assert.match(stranger.text, /node9 is not known here; expected: node3, node4/)
+      const outsider = await cli('recover', '--unsafe', '--data-dir', one.dataDir, '--lost', 'node9', '--yes')
+      assert.equal(outsider.code, 2)
+      assert.match(outsider.text, /node9 is not known here; expected: node3, node4/)
       const done = await cli(
         'recover',
         '--unsafe',
@@ -167,14 +167,14 @@ describe('a three-node cluster', () => {
         await survivor.destroy()
       }
       for (const node of others) {
-        await eventually(`${node.id} is given up`, patienceMs, async () => {
+        await eventually(`${node.id} is given up`, timeoutMs, async () => {
           await client.replace(one.address, node.id, node.id)
           return true
         })
         node.flags = [...node.flags, '--seed', one.address]
         node.start()
       }
-      await cluster.settled(patienceMs)
+      await cluster.settled(timeoutMs)
       const found = await client.read(() => cluster.node(3).address, { command: 'GET', key: 'after' }, soon())
       assert.equal(textOf(found), 'all')
     }),

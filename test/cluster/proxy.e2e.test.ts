@@ -52,22 +52,22 @@ describe('three nodes behind nginx', { skip }, () => {
           cluster.client.run(proxy, { command: 'PING' }),
         )
         const failures: string[] = []
-        let answered = 0
+        let responded = 0
         let isOver = false
         const call = async (caller: number) => {
           for (let i = 0; !isOver; i++) {
             const key = `k${caller}.${i % 50}`
             const command = i % 2 === 0 ? { command: 'SET', key, args: [`${i}`] } : { command: 'GET', key }
             await cluster.client.run(proxy, command).then(
-              () => answered++,
+              () => responded++,
               (error: Error) => failures.push(`${command.command}: ${error.message}`),
             )
           }
         }
         const calls = Array.from({ length: callers }, (_, i) => call(i))
         const more = async (count: number) => {
-          const least = answered + count
-          await eventually('calls are answered', 20_000, () => answered >= least)
+          const min = responded + count
+          await eventually('calls are answered', 20_000, () => responded >= min)
         }
         // The kernel resets connections that wait in the accept queue when a port closes, and no server can prevent
         // that. A burst leaves nginx with enough idle connections that it opens none at that moment.
@@ -88,9 +88,9 @@ describe('three nodes behind nginx', { skip }, () => {
         await more(callsPerStep)
         isOver = true
         await Promise.all(calls)
-        t.diagnostic(`${answered} calls answered`)
+        t.diagnostic(`${responded} calls answered`)
         const log = readFileSync(join(directory, 'errors.log'), 'utf8').slice(-4_000)
-        assert.deepEqual(failures.slice(0, 10), [], `${failures.length} of ${answered} calls failed\n${log}`)
+        assert.deepEqual(failures.slice(0, 10), [], `${failures.length} of ${responded} calls failed\n${log}`)
       } finally {
         nginx.kill('SIGTERM')
         await ended

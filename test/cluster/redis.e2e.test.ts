@@ -32,11 +32,11 @@ describe('Redis Cluster clients of three nodes', () => {
         return found.length === ports.length ? found : null
       })
       assert.deepEqual(owners, ports)
-      const answers = await Promise.all(
+      const responses = await Promise.all(
         Array.from({ length: 30 }, (_, i) => connection.call(['SET', `k${i}`, 'v'])),
       )
-      assert.ok(answers.includes('OK'))
-      assert.ok(answers.some(answer => /^-MOVED \d+ 127\.0\.0\.1:\d+$/.test(String(answer))))
+      assert.ok(responses.includes('OK'))
+      assert.ok(responses.some(response => /^-MOVED \d+ 127\.0\.0\.1:\d+$/.test(String(response))))
       connection.close()
     }),
   )
@@ -61,27 +61,27 @@ describe('Redis Cluster clients of three nodes', () => {
         Redis,
         Redis,
       ]
-      const heard: string[] = []
-      one.on('message', (...words) => heard.push(words.join(' ')))
-      two.on('pmessage', (...words) => heard.push(words.join(' ')))
-      two.on('smessage', (...words) => heard.push(`sharded ${words.join(' ')}`))
+      const received: string[] = []
+      one.on('message', (...words) => received.push(words.join(' ')))
+      two.on('pmessage', (...words) => received.push(words.join(' ')))
+      two.on('smessage', (...words) => received.push(`sharded ${words.join(' ')}`))
       await one.subscribe('news')
       await two.psubscribe('n*s')
       await two.ssubscribe('news')
       assert.equal(await three.publish('news', 'hello'), 2)
       assert.equal(await three.spublish('news', 'hello'), 1)
-      await eventually('all is heard', 5_000, async () => heard.length >= 3 || null)
-      assert.deepEqual(heard.sort(), ['n*s news hello', 'news hello', 'sharded news hello'])
+      await eventually('all is heard', 5_000, async () => received.length >= 3 || null)
+      assert.deepEqual(received.sort(), ['n*s news hello', 'news hello', 'sharded news hello'])
     }),
   )
 
   it(
     'are notified of all keys by any node, and of only its own keys on a cluster port',
     shared(async (cluster, t) => {
-      const heard = { any: [] as string[], own: [] as string[] }
-      const listen = async (port: number, name: keyof typeof heard) => {
+      const received = { any: [] as string[], own: [] as string[] }
+      const listen = async (port: number, name: keyof typeof received) => {
         const redis = open(t, port)
-        redis.on('pmessage', (_, channel, key) => heard[name].push(`${channel.split(':')[1]} ${key}`))
+        redis.on('pmessage', (_, channel, key) => received[name].push(`${channel.split(':')[1]} ${key}`))
         await redis.psubscribe('__keyevent@*__:*')
       }
       await Promise.all([
@@ -92,10 +92,11 @@ describe('Redis Cluster clients of three nodes', () => {
       const keys = Array.from({ length: 20 }, (_, i) => `lock:${i}`)
       await Promise.all(keys.map(key => writer.set(key, '1', 'PX', 100)))
       const all = keys.flatMap(key => ['set', 'expire', 'expired'].map(event => `${event} ${key}`)).sort()
-      const isFromNode = async () => Object.values(heard).every(({ length }) => length >= all.length) || null
+      const isFromNode = async () =>
+        Object.values(received).every(({ length }) => length >= all.length) || null
       await eventually('all expire', 10_000, isFromNode)
-      assert.deepEqual(heard.any.sort(), all)
-      assert.deepEqual(heard.own.sort(), all)
+      assert.deepEqual(received.any.sort(), all)
+      assert.deepEqual(received.own.sort(), all)
     }),
   )
 

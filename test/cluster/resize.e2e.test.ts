@@ -75,12 +75,10 @@ describe('a cluster under load', () => {
       const joinedMs = Date.now()
       const four = await balanced(cluster)
       const took = moved(three, four)
-      const least = Math.floor(replicas / 4)
-      t.diagnostic(
-        `joined in ${Date.now() - joinedMs} ms: ${took} replicas moved, ${least} would be the least`,
-      )
-      assert.ok(took >= least * 0.9, `${took} replicas moved`)
-      assert.ok(took <= least * moveFactorMax, `${took} replicas moved, ${least} would have done`)
+      const min = Math.floor(replicas / 4)
+      t.diagnostic(`joined in ${Date.now() - joinedMs} ms: ${took} replicas moved, ${min} would be the least`)
+      assert.ok(took >= min * 0.9, `${took} replicas moved`)
+      assert.ok(took <= min * moveFactorMax, `${took} replicas moved, ${min} would have done`)
       await load.writesMore(200)
 
       const leaver = cluster.node(2)

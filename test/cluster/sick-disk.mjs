@@ -11,11 +11,11 @@ const original = fs.fdatasync
 const order = () => (fs.existsSync(control) ? fs.readFileSync(control, 'utf8') : '')
 
 fs.fdatasync = (descriptor, callback) => {
-  const asked = order()
-  if (asked === 'fail') {
+  const requested = order()
+  if (requested === 'fail') {
     const error = new Error('EIO: i/o error, fdatasync')
     setImmediate(callback, Object.assign(error, { code: 'EIO', errno: -5, syscall: 'fdatasync' }))
-  } else if (asked === 'stall') setTimeout(() => fs.fdatasync(descriptor, callback), 20)
+  } else if (requested === 'stall') setTimeout(() => fs.fdatasync(descriptor, callback), 20)
   else original(descriptor, callback)
 }
 

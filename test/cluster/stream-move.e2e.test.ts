@@ -14,10 +14,10 @@ const moveMs = scale(120_000, 600_000)
 
 /** Returns the record count and a combined checksum of the node's local replica. */
 async function replicaOf(address: string, stream: string): Promise<{ records: number; sum: number }> {
-  const door = new LogClient(address, credentials.createInsecure())
+  const client = new LogClient(address, credentials.createInsecure())
   try {
     const request = { stream, from: From.EARLIEST, idleMs: 0, batches: true, linearizable: false }
-    const call = door.consumeStream(ConsumeRequest.fromPartial(request))
+    const call = client.consumeStream(ConsumeRequest.fromPartial(request))
     const found = { records: 0, sum: 0 }
     const own = Buffer.alloc(4)
     for await (const message of call as AsyncIterable<ConsumeResponse>)
@@ -28,7 +28,7 @@ async function replicaOf(address: string, stream: string): Promise<{ records: nu
       }
     return found
   } finally {
-    door.close()
+    client.close()
   }
 }
 
@@ -51,8 +51,8 @@ describe('a large partition', () => {
         const produce = async (count: number) => {
           const first = produced
           const values = Array.from({ length: count }, (_, i) => value(first + i))
-          const places = await client.produce('large', values)
-          assert.equal(places[0]!.offset, first)
+          const results = await client.produce('large', values)
+          assert.equal(results[0]!.offset, first)
           produced += count
         }
         const filledMs = Date.now()
@@ -65,9 +65,9 @@ describe('a large partition', () => {
         const end = new AbortController()
         const producing = (async () => {
           while (!isMoved) {
-            const begunMs = performance.now()
+            const startedMs = performance.now()
             await produce(1)
-            worstMs.produce = Math.max(worstMs.produce, performance.now() - begunMs)
+            worstMs.produce = Math.max(worstMs.produce, performance.now() - startedMs)
             if (!isFull) await sleep(20)
           }
         })()

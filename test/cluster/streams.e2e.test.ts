@@ -21,8 +21,10 @@ import {
 import { StreamsClient } from '../../src/gen/roundhouse/v1/streams.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 
-const promised = <T>(begin: (done: (error: ServiceError | null, answer: T) => void) => unknown): Promise<T> =>
-  new Promise((resolve, reject) => begin((error, answer) => (error ? reject(error) : resolve(answer))))
+const promised = <T>(
+  start: (done: (error: ServiceError | null, response: T) => void) => unknown,
+): Promise<T> =>
+  new Promise((resolve, reject) => start((error, response) => (error ? reject(error) : resolve(response))))
 const numbers = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, i) => `record ${from + i}`)
 
@@ -30,13 +32,13 @@ const numbers = (from: number, to: number) =>
  * A producer with a session. It resends a request that gets no response to the next node with the same sequence number.
  */
 class Producer {
-  private readonly doors: readonly LogClient[]
+  private readonly clients: readonly LogClient[]
   private readonly session = randomBytes(16)
   private readonly stream: string
   private sequence = 0n
 
-  constructor(doors: readonly LogClient[], stream = '') {
-    this.doors = doors
+  constructor(clients: readonly LogClient[], stream = '') {
+    this.clients = clients
     this.stream = stream
     this.session.writeUIntBE(Date.now(), 0, 6)
   }
@@ -51,9 +53,9 @@ class Producer {
         ackedBelow: this.sequence,
       })
       for (let attempt = 0; ; attempt++) {
-        const door = this.doors[(Number(this.sequence) + attempt) % this.doors.length]!
+        const client = this.clients[(Number(this.sequence) + attempt) % this.clients.length]!
         try {
-          await promised<ProduceResponse>(done => door.produce(request, done))
+          await promised<ProduceResponse>(done => client.produce(request, done))
           break
         } catch (error) {
           const { code } = error as ServiceError
@@ -65,8 +67,8 @@ class Producer {
   }
 }
 
-function consumeAll(door: LogClient): ClientReadableStream<ConsumeResponse> {
-  return door.consumeStream(
+function consumeAll(client: LogClient): ClientReadableStream<ConsumeResponse> {
+  return client.consumeStream(
     ConsumeRequest.fromPartial({ from: From.EARLIEST, idleMs: 0, linearizable: true }),
   )
 }
@@ -83,10 +85,10 @@ async function valuesOf(call: ClientReadableStream<ConsumeResponse>): Promise<st
 /**
  * Returns the exact content of a node's local replica. Equal results mean that two replicas match record for record.
  */
-async function replicaOf(door: LogClient, stream: string): Promise<string[]> {
+async function replicaOf(client: LogClient, stream: string): Promise<string[]> {
   const request = { stream, from: From.EARLIEST, idleMs: 0, batches: true, linearizable: false }
   const found: string[] = []
-  for await (const { records } of door.consumeStream(
+  for await (const { records } of client.consumeStream(
     ConsumeRequest.fromPartial(request),
   ) as AsyncIterable<ConsumeResponse>)
     for (const { offset, value, term, timestampMs, crc } of records) {
@@ -97,9 +99,9 @@ async function replicaOf(door: LogClient, stream: string): Promise<string[]> {
 }
 
 /** Waits until the replicas on all nodes are identical, and returns their content. */
-function sameEverywhere(doors: readonly LogClient[], stream: string, atLeast: number): Promise<string[]> {
+function sameEverywhere(clients: readonly LogClient[], stream: string, atLeast: number): Promise<string[]> {
   return eventually(`all replicas of ${stream} are equal`, 20_000, async () => {
-    const [first, ...others] = await Promise.all(doors.map(door => replicaOf(door, stream)))
+    const [first, ...others] = await Promise.all(clients.map(client => replicaOf(client, stream)))
     if (first!.length < atLeast) throw new Error(`${first!.length} records`)
     for (const other of others) assert.deepEqual(other, first)
     return first!
@@ -113,8 +115,8 @@ class Pipe {
   private readonly call: ClientDuplexStream<ProduceRequest, ProduceResponse>
   private isEnding = false
 
-  constructor(door: LogClient, stream: string) {
-    this.call = door.produceStream()
+  constructor(client: LogClient, stream: string) {
+    this.call = client.produceStream()
     const send = () => {
       const record = { value: Buffer.from(`record ${this.offsets.length}`) }
       this.call.write(ProduceRequest.fromPartial({ stream, partition: 0, record }))
@@ -151,10 +153,10 @@ class Pipe {
 }
 
 /** Polls for the leader, because a node may not yet know the leader of a new stream. */
-function leaderOf(door: LogClient, stream = ''): Promise<number> {
+function leaderOf(client: LogClient, stream = ''): Promise<number> {
   return eventually('its leader is known', 20_000, async () => {
     const { servers } = await promised<GetServersResponse>(done =>
-      door.getServers({ stream, partition: 0 }, done),
+      client.getServers({ stream, partition: 0 }, done),
     )
     const leader = servers.findIndex(each => each.isLeader)
     return leader === -1 ? null : leader
@@ -167,17 +169,17 @@ describe('a stream on real nodes', () => {
   it(
     'accepts records over one call while its leader restarts, and converges after a leader is partitioned',
     shared(async (cluster, t) => {
-      const doors = cluster.nodes.map(({ address }) => new LogClient(address, credentials.createInsecure()))
+      const clients = cluster.nodes.map(({ address }) => new LogClient(address, credentials.createInsecure()))
       const streams = new StreamsClient(cluster.node(1).address, credentials.createInsecure())
       const create = (name: string) =>
         promised(done => streams.create({ name, partitions: 1, ifMissing: false }, done))
       try {
         await create('pipe')
-        const leader = await leaderOf(doors[0]!, 'pipe')
-        const pipe = new Pipe(doors[(leader + 1) % 3]!, 'pipe')
+        const leader = await leaderOf(clients[0]!, 'pipe')
+        const pipe = new Pipe(clients[(leader + 1) % 3]!, 'pipe')
         await pipe.more(50)
         // A consumer is connected to the stopping node. It is disconnected and does not delay the shutdown.
-        const follower = doors[leader]!.consumeStream(ConsumeRequest.fromPartial({ stream: 'pipe' }))
+        const follower = clients[leader]!.consumeStream(ConsumeRequest.fromPartial({ stream: 'pipe' }))
         const sentAway = new Promise<ServiceError>(resolve => follower.once('error', resolve))
         follower.resume()
         const stoppedMs = Date.now()
@@ -193,36 +195,36 @@ describe('a stream on real nodes', () => {
           pipe.offsets.map((_, i) => i),
         )
         assert.deepEqual(
-          (await sameEverywhere(doors, 'pipe', pipe.offsets.length)).map(each => each.split(' ')[1]),
+          (await sameEverywhere(clients, 'pipe', pipe.offsets.length)).map(each => each.split(' ')[1]),
           pipe.offsets.map(String),
         )
 
         // The leader is isolated while it holds records that were never acknowledged.
         await create('cut')
-        const producer = new Producer(doors, 'cut')
+        const producer = new Producer(clients, 'cut')
         await producer.produce(numbers(0, 50))
-        const cut = await leaderOf(doors[0]!, 'cut')
-        cluster.node(cut + 1).freeze()
+        const splitAt = await leaderOf(clients[0]!, 'cut')
+        cluster.node(splitAt + 1).freeze()
         const lost = Array.from({ length: 20 }, (_, i) => {
           const record = { value: Buffer.from(`unacknowledged ${i}`) }
           const request = ProduceRequest.fromPartial({ stream: 'cut', record })
-          return promised<ProduceResponse>(done => doors[cut]!.produce(request, done)).catch(() => null)
+          return promised<ProduceResponse>(done => clients[splitAt]!.produce(request, done)).catch(() => null)
         })
         const others = new Producer(
-          doors.filter((_, i) => i !== cut),
+          clients.filter((_, i) => i !== splitAt),
           'cut',
         )
         await others.produce(numbers(50, 150))
-        cluster.node(cut + 1).resume()
+        cluster.node(splitAt + 1).resume()
         await Promise.all(lost)
-        const all = await sameEverywhere(doors, 'cut', 150)
+        const all = await sameEverywhere(clients, 'cut', 150)
         assert.deepEqual(
           all.filter(each => each.startsWith('record')).map(each => each.split(' ').slice(0, 2).join(' ')),
           numbers(0, 150),
         )
         t.diagnostic(`${all.length - 150} of 20 records that the leader took when it was cut off were kept`)
       } finally {
-        for (const door of doors) door.close()
+        for (const client of clients) client.close()
         streams.close()
       }
     }),
@@ -231,19 +233,19 @@ describe('a stream on real nodes', () => {
   it(
     'keeps every acknowledged record once and in order when nodes are killed, stopped and wiped, one and then all',
     shared(async (cluster, t) => {
-      const doors = cluster.nodes.map(({ address }) => new LogClient(address, credentials.createInsecure()))
+      const clients = cluster.nodes.map(({ address }) => new LogClient(address, credentials.createInsecure()))
       try {
-        const producer = new Producer(doors)
+        const producer = new Producer(clients)
         await producer.produce(numbers(0, 1))
-        const seen = doors.map(() => [] as string[])
-        for (const [i, door] of doors.entries()) {
-          const call = door.consumeStream(ConsumeRequest.fromPartial({}))
+        const seen = clients.map(() => [] as string[])
+        for (const [i, client] of clients.entries()) {
+          const call = client.consumeStream(ConsumeRequest.fromPartial({}))
           call.on('data', ({ record }: ConsumeResponse) => seen[i]!.push(record!.value.toString()))
           call.on('error', () => {})
         }
         await producer.produce(numbers(1, 100))
         const { servers } = await promised<GetServersResponse>(done =>
-          doors[0]!.getServers({ stream: '', partition: 0 }, done),
+          clients[0]!.getServers({ stream: '', partition: 0 }, done),
         )
         const leader = servers.findIndex(each => each.isLeader)
         assert.ok(leader !== -1)
@@ -259,18 +261,18 @@ describe('a stream on real nodes', () => {
         for (const each of survivors) assert.deepEqual(each, numbers(0, 200))
         cluster.node(leader + 1).start()
         await cluster.settled()
-        for (const door of doors)
+        for (const client of clients)
           assert.deepEqual(
-            await eventually('it answers', 5_000, () => valuesOf(consumeAll(door)).catch(() => null)),
+            await eventually('it answers', 5_000, () => valuesOf(consumeAll(client)).catch(() => null)),
             numbers(0, 200),
           )
         await Promise.all(cluster.nodes.map(node => node.kill()))
         for (const node of cluster.nodes) node.start()
         await cluster.settled()
         await producer.produce(numbers(200, 210))
-        for (const door of doors)
+        for (const client of clients)
           assert.deepEqual(
-            await eventually('it answers', 5_000, () => valuesOf(consumeAll(door)).catch(() => null)),
+            await eventually('it answers', 5_000, () => valuesOf(consumeAll(client)).catch(() => null)),
             numbers(0, 210),
           )
         // Repeat with clean stops of one node and of all, and another 100 records. Then produce 200 empty records.
@@ -283,12 +285,12 @@ describe('a stream on real nodes', () => {
         await producer.produce(numbers(300, 400))
         await producer.produce(Array.from({ length: 200 }, () => ''))
         const values = [...numbers(0, 400), ...Array.from({ length: 200 }, () => '')]
-        for (const door of doors)
+        for (const client of clients)
           assert.deepEqual(
-            await eventually('it answers', 5_000, () => valuesOf(consumeAll(door)).catch(() => null)),
+            await eventually('it answers', 5_000, () => valuesOf(consumeAll(client)).catch(() => null)),
             values,
           )
-        const all = await sameEverywhere(doors, '', 600)
+        const all = await sameEverywhere(clients, '', 600)
         // One node loses its disk and recovers every record.
         const [one, wiped] = [cluster.node(1), cluster.node(3)]
         await wiped.kill()
@@ -300,9 +302,9 @@ describe('a stream on real nodes', () => {
         wiped.flags = [...wiped.flags, '--seed', one.address]
         wiped.start()
         await cluster.settled(60_000)
-        assert.deepEqual(await sameEverywhere(doors, '', 600), all)
+        assert.deepEqual(await sameEverywhere(clients, '', 600), all)
       } finally {
-        for (const door of doors) door.close()
+        for (const client of clients) client.close()
       }
     }),
   )

@@ -20,15 +20,15 @@ describe('three nodes', () => {
     'agree on a TTL to within 100 ms, and route every key of 64 clients',
     shared(async (cluster, t) => {
       const { client, anyNode } = cluster
-      const calls = { ttl: 0, routed: 0, refused: 0 }
+      const calls = { ttl: 0, routed: 0, rejected: 0 }
 
-      const mortal = async (key: string, lifeMs: number) => {
+      const mortal = async (key: string, ttlMs: number) => {
         const sentMs = Date.now()
-        await client.session().write(anyNode, { command: 'SET', key, args: ['v', 'PX', `${lifeMs}`] }, soon())
+        await client.session().write(anyNode, { command: 'SET', key, args: ['v', 'PX', `${ttlMs}`] }, soon())
         const ackedMs = Date.now()
         // The expiry time lies between these two bounds.
-        const earliestMs = sentMs + lifeMs
-        const latestMs = ackedMs + lifeMs
+        const earliestMs = sentMs + ttlMs
+        const latestMs = ackedMs + ttlMs
         for (let isOver = false; !isOver; ) {
           const beforeMs = Date.now()
           const left = numberOf(await client.read(anyNode, { command: 'PTTL', key }, soon()))
@@ -81,10 +81,10 @@ describe('three nodes', () => {
           const { code, leaderAddress } = error as { code: string; leaderAddress: string }
           assert.equal(code, 'NOT_LEADER')
           assert.equal(textOf(await client.run(leaderAddress, command)), `of ${key}`)
-          calls.refused += 1
+          calls.rejected += 1
         }
       }
-      assert.ok(calls.refused > 20)
+      assert.ok(calls.rejected > 20)
       t.diagnostic(JSON.stringify(calls))
     }),
   )

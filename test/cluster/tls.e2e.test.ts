@@ -14,7 +14,7 @@ import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../l
 import { runHealthCheck } from '../lib/health-check.ts'
 import { CertificateDirectory } from '../tls/certificates.ts'
 
-interface Said {
+interface Output {
   readonly code: number
   readonly out: string
   readonly err: string
@@ -23,32 +23,32 @@ interface Said {
 describe('three nodes with TLS', () => {
   const directory = temporaryDirectory()
   const nodes: NodeProcess[] = []
-  let home: CertificateDirectory
+  let certificates: CertificateDirectory
 
   const variables = (name: string): Record<string, string> => {
-    const { cert, key, ca } = home.of(name)
+    const { cert, key, ca } = certificates.of(name)
     return { TLS_CERT_PATH: cert, TLS_KEY_PATH: key, TLS_CA_PATH: ca }
   }
-  const roundhouse = async (env: Record<string, string>, ...args: string[]): Promise<Said> => {
+  const roundhouse = async (env: Record<string, string>, ...args: string[]): Promise<Output> => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: nodes.map(each => each.address).join(','), ...env })
     const code = await runCli(args, shell, [setSubcommand, getSubcommand, statusSubcommand, healthSubcommand])
     return { code, out: shell.stdout.text(), err: shell.stderr.text() }
   }
   const flagsOf = (id: string) => {
-    const { cert, key, ca } = home.of(id)
+    const { cert, key, ca } = certificates.of(id)
     return ['--tls-cert-path', cert, '--tls-key-path', key, '--tls-ca-path', ca]
   }
-  const makeNode = async (id: string, as = id) => {
+  const createNode = async (id: string, as = id) => {
     const seeds = nodes.map(each => each.address).join(',')
-    const place = seeds === '' ? ['--bootstrap'] : ['--seed', seeds]
-    const flags = ['--shard-count', '8', ...fastFlags, ...place, ...flagsOf(as)]
+    const joinFlags = seeds === '' ? ['--bootstrap'] : ['--seed', seeds]
+    const flags = ['--shard-count', '8', ...fastFlags, ...joinFlags, ...flagsOf(as)]
     return new NodeProcess(id, await freePort(), join(directory, id), flags)
   }
 
   before(async () => {
-    home = new CertificateDirectory()
+    certificates = new CertificateDirectory()
     for (const id of ['node1', 'node2', 'node3']) {
-      const node = await makeNode(id)
+      const node = await createNode(id)
       nodes.push(node)
       node.start()
     }
@@ -66,7 +66,7 @@ describe('three nodes with TLS', () => {
 
   it('report when their certificates expire', async () => {
     const expiryOf = (id: string) =>
-      new Date(new X509Certificate(readFileSync(home.of(id).cert)).validTo).toISOString()
+      new Date(new X509Certificate(readFileSync(certificates.of(id).cert)).validTo).toISOString()
     const { out } = await roundhouse(variables('admin'), 'status', '-o', 'json')
     const status = JSON.parse(out) as { nodes: { node_id: string; certificate_expires: string }[] }
     assert.equal(status.nodes.length, 3)
@@ -74,14 +74,14 @@ describe('three nodes with TLS', () => {
   })
 
   it('form a cluster in which every node serves clients that have a certificate', async () => {
-    for (const [place, key] of ['a', 'b', 'c', 'd'].entries())
-      assert.equal((await roundhouse(variables('root'), 'set', key, `value ${place}`)).code, 0)
+    for (const [joinFlags, key] of ['a', 'b', 'c', 'd'].entries())
+      assert.equal((await roundhouse(variables('root'), 'set', key, `value ${joinFlags}`)).code, 0)
     for (const node of nodes)
-      for (const [place, key] of ['a', 'b', 'c', 'd'].entries()) {
+      for (const [joinFlags, key] of ['a', 'b', 'c', 'd'].entries()) {
         const got = await roundhouse(variables('root'), 'get', key, '--node', node.address)
-        assert.deepEqual(got, { code: 0, out: `value ${place}\n`, err: '' })
+        assert.deepEqual(got, { code: 0, out: `value ${joinFlags}\n`, err: '' })
       }
-    const { cert, key, ca } = home.of('root')
+    const { cert, key, ca } = certificates.of('root')
     const flags = ['--tls-cert-path', cert, '--tls-key-path', key, '--tls-ca-path', ca]
     assert.equal((await roundhouse({}, 'get', 'a', ...flags)).out, 'value 0\n')
     assert.deepEqual(await runHealthCheck(nodes[0]!.address), { code: 0, out: 'ok\n' })
@@ -90,28 +90,28 @@ describe('three nodes with TLS', () => {
   })
 
   it('explain the problem to a client with no certificate, the wrong certificate or no TLS', async () => {
-    const refused = async (env: Record<string, string>, pattern: RegExp, ...args: string[]) => {
+    const rejection = async (env: Record<string, string>, pattern: RegExp, ...args: string[]) => {
       const { code, out, err } = await roundhouse(env, ...args)
       assert.deepEqual([code, out], [1, ''], err)
       assert.match(err, pattern)
     }
-    const { ca } = home.of('root')
-    await refused(
+    const { ca } = certificates.of('root')
+    await rejection(
       {},
       /TLS connection to .* failed: the node uses TLS, but no certificates are configured; set TLS_CA_PATH/,
       'get',
       'a',
     )
-    await refused({ TLS_CA_PATH: ca }, /NOAUTH .*presented no certificate;.*TLS_CERT_PATH/, 'get', 'a')
-    await refused(variables('root'), /NOPERM client root may not call .*Status.*OU=admin/, 'status')
-    const abroad = new CertificateDirectory('client:root')
-    const theirs = abroad.of('root')
-    await refused(
+    await rejection({ TLS_CA_PATH: ca }, /NOAUTH .*presented no certificate;.*TLS_CERT_PATH/, 'get', 'a')
+    await rejection(variables('root'), /NOPERM client root may not call .*Status.*OU=admin/, 'status')
+    const foreignCa = new CertificateDirectory('client:root')
+    const theirs = foreignCa.of('root')
+    await rejection(
       { TLS_CA_PATH: theirs.ca },
       /TLS connection to .* failed: the handshake failed: .* \((UNABLE_TO|SELF_SIGNED)/,
       ...['get', 'a'],
     )
-    await refused(
+    await rejection(
       { TLS_CA_PATH: ca, TLS_CERT_PATH: theirs.cert, TLS_KEY_PATH: theirs.key },
       /NOAUTH .*is not signed by this node's CA/,
       ...['get', 'a'],
@@ -121,7 +121,7 @@ describe('three nodes with TLS', () => {
   })
 
   it("reject a node that presents another node's certificate, and that node reports why it cannot start", async () => {
-    const impostor = await makeNode('node4', 'node3')
+    const impostor = await createNode('node4', 'node3')
     impostor.start()
     assert.equal((await impostor.ended).code, 2)
     assert.match(
@@ -132,8 +132,8 @@ describe('three nodes with TLS', () => {
 
   it('reload renewed certificates while serving, and form the cluster with them after a restart', async () => {
     const names = ['node1', 'node2', 'node3', 'root', 'admin']
-    for (const name of names) rmSync(home.file(`${name}.crt`))
-    home.make()
+    for (const name of names) rmSync(certificates.file(`${name}.crt`))
+    certificates.create()
     for (const node of nodes)
       await eventually(`${node.id} reloads`, 10_000, () => node.output.includes('certificates reloaded'))
     assert.equal((await roundhouse(variables('root'), 'set', 'a', 'after')).code, 0)
@@ -150,12 +150,12 @@ describe('three nodes with TLS', () => {
 
 describe('a node without TLS', () => {
   it('is recognized as such by a client that has certificates', async () => {
-    const home = new CertificateDirectory('client:root')
+    const certificates = new CertificateDirectory('client:root')
     const directory = temporaryDirectory()
     const node = new NodeProcess('plain1', await freePort(), join(directory, 'plain1'), ['--bootstrap'])
     node.start()
     try {
-      const { cert, key, ca } = home.of('root')
+      const { cert, key, ca } = certificates.of('root')
       const flags = [
         '--tls-cert-path',
         cert,

@@ -10,13 +10,13 @@ import { freePort, NodeProcess } from '../lib/cluster-node.ts'
 
 const soon = () => Date.now() + 20_000
 /** Time within which a node that cannot start must report that and exit. */
-const refusalMsMax = 20_000
+const rejectionMsMax = 20_000
 
 /** Starts a node that must exit with status 1, and returns the error from its log. */
-async function refusal(node: NodeProcess): Promise<{ code: string; msg: string }> {
+async function rejection(node: NodeProcess): Promise<{ code: string; msg: string }> {
   const before = node.output.length
   node.start()
-  const exit = await eventually(`${node.id} refuses to start`, refusalMsMax, () =>
+  const exit = await eventually(`${node.id} refuses to start`, rejectionMsMax, () =>
     Promise.race([node.ended, Promise.resolve(null)]),
   )
   assert.equal(exit.code, 1, node.output)
@@ -46,21 +46,21 @@ describe('nodes that must not start', () => {
     await Cluster.with({ shardCount: 4 }, async cluster => {
       const { client, anyNode } = cluster
       await client.session().write(anyNode, { command: 'SET', key: 'k', args: ['v'] }, soon())
-      const place = (name: string) => join(cluster.directory, name)
+      const pathOf = (name: string) => join(cluster.directory, name)
       const one = cluster.node(1)
       const three = cluster.node(3)
       const seed = ['--seed', one.address]
 
-      const taken = await refusal(new NodeProcess('node9', one.port, place('taken'), seed))
+      const taken = await rejection(new NodeProcess('node9', one.port, pathOf('taken'), seed))
       assert.equal(taken.code, 'PORT_IN_USE')
       assert.match(taken.msg, new RegExp(`127.0.0.1:${one.port} is in use`))
 
-      const locked = await refusal(new NodeProcess('node1', await freePort(), one.dataDir, seed))
+      const locked = await rejection(new NodeProcess('node1', await freePort(), one.dataDir, seed))
       assert.equal(locked.code, 'DATA_DIR')
       assert.match(locked.msg, /another process/)
 
       assert.deepEqual(await three.stop(), { code: 0, signal: null })
-      const foreign = await refusal(new NodeProcess('node8', await freePort(), three.dataDir, seed))
+      const foreign = await rejection(new NodeProcess('node8', await freePort(), three.dataDir, seed))
       assert.equal(foreign.code, 'DATA_DIR')
       assert.match(foreign.msg, /node3/)
       assert.match(foreign.msg, /node8/)
@@ -69,22 +69,22 @@ describe('nodes that must not start', () => {
       const text = readFileSync(identity, 'utf8')
       const { format } = JSON.parse(text) as { format: number }
       writeFileSync(identity, text.replace(/("format": *)\d+/, `$1${format + 1}`))
-      const newer = await refusal(three)
+      const newer = await rejection(three)
       assert.equal(newer.code, 'DATA_DIR')
       assert.match(newer.msg, new RegExp(`format.*${format + 1}|${format + 1}.*format`))
       writeFileSync(identity, text)
 
-      const loner = new NodeProcess('node7', await freePort(), place('loner'), [
+      const loner = new NodeProcess('node7', await freePort(), pathOf('loner'), [
         '--bootstrap',
         '--shard-count',
         '4',
       ])
       loner.start()
-      await eventually('it is a cluster of its own', refusalMsMax, () => client.status(loner.address))
+      await eventually('it is a cluster of its own', rejectionMsMax, () => client.status(loner.address))
       await loner.stop()
       loner.flags = seed
-      const stranger = await refusal(loner)
-      assert.equal(stranger.code, 'WRONG_CLUSTER')
+      const outsider = await rejection(loner)
+      assert.equal(outsider.code, 'WRONG_CLUSTER')
 
       three.start()
       await cluster.settled()
@@ -94,7 +94,7 @@ describe('nodes that must not start', () => {
       await one.kill()
       rmSync(one.dataDir, { recursive: true })
       one.flags = [...one.flags, '--seed', `${cluster.node(2).address},${three.address}`]
-      const lost = await refusal(one)
+      const lost = await rejection(one)
       assert.equal(lost.code, 'STORE_MISMATCH')
       assert.match(lost.msg, /node node1 is registered with store .* its volume was lost/)
 

@@ -27,8 +27,8 @@ describe('a stored response', () => {
   it('round-trips its replies', () =>
     fc.assert(
       fc.property(fc.array(replies, { maxLength: 4 }), fc.maxSafeNat(), (replies, revision) => {
-        const answer: EntryResult = { kind: 'replies', replies, revision }
-        assert.deepEqual(decodeResult(encodeResult(answer)), answer)
+        const response: EntryResult = { kind: 'replies', replies, revision }
+        assert.deepEqual(decodeResult(encodeResult(response)), response)
       }),
     ))
 
@@ -49,8 +49,8 @@ describe('a stored response', () => {
 
   it('round-trips an error with its details', () => {
     const error = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
-    const back = decodeResult(encodeResult({ kind: 'refused', error, operation: 2, revision: 9 }))
-    assert.ok(back.kind === 'refused' && isError(back.error, 'WRONG_TYPE'))
+    const back = decodeResult(encodeResult({ kind: 'rejected', error, operation: 2, revision: 9 }))
+    assert.ok(back.kind === 'rejected' && isError(back.error, 'WRONG_TYPE'))
     assert.deepEqual(
       [back.operation, back.revision, back.error.facts, back.error.message],
       [2, 9, error.facts, error.message],

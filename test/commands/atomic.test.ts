@@ -32,8 +32,8 @@ describe('an atomic entry', () => {
       ['SET', '4', '{u}a', 'x', 'IFEQ', 'other'],
       ['SET', '3', '{u}a', 'x', 'NX'],
     ]) {
-      const refused = run(shard, '{u}', 'SET', '2', '{u}b', '1', ...guard)
-      assert.equal(refused.kind, 'refused')
+      const rejected = run(shard, '{u}', 'SET', '2', '{u}b', '1', ...guard)
+      assert.equal(rejected.kind, 'rejected')
       assert.equal(shard.call('GET', '{u}b'), null)
     }
     const met = run(shard, '{u}', 'SET', '4', '{u}a', 'x', 'IFEQ', 'text', 'SET', '2', '{u}b', '1')
@@ -51,7 +51,7 @@ describe('an atomic entry', () => {
     const set = (...more: string[]) => ({ command: 'SET', args: ['{u}a', 'new', ...more].map(fromUtf8) })
     const end = () => shard.call('STREAM.INFO', key, '7', '0')
     assert.equal(shard.applyOperations([append('one'), set('NX')]).kind, 'replies')
-    assert.equal(shard.applyOperations([append('two'), set('NX')]).kind, 'refused')
+    assert.equal(shard.applyOperations([append('two'), set('NX')]).kind, 'rejected')
     assert.equal((end() as [string, string])[1], '1')
     assert.equal(shard.applyOperations([append('three'), append('four'), set()]).kind, 'replies')
     assert.equal((end() as [string, string])[1], '3')
@@ -88,12 +88,15 @@ describe('an atomic entry', () => {
   it('rejects stream reads that bypass the parser, because they see files and not entries', () => {
     const shard = new Shard()
     const key = 'k'
-    const place = [key, '7', '0'].map(fromUtf8)
-    const append = { command: 'STREAM.APPEND', args: [...place, record('one')] }
+    const partitionArgs = [key, '7', '0'].map(fromUtf8)
+    const append = { command: 'STREAM.APPEND', args: [...partitionArgs, record('one')] }
     for (const command of ['STREAM.READ', 'STREAM.SEEK', 'STREAM.INFO']) {
       const more = command === 'STREAM.READ' ? ['0', '10'] : command === 'STREAM.SEEK' ? ['0'] : []
-      const refused = shard.applyOperations([append, { command, args: [...place, ...more.map(fromUtf8)] }])
-      assert.equal(refused.kind, 'refused', command)
+      const rejected = shard.applyOperations([
+        append,
+        { command, args: [...partitionArgs, ...more.map(fromUtf8)] },
+      ])
+      assert.equal(rejected.kind, 'rejected', command)
     }
     assert.equal((shard.call('STREAM.INFO', key, '7', '0') as [string, string])[1], '0')
   })
@@ -103,8 +106,8 @@ describe('an atomic entry', () => {
     shard.call('SET', 'k', 'x'.repeat(1024 * 1024))
     const get = { command: 'GET', args: [fromUtf8('k')] }
     assert.equal(shard.applyOperations(Array.from({ length: 8 }, () => get)).kind, 'replies')
-    const refused = shard.applyOperations(Array.from({ length: 9 }, () => get))
-    assert.ok(refused.kind === 'refused' && refused.error.code === 'REPLY_TOO_LARGE')
+    const rejected = shard.applyOperations(Array.from({ length: 9 }, () => get))
+    assert.ok(rejected.kind === 'rejected' && rejected.error.code === 'REPLY_TOO_LARGE')
   })
 
   it('round-trips its arguments and its reply', () => {

@@ -72,8 +72,8 @@ describe('the changes of a shard', () => {
       assert.deepEqual(shard.done(...(call as [string, ...string[]])), [], call.join(' '))
     const before = shard.entries.length
     assert.throws(() => shard.call('RPUSH', 'a', 'x'), { code: 'WRONG_TYPE' })
-    const refused = shard.applyOperations([shard.operation('SET', 'n', '1'), shard.operation('INCR', 's')])
-    assert.equal(refused.kind, 'refused')
+    const rejected = shard.applyOperations([shard.operation('SET', 'n', '1'), shard.operation('INCR', 's')])
+    assert.equal(rejected.kind, 'rejected')
     const both = shard.applyOperations([shard.operation('SET', 'n', '1'), shard.operation('DEL', 'n')])
     assert.equal(both.kind, 'replies')
     assert.deepEqual(shard.since(before), [])
@@ -213,7 +213,7 @@ describe('the changes of a shard', () => {
         const type = shard.call('TYPE', key)
         return `${key} ${type} ${type === 'string' ? shard.call('GET', key) : ''}`
       })
-      assert.deepEqual([...followed].map(([key, what]) => `${key} ${what}`).sort(), left.sort())
+      assert.deepEqual([...followed].map(([key, description]) => `${key} ${description}`).sort(), left.sort())
     })
     fc.assert(property, { numRuns: 300 })
   })

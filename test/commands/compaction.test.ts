@@ -4,17 +4,18 @@ import fc from 'fast-check'
 import type { Reply } from '../../src/commands/command.ts'
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
-const place = ['prices/0', '1', '0'] as const
+const partitionArgs = ['prices/0', '1', '0'] as const
 const record = (key: string | null, value: string) =>
   encodeRecord({ value: fromUtf8(value), key: key === null ? null : fromUtf8(key), headers: [], type: 0 })
-const append = (shard: Shard, ...records: Bytes[]) => shard.call('STREAM.APPEND', ...place, ...records)
+const append = (shard: Shard, ...records: Bytes[]) =>
+  shard.call('STREAM.APPEND', ...partitionArgs, ...records)
 
 type ListReply = Extract<Reply, { kind: 'list' }>
 
 function list(shard: Shard, name: string, ...args: string[]): ListReply {
-  const result = shard.read(name, [...place, ...args], shard.nowMs)
+  const result = shard.read(name, [...partitionArgs, ...args], shard.nowMs)
   assert.ok(result.kind === 'reply' && result.reply.kind === 'list', JSON.stringify(result))
   return result.reply
 }
@@ -43,8 +44,15 @@ function step(shard: Shard, beforeMs = Number.MAX_SAFE_INTEGER, deletedBeforeMs 
   const { items, cursor } = list(shard, 'STREAM.COMPACTABLE', String(beforeMs), String(deletedBeforeMs))
   const [from, to, isDue] = toUtf8(cursor!).split(' ')
   if (from === to && isDue === '0') return false
-  const kept = items.flatMap(({ key, value }) => [key!, value!])
-  const reached = shard.call('STREAM.COMPACT', ...place, from!, to!, String(deletedBeforeMs), ...kept)
+  const retained = items.flatMap(({ key, value }) => [key!, value!])
+  const reached = shard.call(
+    'STREAM.COMPACT',
+    ...partitionArgs,
+    from!,
+    to!,
+    String(deletedBeforeMs),
+    ...retained,
+  )
   assert.equal(reached, Number(to))
   return true
 }
@@ -67,7 +75,7 @@ describe('a compacted partition', () => {
       [4, 'c=1'],
       [5, 'a=3'],
     ])
-    assert.deepEqual((shard.call('STREAM.INFO', ...place) as string[])[4], '4')
+    assert.deepEqual((shard.call('STREAM.INFO', ...partitionArgs) as string[])[4], '4')
   })
 
   it('keeps a superseded record until its replacement is old enough', () => {
@@ -103,7 +111,7 @@ describe('a compacted partition', () => {
     append(shard, record('a', '1'), record('a', '2'))
     step(shard)
     const before = shard.dump()
-    assert.equal(shard.call('STREAM.COMPACT', ...place, '0', '1', '0'), 2)
+    assert.equal(shard.call('STREAM.COMPACT', ...partitionArgs, '0', '1', '0'), 2)
     assert.deepEqual({ ...shard.dump(), cclock: '' }, { ...before, cclock: '' })
   })
 
@@ -120,13 +128,13 @@ describe('a compacted partition', () => {
     const shard = new Shard()
     const put = (from: number, ...records: [offset: number, record: Bytes][]) => {
       const parts = records.flatMap(([offset, bytes]) => [String(offset), '100', bytes])
-      return shard.call('STREAM.PLACE', ...place, String(from), ...parts)
+      return shard.call('STREAM.PLACE', ...partitionArgs, String(from), ...parts)
     }
     assert.equal(put(0, [3, record('a', '1')], [7, record('b', '1')]), 8)
-    assert.throws(() => put(0, [3, record('a', '1')]), refusal('OFFSET_OUT_OF_RANGE'))
+    assert.throws(() => put(0, [3, record('a', '1')]), rejection('OFFSET_OUT_OF_RANGE'))
     assert.equal(put(8, [20, record('a', '2')]), 21)
-    assert.equal(shard.call('STREAM.COPY', ...place, '21', '200', record('c', '1')), 22)
-    assert.throws(() => put(22, [30, record('a', '3')]), refusal('NOT_COMPACTED'))
+    assert.equal(shard.call('STREAM.COPY', ...partitionArgs, '21', '200', record('c', '1')), 22)
+    assert.throws(() => put(22, [30, record('a', '3')]), rejection('NOT_COMPACTED'))
     step(shard)
     assert.equal(put(22, [30, record('a', '3')]), 31)
     assert.equal(append(shard, record('d', '1')), 31)
@@ -136,7 +144,7 @@ describe('a compacted partition', () => {
       [30, 'a=3'],
       [31, 'd=1'],
     ])
-    assert.equal(shard.call('STREAM.SEEK', ...place, '101'), 21)
+    assert.equal(shard.call('STREAM.SEEK', ...partitionArgs, '101'), 21)
   })
 
   it('rejects a compaction step that no leader could have proposed', () => {
@@ -147,7 +155,10 @@ describe('a compacted partition', () => {
       ['0', '1', '0', '1', record('a', '1')],
       ['0', '1', '0', '0', fromUtf8('no record')],
     ])
-      assert.throws(() => shard.call('STREAM.COMPACT', ...place, ...wrong), refusal('INVALID_ARGUMENT'))
+      assert.throws(
+        () => shard.call('STREAM.COMPACT', ...partitionArgs, ...wrong),
+        rejection('INVALID_ARGUMENT'),
+      )
   })
 
   it('converges to the latest records under any mix of appends, trims, deletes and copies', () => {
@@ -173,7 +184,7 @@ describe('a compacted partition', () => {
             step(shard, shard.nowMs - 50, forgottenMs)
           } else if ('trim' in each) {
             start = Math.max(start, Math.floor(each.trim * all.length))
-            shard.call('STREAM.TRIM', ...place, String(start))
+            shard.call('STREAM.TRIM', ...partitionArgs, String(start))
           } else {
             append(shard, ...each.map(([name, text]) => record(name, text)))
             for (const [name, text] of each) all.push({ key: name, value: text, ms: shard.nowMs })
@@ -189,14 +200,14 @@ describe('a compacted partition', () => {
             assert.ok(isSuperseded || (text === '' && ms < forgottenMs), `record ${offset} is missing`)
           }
           for (const { ms } of all.slice(start)) {
-            const sought = shard.call('STREAM.SEEK', ...place, String(ms)) as number
+            const sought = shard.call('STREAM.SEEK', ...partitionArgs, String(ms)) as number
             assert.equal(sought, found.find(([offset]) => all[offset]!.ms >= ms)?.[0] ?? all.length)
           }
         }
         while (step(shard));
         const last = readFrom(shard, start).filter(([offset]) => all[offset]!.key !== null)
         assert.equal(new Set(last.map(([offset]) => all[offset]!.key)).size, last.length)
-        const records = (shard.call('STREAM.INFO', ...place) as string[])[4]
+        const records = (shard.call('STREAM.INFO', ...partitionArgs) as string[])[4]
         assert.equal(Number(records), readFrom(shard, start).length)
         const other = new Shard()
         for (const entry of shard.entries) other.apply(entry)

@@ -8,7 +8,7 @@ import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { ChangeRing, type Target } from '../../src/keyspace/watch/changes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { randomCall } from './redis/random-calls.ts'
-import { refusal, Shard, sessionId } from './shard.ts'
+import { rejection, Shard, sessionId } from './shard.ts'
 
 function run(shard: Shard, database: number, line: string) {
   shard.database = database
@@ -72,7 +72,7 @@ describe('the databases of a shard', () => {
     for (const line of ['RPUSH ids 1 2', 'MSET w1 9 w2 3']) run(shard, 1, line)
     assert.deepEqual(run(shard, 1, 'SORT ids BY w* GET w*'), ['3', '9'])
     assert.equal(run(shard, 1, 'RPOPLPUSH ids done'), '2')
-    assert.throws(() => run(shard, 0, 'SORT ids BY w*'), refusal('SYNTAX'))
+    assert.throws(() => run(shard, 0, 'SORT ids BY w*'), rejection('SYNTAX'))
   })
 
   it('give each collection of an entry its own rows', () => {
@@ -157,6 +157,6 @@ describe('an entry for a database', () => {
 
   it('is rejected with a database outside 1 to 15', () => {
     for (const database of [0, 16])
-      assert.throws(() => decodeEntry(encodeEnvelope(envelope).with(3, database)), refusal('CORRUPT'))
+      assert.throws(() => decodeEntry(encodeEnvelope(envelope).with(3, database)), rejection('CORRUPT'))
   })
 })

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { decodeEntry, type Envelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { isError } from '../../src/errors.ts'
 import { fromLatin1 } from '../../src/lib/bytes.ts'
-import { refusal } from './shard.ts'
+import { rejection } from './shard.ts'
 
 const args = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 5 })
 const plain = { noNullPrototype: true }
@@ -83,17 +83,20 @@ describe('an envelope', () => {
 
   it('reports an unknown version or flag', () => {
     const bytes = encodeEnvelope({ timestampMs: 1, session: null, operations: [] })
-    assert.throws(() => decodeEntry(Uint8Array.from([2, ...bytes.subarray(1)])), refusal('UNSUPPORTED_ENTRY'))
+    assert.throws(
+      () => decodeEntry(Uint8Array.from([2, ...bytes.subarray(1)])),
+      rejection('UNSUPPORTED_ENTRY'),
+    )
     assert.throws(
       () => decodeEntry(Uint8Array.from([1, 16, ...bytes.subarray(2)])),
-      refusal('UNSUPPORTED_ENTRY'),
+      rejection('UNSUPPORTED_ENTRY'),
     )
   })
 
   it('costs no more than its actual size if its declared length is larger', () =>
     assert.throws(
       () => decodeEntry(Uint8Array.from([1, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f])),
-      refusal('CORRUPT'),
+      rejection('CORRUPT'),
     ))
 })
 
@@ -113,6 +116,6 @@ describe('a batch', () => {
   it('cannot contain a batch', () => {
     const part = { timestampMs: 1, session: null, operations: [], level: 4 }
     const inner = batchOf([part, part])
-    assert.throws(() => decodeEntry(Uint8Array.from([...inner, ...inner])), refusal('UNSUPPORTED_ENTRY'))
+    assert.throws(() => decodeEntry(Uint8Array.from([...inner, ...inner])), rejection('UNSUPPORTED_ENTRY'))
   })
 })

@@ -15,7 +15,7 @@ function exec(shard: Shard, lines: readonly string[], session: SessionUse | null
   const operations = lines.map(line => shard.operation(...(line.split(' ') as [string])))
   const envelope = { timestampMs: shard.nowMs, session, operations, level: 4, isIndependent: true }
   const applied = shard.apply(encodeEnvelope(envelope))
-  if (applied.kind === 'refused') return applied.error.code
+  if (applied.kind === 'rejected') return applied.error.code
   // Round-trip the replies through their network encoding.
   return repliesOf(atomicReply(applied.replies)).map(reply => rejectionIn(reply)?.code ?? plain(reply))
 }
@@ -24,7 +24,7 @@ describe('a transaction', () => {
   it("continues after a rejected command, and discards that command's writes", () => {
     const shard = new Shard()
     shard.call('SET', '{t}s', 'text')
-    const answers = exec(shard, [
+    const responses = exec(shard, [
       'INCR {t}n',
       'INCR {t}s',
       'SET {t}s other NX',
@@ -34,7 +34,7 @@ describe('a transaction', () => {
       'INCR {t}n',
       'GET {t}n',
     ])
-    assert.deepEqual(answers, [1, 'NOT_INTEGER', false, 1, 'WRONG_TYPE', null, 2, '2'])
+    assert.deepEqual(responses, [1, 'NOT_INTEGER', false, 1, 'WRONG_TYPE', null, 2, '2'])
     assert.deepEqual([shard.call('GET', '{t}a'), shard.call('DBSIZE')], ['1', 4])
   })
 
@@ -61,8 +61,8 @@ describe('a transaction', () => {
     const session = { id: sessionId(shard.nowMs), sequence: 1, ackedBelow: 1 }
     shard.call('SET', '{t}s', 'text')
     const lines = ['INCR {t}n', 'INCR {t}s']
-    const answers = [exec(shard, lines, session), exec(shard, lines, session)]
-    assert.deepEqual(answers, [
+    const responses = [exec(shard, lines, session), exec(shard, lines, session)]
+    assert.deepEqual(responses, [
       [1, 'NOT_INTEGER'],
       [1, 'NOT_INTEGER'],
     ])

@@ -6,7 +6,7 @@ import { Keyspace } from '../../src/keyspace/keyspace.ts'
 import { decodeStored } from '../../src/keyspace/streams/record.ts'
 import { toLatin1, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 const depot: Shape = { kind: 'circle', latitude: 0, longitude: 0, meters: 200_000 }
 const strip: Shape = { kind: 'box', latitudes: [-10, 10], west: 170, east: -170 }
@@ -36,7 +36,7 @@ class Fenced extends Shard {
   }
 
   /** Returns the events since the last call as `fence event id lat lon`, with `at` in ms since the start. */
-  news(): string[] {
+  update(): string[] {
     const keyspace = new Keyspace(this.rows)
     const { records, end } = keyspace.partitions.read({ stream: 1, partition: 0 }, this.seen, 100_000, 1e9)
     this.seen = end
@@ -54,38 +54,38 @@ describe('fences', () => {
     const shard = new Fenced()
     shard.set(fence(1, 'depot', depot), fence(2, 'yard', yard), fence(3, 'other', depot, { namespace: 'g' }))
     shard.call('GEO.SAVE', 'f', 'truck', '50', '0')
-    assert.deepEqual(shard.news(), [])
+    assert.deepEqual(shard.update(), [])
     shard.nowMs += 5
     shard.call('GEO.SAVE', 'f', 'truck', '1', '1')
-    assert.deepEqual(shard.news(), ['depot enter truck 1 1 +5', 'yard enter truck 1 1 +5'])
+    assert.deepEqual(shard.update(), ['depot enter truck 1 1 +5', 'yard enter truck 1 1 +5'])
     shard.call('GEO.SAVE', 'f', 'truck', '5', '5')
-    assert.deepEqual(shard.news(), ['depot exit truck 5 5 +5', 'yard inside truck 5 5 +5'])
+    assert.deepEqual(shard.update(), ['depot exit truck 5 5 +5', 'yard inside truck 5 5 +5'])
     shard.call('GEO.DELETE', 'f', 'truck', 'none')
     shard.call('GEO.DELETE', 'f', 'truck')
-    assert.deepEqual(shard.news(), ['yard exit truck 5 5 +5'])
+    assert.deepEqual(shard.update(), ['yard exit truck 5 5 +5'])
   })
 
   it('report only the selected events, and nothing after they are deleted', () => {
     const shard = new Fenced()
     shard.set(fence(1, 'strip', strip, { detect: ['exit'] }))
     for (const longitude of ['180', '-175', '175', '0']) shard.call('GEO.SAVE', 'f', 'ship', '0', longitude)
-    assert.deepEqual(shard.news(), ['strip exit ship 0 0 +0'])
+    assert.deepEqual(shard.update(), ['strip exit ship 0 0 +0'])
     shard.call('GEO.SAVE', 'f', 'ship', '0', '180')
     shard.set()
     shard.call('GEO.DELETE', 'f', 'ship')
-    assert.deepEqual(shard.news(), [])
+    assert.deepEqual(shard.update(), [])
   })
 
   it('date the exit of an expired object at its expiry time, whichever command finds it first', () => {
     const shard = new Fenced()
     shard.set(fence(1, 'depot', depot))
     for (const id of ['swept', 'saved', 'deleted']) shard.call('GEO.SAVE', 'f', id, '0', '0', 'PX', '100')
-    shard.news()
+    shard.update()
     shard.nowMs += 500
     shard.call('GEO.SAVE', 'f', 'saved', '1', '0')
     shard.call('GEO.DELETE', 'f', 'deleted')
     shard.sweep()
-    assert.deepEqual(shard.news(), [
+    assert.deepEqual(shard.update(), [
       ...['depot exit saved 0 0 +100', 'depot enter saved 1 0 +500'],
       ...['depot exit deleted 0 0 +100', 'depot exit swept 0 0 +100'],
     ])
@@ -98,12 +98,12 @@ describe('fences', () => {
     shard.nowMs += 100
     shard.set(fence(1, 'late', depot), fence(2, 'all', depot, { isInitial: true }))
     assert.deepEqual(
-      shard.news(),
+      shard.update(),
       ['a', 'b', 'c'].map(id => `all enter ${id} 0 0 +100`),
     )
     shard.sweep()
     shard.call('GEO.SAVE', 'f', 'b', '1', '0')
-    assert.deepEqual(shard.news(), ['late inside b 1 0 +100', 'all inside b 1 0 +100'])
+    assert.deepEqual(shard.update(), ['late inside b 1 0 +100', 'all inside b 1 0 +100'])
   })
 
   it('report many existing objects in steps, each once and before its other events', () => {
@@ -117,7 +117,7 @@ describe('fences', () => {
     shard.call('GEO.SAVE', 'f', 't9999', '0', '0')
     while (shard.machine.nextExpiry() !== null) shard.sweep()
     const events = new Map<string, string[]>()
-    for (const line of shard.news()) {
+    for (const line of shard.update()) {
       const [, event, id] = line.split(' ')
       events.set(id!, [...(events.get(id!) ?? []), event!])
     }
@@ -133,12 +133,12 @@ describe('fences', () => {
     for (let i = 0; i < 60; i++) shard.call('GEO.SAVE', 'f', `x${i}`, '0', '0', 'PX', '1')
     shard.set(...all)
     const ids = Array.from({ length: 60 }, (_, i) => `t${i}`)
-    assert.throws(() => shard.call('GEO.DELETE', 'f', ...ids), refusal('OVERLOADED'))
-    assert.deepEqual([shard.news(), shard.call('GEO.GET', 'f', 't59')], [[], '0 0'])
+    assert.throws(() => shard.call('GEO.DELETE', 'f', ...ids), rejection('OVERLOADED'))
+    assert.deepEqual([shard.update(), shard.call('GEO.GET', 'f', 't59')], [[], '0 0'])
     shard.nowMs += 10
     let sweeps = 0
     for (; shard.machine.nextExpiry() !== null; sweeps++) shard.sweep()
-    assert.deepEqual([shard.news().length, sweeps > 1], [60 * 200, true])
+    assert.deepEqual([shard.update().length, sweeps > 1], [60 * 200, true])
   })
 
   it('ignore an older version, and emit nothing if their stream is deleted', () => {
@@ -147,12 +147,12 @@ describe('fences', () => {
     shard.set()
     assert.equal(shard.call('FENCE.SET', '1', JSON.stringify([fence(1, 'depot', depot)])), 2)
     shard.call('GEO.SAVE', 'f', 'a', '0', '0')
-    assert.deepEqual(shard.news(), [])
+    assert.deepEqual(shard.update(), [])
     shard.set(fence(2, 'depot', depot))
     shard.call('STREAM.DROP', '5')
     shard.call('GEO.SAVE', 'f', 'a', '1', '0')
-    assert.deepEqual(shard.news(), [])
-    assert.throws(() => shard.call('FENCE.SET', '9', '[{"id":1}]'), refusal('INVALID_ARGUMENT'))
+    assert.deepEqual(shard.update(), [])
+    assert.throws(() => shard.call('FENCE.SET', '9', '[{"id":1}]'), rejection('INVALID_ARGUMENT'))
   })
 
   it('report events that match the position of each object after any history', () => {
@@ -167,18 +167,18 @@ describe('fences', () => {
     for (let i = 0; i < 20; i++) shard.call('GEO.SAVE', 'f', `t${i}`, '1', '1')
     shard.set(...shapes.map((shape, i) => fence(i + 1, String(i), shape, { isInitial: true })))
     /** The positions of the objects, and the objects that are inside according to the events. */
-    const things = new Map<string, readonly [number, number, number]>()
-    for (let i = 0; i < 20; i++) things.set(`t${i}`, [1, 1, 0])
+    const objects = new Map<string, readonly [number, number, number]>()
+    for (let i = 0; i < 20; i++) objects.set(`t${i}`, [1, 1, 0])
     const inside = new Set<string>()
     const check = () => {
-      for (const line of shard.news()) {
+      for (const line of shard.update()) {
         const [name, event, id] = line.split(' ')
-        const place = `${name} ${id}`
-        assert.equal(inside.has(place), event !== 'enter', line)
-        if (event === 'exit') inside.delete(place)
-        else inside.add(place)
+        const location = `${name} ${id}`
+        assert.equal(inside.has(location), event !== 'enter', line)
+        if (event === 'exit') inside.delete(location)
+        else inside.add(location)
       }
-      const wanted = [...things].flatMap(([id, [lat, lon]]) =>
+      const wanted = [...objects].flatMap(([id, [lat, lon]]) =>
         isIn.flatMap((is, i) => (is(lat, lon) ? [`${i} ${id}`] : [])),
       )
       assert.deepEqual([...inside].sort(), wanted.sort())
@@ -189,16 +189,16 @@ describe('fences', () => {
       shard.nowMs += random.below(50)
       if (random.below(5) === 0) {
         shard.call('GEO.DELETE', 'f', id)
-        things.delete(id)
+        objects.delete(id)
       } else {
         const [lat, lon] = [random.below(13) - 1, [0, 1, 5, 9, 11, 175, -175][random.below(7)]!]
         const ms = random.below(3) === 0 ? 1 + random.below(300) : 0
         shard.call('GEO.SAVE', 'f', id, String(lat), String(lon), ...(ms === 0 ? [] : ['PX', String(ms)]))
-        things.set(id, [lat, lon, ms === 0 ? 0 : shard.nowMs + ms])
+        objects.set(id, [lat, lon, ms === 0 ? 0 : shard.nowMs + ms])
       }
       if (random.below(10) !== 0) continue
       while ((shard.machine.nextExpiry() ?? Number.POSITIVE_INFINITY) <= shard.nowMs) shard.sweep()
-      for (const [id, [, , dueMs]] of things) if (dueMs !== 0 && dueMs <= shard.nowMs) things.delete(id)
+      for (const [id, [, , dueMs]] of objects) if (dueMs !== 0 && dueMs <= shard.nowMs) objects.delete(id)
       check()
     }
   })

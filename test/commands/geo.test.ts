@@ -5,7 +5,7 @@ import type { Plan, Reply } from '../../src/commands/command.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { plain, refusal, Shard, toBytes } from './shard.ts'
+import { plain, rejection, Shard, toBytes } from './shard.ts'
 
 /** Several shards, with calls routed among them as the router does. */
 class Cluster {
@@ -21,9 +21,9 @@ class Cluster {
     const { command, args: parsed } = parseCall(name, args.map(toBytes))
     if (command.plan !== undefined) {
       let step: Plan | Reply = command.plan(parsed, this.shards.length, new Prng(1))
-      while ('ask' in step) {
+      while ('request' in step) {
         this.between()
-        step = step.next(step.ask.map(({ shard, args }) => this.run(shard, name, args)))
+        step = step.next(step.request.map(({ shard, args }) => this.run(shard, name, args)))
       }
       return step
     }
@@ -118,11 +118,17 @@ describe('geo objects', () => {
       ['0', '-180.1'],
       ['', '0'],
     ] as const)
-      assert.throws(() => shard.call('GEO.SAVE', 'a', 'x', latitude, longitude), refusal('INVALID_ARGUMENT'))
-    assert.throws(() => shard.call('GEO.SAVE', '', 'x', '0', '0'), refusal('INVALID_ARGUMENT'))
-    assert.throws(() => shard.call('GEO.SAVE', 'a', '', '0', '0'), refusal('EMPTY_KEY'))
-    assert.throws(() => shard.call('GEO.WITHIN', 'a', 'BOX', '0', '0', '1'), refusal('SYNTAX'))
-    assert.throws(() => shard.call('GEO.WITHIN', 'a', 'CIRCLE', '0', '0', '-1'), refusal('INVALID_ARGUMENT'))
+      assert.throws(
+        () => shard.call('GEO.SAVE', 'a', 'x', latitude, longitude),
+        rejection('INVALID_ARGUMENT'),
+      )
+    assert.throws(() => shard.call('GEO.SAVE', '', 'x', '0', '0'), rejection('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('GEO.SAVE', 'a', '', '0', '0'), rejection('EMPTY_KEY'))
+    assert.throws(() => shard.call('GEO.WITHIN', 'a', 'BOX', '0', '0', '1'), rejection('SYNTAX'))
+    assert.throws(
+      () => shard.call('GEO.WITHIN', 'a', 'CIRCLE', '0', '0', '-1'),
+      rejection('INVALID_ARGUMENT'),
+    )
   })
 
   it('are found exactly as by a full scan', () => {
@@ -215,8 +221,8 @@ describe('geo objects', () => {
     const { plan } = commands.get('GEO.DROP')!
     let step: Plan | Reply = plan!([fromUtf8('a')], 1, new Prng(1))
     let steps = 0
-    while ('ask' in step) {
-      const { args } = step.ask[0]!
+    while ('request' in step) {
+      const { args } = step.request[0]!
       const applied = shard.applyOperations([shard.operation('GEO.DROP', ...args)])
       assert.ok(applied.kind === 'replies')
       if (steps++ === 0) shard.call('GEO.SAVE', 'a', 't999', '2', '2')

@@ -41,23 +41,23 @@ class World extends Shard {
   }
 
   /** Returns null if the call is rejected with one of `codes`. */
-  ask(codes: readonly string[], name: string, ...args: string[]): Membership | null | true {
+  request(codes: readonly string[], name: string, ...args: string[]): Membership | null | true {
     const { command, args: parsed } = parseCall(
       name,
       args.map(arg => Buffer.from(arg)),
     )
     const operation = prepareOperation(command, parsed, { wallMs: this.nowMs, random: new Prng(1) })
     const applied = this.applyOperations([operation])
-    if (applied.kind === 'refused') {
+    if (applied.kind === 'rejected') {
       assert.ok(codes.includes(applied.error.code), applied.error.message)
       return null
     }
     const [reply] = applied.replies
     if (reply?.kind !== 'list') return true
-    const told = readMembership(plain(reply) as [string, string][])
-    assert.ok(told.generation >= this.generation, 'a generation went back')
-    this.generation = told.generation
-    return told
+    const reported = readMembership(plain(reply) as [string, string][])
+    assert.ok(reported.generation >= this.generation, 'a generation went back')
+    this.generation = reported.generation
+    return reported
   }
 
   /** Advances the clock and runs the due sweeps, as a shard with a leader does. */
@@ -130,7 +130,7 @@ class Consumer {
   adopted = 0
   joinedAt = 0
   reading = new Set<string>()
-  private told: Membership | null = null
+  private reported: Membership | null = null
 
   constructor(world: World, id: string, reads: readonly number[]) {
     this.world = world
@@ -140,8 +140,8 @@ class Consumer {
 
   /** The partitions that it has been told it owns, owned or is about to own. */
   get known(): string[] {
-    const told = [...(this.told?.assigned ?? []), ...(this.told?.revoked ?? [])]
-    return [...this.reading, ...told.map(({ stream, partition }) => `${stream}/${partition}`)]
+    const reported = [...(this.reported?.assigned ?? []), ...(this.reported?.revoked ?? [])]
+    return [...this.reading, ...reported.map(({ stream, partition }) => `${stream}/${partition}`)]
   }
 
   /** Whether the group counts this incarnation of the consumer as a member. */
@@ -151,24 +151,24 @@ class Consumer {
     return this.world.consumers.findLast(({ id, joinedAt }) => id === this.id && joinedAt > 0) === this
   }
 
-  private hear(told: Membership | null | true, isLost: boolean): void {
-    if (told === null || told === true) {
+  private receive(reported: Membership | null | true, isLost: boolean): void {
+    if (reported === null || reported === true) {
       this.forget()
       return
     }
-    if (!isLost) this.told = told
+    if (!isLost) this.reported = reported
   }
 
   forget(): void {
     this.adopted = 0
     this.reading.clear()
-    this.told = null
+    this.reported = null
   }
 
   join(): void {
     const streams = this.reads.flatMap(stream => [`${stream}`, `${streamSizes[stream]}`])
     this.forget()
-    const told = this.world.ask(
+    const reported = this.world.request(
       [],
       'GROUP.JOIN',
       groupName,
@@ -177,27 +177,27 @@ class Consumer {
       this.world.strategy,
       ...streams,
     ) as Membership
-    this.adopted = told.generation
+    this.adopted = reported.generation
     this.joinedAt = this.world.entries.length
-    this.told = told
+    this.reported = reported
     this.adopt()
   }
 
   beat(isLost: boolean): void {
     if (this.adopted === 0) return
-    this.hear(this.world.ask(over, 'GROUP.HEARTBEAT', groupName, this.id, `${this.adopted}`), isLost)
+    this.receive(this.world.request(over, 'GROUP.HEARTBEAT', groupName, this.id, `${this.adopted}`), isLost)
   }
 
   /** Stops reading revoked partitions and starts reading new ones. */
   adopt(): void {
-    if (this.told === null) return
-    this.adopted = this.told.generation
-    this.reading = new Set(this.told.assigned.map(({ stream, partition }) => `${stream}/${partition}`))
-    this.told = null
+    if (this.reported === null) return
+    this.adopted = this.reported.generation
+    this.reading = new Set(this.reported.assigned.map(({ stream, partition }) => `${stream}/${partition}`))
+    this.reported = null
   }
 
   leave(): void {
-    if (this.adopted !== 0) this.world.ask(over, 'GROUP.LEAVE', groupName, this.id, `${this.adopted}`)
+    if (this.adopted !== 0) this.world.request(over, 'GROUP.LEAVE', groupName, this.id, `${this.adopted}`)
     this.forget()
   }
 
@@ -207,7 +207,7 @@ class Consumer {
     const [stream, number] = partition.split('/') as [string, string]
     const { world } = this
     const wasCounted = this.isCountedIn(world.group)
-    const taken = world.ask(
+    const taken = world.request(
       over,
       'GROUP.COMMIT',
       groupName,
@@ -251,14 +251,14 @@ const kinds = [
 
 interface Step {
   readonly kind: (typeof kinds)[number][0]
-  readonly who: number
+  readonly caller: number
   readonly value: number
 }
 
 const steps = fc.array(
   fc.record({
     kind: fc.oneof(...kinds.map(([kind, weight]) => ({ weight, arbitrary: fc.constant(kind) }))),
-    who: fc.nat(4),
+    caller: fc.nat(4),
     value: fc.nat(9_999),
   }),
   { maxLength: 300, size: 'max' },
@@ -282,8 +282,8 @@ function partitionOf(value: number): string {
 }
 
 function take(world: World, alive: Consumer[], step: Step): boolean {
-  const { who, value } = step
-  const consumer = alive[who]!
+  const { caller, value } = step
+  const consumer = alive[caller]!
   switch (step.kind) {
     case 'join':
       if (consumer.adopted === 0) consumer.join()
@@ -333,7 +333,7 @@ function take(world: World, alive: Consumer[], step: Step): boolean {
       // The old instance remains: if paused, it may wake and act on stale state. A duplicate returns immediately.
       const next = new Consumer(world, consumer.id, consumer.reads)
       world.consumers.push(next)
-      alive[who] = next
+      alive[caller] = next
       if (step.kind === 'double') {
         const mine = [...consumer.reading]
         next.join()
@@ -350,12 +350,12 @@ function take(world: World, alive: Consumer[], step: Step): boolean {
       return false
     case 'reset': {
       const [stream, partition] = partitionOf(value).split('/') as [string, string]
-      world.ask([], 'GROUP.RESET', groupName, 'FORCE', stream, partition, `${value % 100}`)
+      world.request([], 'GROUP.RESET', groupName, 'FORCE', stream, partition, `${value % 100}`)
       return true
     }
     case 'delete':
       if (value % 3 > 0) return false
-      world.ask([], 'GROUP.DELETE', groupName, 'FORCE')
+      world.request([], 'GROUP.DELETE', groupName, 'FORCE')
       return true
   }
 }

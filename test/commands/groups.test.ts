@@ -4,13 +4,13 @@ import type { DescribedGroup } from '../../src/commands/groups/group-describe.ts
 import type { Partition } from '../../src/keyspace/groups/rows.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { readMembership } from './membership.ts'
-import { plain, refusal, Shard } from './shard.ts'
+import { plain, rejection, Shard } from './shard.ts'
 
 const second = 1_000
 const timeoutMs = 30 * second
 const orders = 7
 
-interface Told {
+interface Assignment {
   readonly generation: number
   readonly assigned: string
   readonly revoked: string
@@ -19,9 +19,9 @@ interface Told {
 /** A shard with a group `billing` whose members read stream 7. */
 class Fixture extends Shard {
   /** Formats partitions as `0 1 2`, and those of other streams as `9/0`. */
-  private told(name: string, ...args: string[]): Told {
+  private reported(name: string, ...args: string[]): Assignment {
     const applied = this.applyOperations([this.operation(name, ...args)])
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     const { generation, assigned, revoked } = readMembership(plain(applied.replies[0]!) as [string, string][])
     const text = (partitions: readonly Partition[]) =>
       partitions
@@ -30,12 +30,12 @@ class Fixture extends Shard {
     return { generation, assigned: text(assigned), revoked: text(revoked) }
   }
 
-  join(member: string, { strategy = 'sticky', reads = [[orders, 4]], timeout = timeoutMs } = {}): Told {
-    return this.told('GROUP.JOIN', 'billing', member, `${timeout}`, strategy, ...reads.flat().map(String))
+  join(member: string, { strategy = 'sticky', reads = [[orders, 4]], timeout = timeoutMs } = {}): Assignment {
+    return this.reported('GROUP.JOIN', 'billing', member, `${timeout}`, strategy, ...reads.flat().map(String))
   }
 
-  beat(member: string, generation: number): Told {
-    return this.told('GROUP.HEARTBEAT', 'billing', member, `${generation}`)
+  beat(member: string, generation: number): Assignment {
+    return this.reported('GROUP.HEARTBEAT', 'billing', member, `${generation}`)
   }
 
   commit(member: string, generation: number, partition: number, offset: number) {
@@ -123,8 +123,8 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.call('GROUP.LEAVE', 'billing', 'a', '2'), true)
     assert.deepEqual(shard.beat('b', 2), { generation: 3, assigned: '0 1 2 3', revoked: '' })
     assert.equal(shard.call('GROUP.LEAVE', 'billing', 'a', '2'), false)
-    assert.throws(() => shard.beat('a', 2), refusal('NO_SUCH_MEMBER'))
-    assert.throws(() => shard.commit('a', 2, 0, 1), refusal('NO_SUCH_MEMBER'))
+    assert.throws(() => shard.beat('a', 2), rejection('NO_SUCH_MEMBER'))
+    assert.throws(() => shard.commit('a', 2, 0, 1), rejection('NO_SUCH_MEMBER'))
   })
 
   it('is removed after its timeout without a heartbeat, and no sooner', () => {
@@ -138,7 +138,7 @@ describe('a member of a consumer group', () => {
     shard.wait(1)
     assert.equal(shard.members, 'b')
     assert.equal(shard.beat('b', 2).assigned, '0 1 2 3')
-    assert.throws(() => shard.commit('a', 1, 0, 5), refusal('NO_SUCH_MEMBER'))
+    assert.throws(() => shard.commit('a', 1, 0, 5), rejection('NO_SUCH_MEMBER'))
   })
 
   it('is removed if it does not release revoked partitions for five minutes', () => {
@@ -179,9 +179,9 @@ describe('a member of a consumer group', () => {
     const shard = new Fixture()
     shard.join('a')
     assert.deepEqual(shard.join('a'), { generation: 2, assigned: '0 1 2 3', revoked: '' })
-    assert.throws(() => shard.commit('a', 1, 0, 5), refusal('STALE_GENERATION'))
-    assert.throws(() => shard.beat('a', 1), refusal('STALE_GENERATION'))
-    assert.throws(() => shard.call('GROUP.LEAVE', 'billing', 'a', '1'), refusal('STALE_GENERATION'))
+    assert.throws(() => shard.commit('a', 1, 0, 5), rejection('STALE_GENERATION'))
+    assert.throws(() => shard.beat('a', 1), rejection('STALE_GENERATION'))
+    assert.throws(() => shard.call('GROUP.LEAVE', 'billing', 'a', '1'), rejection('STALE_GENERATION'))
     assert.equal(shard.commit('a', 2, 0, 5), true)
   })
 
@@ -217,10 +217,10 @@ describe('a member of a consumer group', () => {
     const shard = new Fixture()
     shard.join('a')
     assert.throws(() => shard.beat('a', 2), {
-      ...refusal('STALE_GENERATION'),
+      ...rejection('STALE_GENERATION'),
       message: /member "a" sent generation 2, but group "billing" is at generation 1: it never was/,
     })
-    assert.throws(() => shard.commit('a', 2, 0, 1), refusal('STALE_GENERATION'))
+    assert.throws(() => shard.commit('a', 2, 0, 1), rejection('STALE_GENERATION'))
   })
 
   it('reads the streams that it subscribes to', () => {
@@ -258,17 +258,17 @@ describe('a commit', () => {
     const before = shard.dump()
     assert.throws(
       () => shard.call('GROUP.COMMIT', 'billing', 'a', '2', '7', '0', '5', '7', '3', '5'),
-      refusal('STALE_GENERATION'),
+      rejection('STALE_GENERATION'),
     )
     assert.deepEqual({ ...shard.dump(), cclock: '' }, { ...before, cclock: '' })
   })
 
   it('is rejected for an unknown group or member', () => {
     const shard = new Fixture()
-    assert.throws(() => shard.commit('a', 1, 0, 1), refusal('NO_SUCH_GROUP'))
+    assert.throws(() => shard.commit('a', 1, 0, 1), rejection('NO_SUCH_GROUP'))
     shard.join('b')
     assert.throws(() => shard.commit('a', 1, 0, 1), {
-      ...refusal('NO_SUCH_MEMBER'),
+      ...rejection('NO_SUCH_MEMBER'),
       message: '"a" is not a current member of group "billing": join again',
     })
   })
@@ -318,11 +318,11 @@ describe('a reset', () => {
     shard.join('b')
     shard.beat('a', 2)
     shard.commit('a', 2, 0, 50)
-    assert.throws(() => shard.reset('7', '0', '20'), refusal('GROUP_ACTIVE'))
+    assert.throws(() => shard.reset('7', '0', '20'), rejection('GROUP_ACTIVE'))
     shard.reset('force', '7', '0', '20')
     assert.deepEqual(shard.offsets, [['7 0', '20']])
     assert.equal(shard.members, 'b')
-    assert.throws(() => shard.commit('a', 2, 0, 60), refusal('NO_SUCH_MEMBER'))
+    assert.throws(() => shard.commit('a', 2, 0, 60), rejection('NO_SUCH_MEMBER'))
   })
 })
 
@@ -336,7 +336,7 @@ describe('a consumer group', () => {
     shard.wait(limits.groupEmptyMs - 1)
     assert.deepEqual(shard.offsets, [['7 0', '5']])
     shard.wait(1)
-    assert.throws(() => shard.group, refusal('NO_SUCH_GROUP'))
+    assert.throws(() => shard.group, rejection('NO_SUCH_GROUP'))
     shard.sweep()
     const left = Object.keys(shard.dump()).filter(row => row[0] !== 'c')
     assert.deepEqual(left, [])
@@ -346,18 +346,18 @@ describe('a consumer group', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('a')
-    assert.throws(() => shard.call('GROUP.DELETE', 'billing'), refusal('GROUP_ACTIVE'))
+    assert.throws(() => shard.call('GROUP.DELETE', 'billing'), rejection('GROUP_ACTIVE'))
     assert.equal(shard.call('GROUP.DELETE', 'billing', 'FORCE'), true)
     assert.equal(shard.call('GROUP.DELETE', 'billing'), false)
     assert.equal(shard.join('a').generation, 3)
-    assert.throws(() => shard.commit('a', 2, 0, 5), refusal('STALE_GENERATION'))
+    assert.throws(() => shard.commit('a', 2, 0, 5), rejection('STALE_GENERATION'))
     assert.deepEqual(shard.offsets, [])
   })
 
   it('takes its strategy from its first member, and rejects a different one', () => {
     const shard = new Fixture()
     shard.join('a', { strategy: 'range' })
-    assert.throws(() => shard.join('b', { strategy: 'sticky' }), refusal('GROUP_STRATEGY'))
+    assert.throws(() => shard.join('b', { strategy: 'sticky' }), rejection('GROUP_STRATEGY'))
     shard.call('GROUP.LEAVE', 'billing', 'a')
     shard.join('b', { strategy: 'sticky' })
     assert.equal(shard.group.strategy, 'sticky')
@@ -427,7 +427,7 @@ describe('limits of groups', () => {
   it('allow 256 members per group', () => {
     const shard = new Fixture()
     for (let member = 0; member < limits.groupMembersMax; member++) shard.join(`m${member}`)
-    assert.throws(() => shard.join('one more'), refusal('GROUP_FULL'))
+    assert.throws(() => shard.join('one more'), rejection('GROUP_FULL'))
     assert.equal(shard.join('m7').assigned, '')
   })
 
@@ -435,7 +435,7 @@ describe('limits of groups', () => {
     const shard = new Fixture()
     shard.join('a', { reads: [[orders, 4_000]] })
     const before = shard.dump()
-    assert.throws(() => shard.join('b', { reads: [[9, 97]] }), refusal('GROUP_FULL'))
+    assert.throws(() => shard.join('b', { reads: [[9, 97]] }), rejection('GROUP_FULL'))
     assert.deepEqual({ ...shard.dump(), cclock: '' }, { ...before, cclock: '' })
     shard.join('b', { reads: [[9, 96]] })
   })
@@ -444,14 +444,14 @@ describe('limits of groups', () => {
     const shard = new Fixture()
     for (let group = 0; group < limits.groupsMax; group++)
       shard.call('GROUP.RESET', `g${group}`, '1', '0', '0')
-    assert.throws(() => shard.join('a'), refusal('GROUP_FULL'))
+    assert.throws(() => shard.join('a'), rejection('GROUP_FULL'))
     shard.call('GROUP.DELETE', 'g0')
     shard.join('a')
   })
 })
 
 describe('the parser of group calls', () => {
-  const refused: [code: string, ...call: string[]][] = [
+  const rejected: [code: string, ...call: string[]][] = [
     ['EMPTY_KEY', 'GROUP.JOIN', '', 'm', '30000', 'range', '1', '1'],
     ['EMPTY_KEY', 'GROUP.JOIN', 'g', '', '30000', 'range', '1', '1'],
     ['TOO_LARGE', 'GROUP.JOIN', 'g'.repeat(256), 'm', '30000', 'range', '1', '1'],
@@ -475,13 +475,13 @@ describe('the parser of group calls', () => {
     ['SYNTAX', 'GROUP.DELETE', 'g', 'NOW'],
     ['INVALID_ARGUMENT', 'GROUP.LIST', 'orders'],
   ]
-  for (const [code, name, ...args] of refused)
+  for (const [code, name, ...args] of rejected)
     it(`rejects ${name} ${args
       .join(' ')
       .slice(0, 40)
       .replaceAll(/[^ -~]/g, '?')} with ${code}`, () => {
       const shard = new Shard()
-      assert.throws(() => shard.call(name!, ...args), refusal(code))
+      assert.throws(() => shard.call(name!, ...args), rejection(code))
       assert.equal(shard.rows.size, 0)
     })
 })

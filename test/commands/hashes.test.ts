@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
   it('HSET sets fields and counts the new ones', () => {
@@ -70,14 +70,14 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
       ['HGET', 's', 'f', 'g'],
       ['HGETALL', 's'],
     ])
-      assert.throws(() => shard.call(...(call as [string])), refusal('WRONG_TYPE'))
+      assert.throws(() => shard.call(...(call as [string])), rejection('WRONG_TYPE'))
     for (const call of [
       ['HKEYS', 's'],
       ['HLEN', 's'],
       ['HDEL', 's', 'f'],
       ['HDEL', 's'],
     ])
-      assert.throws(() => shard.call(...(call as [string])), refusal('WRONG_TYPE'))
+      assert.throws(() => shard.call(...(call as [string])), rejection('WRONG_TYPE'))
     assert.equal(shard.call('GET', 's'), 'v')
   })
 
@@ -98,7 +98,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
   it('HGETALL rejects a reply over 8 MiB', () => {
     const shard = new Shard()
     for (let i = 0; i < 9; i++) shard.call('HSET', 'h', `f${i}`, new Uint8Array(1024 * 1024))
-    assert.throws(() => shard.call('HGETALL', 'h'), refusal('REPLY_TOO_LARGE'))
+    assert.throws(() => shard.call('HGETALL', 'h'), rejection('REPLY_TOO_LARGE'))
   })
 })
 
@@ -202,9 +202,9 @@ describe('the time to live of a field', () => {
 
   it('is rejected if it is not a number of seconds or follows several fields', () => {
     const shard = new Shard()
-    assert.throws(() => shard.call('HSET', 'h', 'a', '1', 'soon'), refusal('NOT_INTEGER'))
-    assert.throws(() => shard.call('HSET', 'h', 'a', '1', '-1'), refusal('INVALID_EXPIRE'))
-    assert.throws(() => shard.call('HSET', 'h', 'a', '1', 'b', '2', '10'), refusal('WRONG_ARITY'))
+    assert.throws(() => shard.call('HSET', 'h', 'a', '1', 'soon'), rejection('NOT_INTEGER'))
+    assert.throws(() => shard.call('HSET', 'h', 'a', '1', '-1'), rejection('INVALID_EXPIRE'))
+    assert.throws(() => shard.call('HSET', 'h', 'a', '1', 'b', '2', '10'), rejection('WRONG_ARITY'))
   })
 })
 
@@ -221,7 +221,7 @@ describe('HMGET, HVALS, HEXISTS, HSETNX and HINCRBY', () => {
     shard.call('HSET', 'h', 'b', '2', 'a', '1')
     assert.deepEqual([shard.call('HVALS', 'h'), shard.call('HVALS', 'none')], [['1', '2'], []])
     for (let i = 0; i < 9; i++) shard.call('HSET', 'wide', `f${i}`, new Uint8Array(1024 * 1024))
-    assert.throws(() => shard.call('HVALS', 'wide'), refusal('REPLY_TOO_LARGE'))
+    assert.throws(() => shard.call('HVALS', 'wide'), rejection('REPLY_TOO_LARGE'))
   })
 
   it('HEXISTS and HSETNX look at live fields only', () => {
@@ -252,7 +252,7 @@ describe('HMGET, HVALS, HEXISTS, HSETNX and HINCRBY', () => {
       () => shard.call('HINCRBY', 'h', 'text', '1'),
       /^RoundhouseError: ERR hash value is not an integer/,
     )
-    assert.throws(() => shard.call('HINCRBY', 'h', 'n', '1.5'), refusal('NOT_INTEGER'))
+    assert.throws(() => shard.call('HINCRBY', 'h', 'n', '1.5'), rejection('NOT_INTEGER'))
   })
 
   it('reject a string key and a wrong number of arguments', () => {
@@ -265,8 +265,8 @@ describe('HMGET, HVALS, HEXISTS, HSETNX and HINCRBY', () => {
       ['HSETNX', 's', 'f', 'v'],
       ['HINCRBY', 's', 'f', '1'],
     ] as [string, ...string[]][]) {
-      assert.throws(() => shard.call(...call), refusal('WRONG_TYPE'))
-      assert.throws(() => shard.call(call[0]), refusal('WRONG_ARITY'))
+      assert.throws(() => shard.call(...call), rejection('WRONG_TYPE'))
+      assert.throws(() => shard.call(call[0]), rejection('WRONG_ARITY'))
     }
   })
 })

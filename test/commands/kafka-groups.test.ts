@@ -10,7 +10,7 @@ import type {
 import { limits } from '../../src/keyspace/limits.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 const sessionMs = 10_000
 const rebalanceMs = 25_000
@@ -31,22 +31,22 @@ class Fixture extends Shard {
     return JSON.parse(this.call(`GROUP.KAFKA.${name}`, 'g', JSON.stringify(request)) as string)
   }
 
-  private step(name: string, who: string, request: object): string {
-    const { kind, error } = this.send(name, { ...identityOf(who), ...request })
+  private step(name: string, member: string, request: object): string {
+    const { kind, error } = this.send(name, { ...identityOf(member), ...request })
     return error ?? kind
   }
 
-  join(who: string, changes: Partial<JoinRequest> = {}): string {
-    return this.step('JOIN', who, { ...joinRequest, ...changes })
+  join(member: string, changes: Partial<JoinRequest> = {}): string {
+    return this.step('JOIN', member, { ...joinRequest, ...changes })
   }
 
-  rejoin(who: string, changes: Partial<JoinRequest> = {}): string {
-    return this.join(who, { admission: 'known', ...changes })
+  rejoin(member: string, changes: Partial<JoinRequest> = {}): string {
+    return this.join(member, { admission: 'known', ...changes })
   }
 
   /** Returns `generation protocol leader members…`. */
-  joined(who: string): string {
-    const result = this.send<Joined & { error?: string }>('JOINED', identityOf(who))
+  joined(member: string): string {
+    const result = this.send<Joined & { error?: string }>('JOINED', identityOf(member))
     if (result.kind !== 'joined') return result.error ?? result.kind
     return [
       result.generation,
@@ -56,18 +56,18 @@ class Fixture extends Shard {
     ].join(' ')
   }
 
-  sync(who: string, generation: number, texts: Record<string, string> = {}): string {
+  sync(member: string, generation: number, texts: Record<string, string> = {}): string {
     const assignments = Object.entries(texts).map(([member, text]) => ({
       member,
       bytes: btoa(text),
       partitions: [],
     }))
-    const outcome = this.step('SYNC', who, { generation, assignments })
-    return outcome === 'waiting' ? this.assignment(who, generation) : outcome
+    const outcome = this.step('SYNC', member, { generation, assignments })
+    return outcome === 'waiting' ? this.assignment(member, generation) : outcome
   }
 
-  assignment(who: string, generation: number): string {
-    const request = { ...identityOf(who), generation }
+  assignment(member: string, generation: number): string {
+    const request = { ...identityOf(member), generation }
     const { kind, error, bytes } = this.send<{ kind: string; error?: string; bytes?: string }>(
       'ASSIGNMENT',
       request,
@@ -75,16 +75,16 @@ class Fixture extends Shard {
     return bytes === undefined ? (error ?? kind) : atob(bytes)
   }
 
-  beat(who: string, generation: number): string {
-    return this.step('HEARTBEAT', who, { generation })
+  beat(member: string, generation: number): string {
+    return this.step('HEARTBEAT', member, { generation })
   }
 
-  leave(...who: string[]): (string | null)[] {
-    return this.send('LEAVE', { members: who.map(identityOf) })
+  leave(...member: string[]): (string | null)[] {
+    return this.send('LEAVE', { members: member.map(identityOf) })
   }
 
-  commit(who: string, generation: number, offset: number, metadata = ''): string {
-    return this.step('COMMIT', who, {
+  commit(member: string, generation: number, offset: number, metadata = ''): string {
+    return this.step('COMMIT', member, {
       generation,
       offsets: [{ stream: orders, partition: 0, offset, metadata }],
     })
@@ -115,9 +115,9 @@ class Fixture extends Shard {
   }
 
   /** Waits while the members send heartbeats. */
-  waitBeating(ms: number, generation: number, ...who: string[]): void {
+  waitBeating(ms: number, generation: number, ...member: string[]): void {
     for (let left = ms; left > 0; left -= 1_000) {
-      for (const each of who) this.beat(each, generation)
+      for (const each of member) this.beat(each, generation)
       this.wait(Math.min(left, 1_000))
     }
   }
@@ -144,10 +144,10 @@ function identityOf(who: string) {
 /** Returns a group in generation 1 whose first member leads. Each member's assignment is its name. */
 function stable(...members: string[]): Fixture {
   const shard = new Fixture()
-  for (const who of members) shard.join(who, { delayMs: 1 })
+  for (const member of members) shard.join(member, { delayMs: 1 })
   shard.wait(1)
-  const names = members.map(who => identityOf(who).member)
-  for (const who of members) shard.sync(who, 1, Object.fromEntries(names.map(name => [name, name])))
+  const names = members.map(member => identityOf(member).member)
+  for (const member of members) shard.sync(member, 1, Object.fromEntries(names.map(name => [name, name])))
   assert.equal(shard.state, ['Stable', ...names.toSorted()].join(' '))
   return shard
 }
@@ -168,8 +168,8 @@ describe('a rebalance of a Kafka group', () => {
 
   it('delays the first generation for members that start together, but not beyond the rebalance timeout', () => {
     const shard = new Fixture()
-    for (const who of ['a', 'b', 'c']) {
-      shard.join(who, { delayMs: 10_000 })
+    for (const member of ['a', 'b', 'c']) {
+      shard.join(member, { delayMs: 10_000 })
       shard.wait(8_000)
     }
     assert.equal(shard.joined('a'), 'waiting')
@@ -202,7 +202,7 @@ describe('a rebalance of a Kafka group', () => {
     assert.deepEqual([shard.joined('b'), shard.sync('b', 1), shard.state], ['1 range a', 'b', 'Stable a b'])
     shard.rejoin('a')
     shard.rejoin('b')
-    for (const who of ['a', 'b']) shard.rejoin(who)
+    for (const member of ['a', 'b']) shard.rejoin(member)
     assert.equal(shard.joined('a'), '2 range a a b')
     shard.rejoin('b', { protocols: protocolsOf('range', 'sticky') })
     assert.equal(shard.state, 'PreparingRebalance a b')
@@ -211,7 +211,8 @@ describe('a rebalance of a Kafka group', () => {
   it('selects the common protocol with the most votes, and rejects a member without a common one', () => {
     const shard = new Fixture()
     shard.join('a', { delayMs: 1, protocols: protocolsOf('own', 'range', 'sticky') })
-    for (const who of ['b', 'c']) shard.join(who, { delayMs: 1, protocols: protocolsOf('sticky', 'range') })
+    for (const member of ['b', 'c'])
+      shard.join(member, { delayMs: 1, protocols: protocolsOf('sticky', 'range') })
     for (const changes of [{ protocols: protocolsOf('own') }, { protocolType: 'connect' }, { protocols: [] }])
       assert.equal(shard.join('d', changes), 'INCONSISTENT_GROUP_PROTOCOL')
     shard.wait(1)
@@ -372,7 +373,7 @@ describe('a Kafka group', () => {
   it('leaves no row behind when it expires without offsets or is deleted', () => {
     const [unused, deleted] = [stable('a'), stable('a', 'b@x')]
     unused.wait(sessionMs + limits.kafkaUnusedGroupMs)
-    assert.throws(() => deleted.call('GROUP.DELETE', 'g'), refusal('GROUP_ACTIVE'))
+    assert.throws(() => deleted.call('GROUP.DELETE', 'g'), rejection('GROUP_ACTIVE'))
     deleted.call('GROUP.DELETE', 'g', 'FORCE')
     assert.deepEqual([groupRows(unused), groupRows(deleted)], [[], []])
   })
@@ -380,8 +381,8 @@ describe('a Kafka group', () => {
   it('excludes members of our own protocol until it is empty, and the reverse', () => {
     const shard = stable('a')
     const joinOwn = () => shard.call('GROUP.JOIN', 'g', 'own', '5000', 'sticky', '7', '4')
-    assert.throws(joinOwn, refusal('GROUP_STRATEGY'))
-    assert.throws(() => shard.call('GROUP.START', 'g', '7', '0', '9'), refusal('GROUP_STRATEGY'))
+    assert.throws(joinOwn, rejection('GROUP_STRATEGY'))
+    assert.throws(() => shard.call('GROUP.START', 'g', '7', '0', '9'), rejection('GROUP_STRATEGY'))
     assert.equal(shard.call('GROUP.LEAVE', 'g', 'a'), true)
     joinOwn()
     assert.equal(shard.join('b'), 'INCONSISTENT_GROUP_PROTOCOL')
@@ -421,11 +422,11 @@ describe('a Kafka group', () => {
       for (const value of [undefined, -1, {}, [null], 'x'.repeat(256)])
         assert.throws(
           () => shard.send('JOIN', { ...valid, [field]: value }),
-          refusal('INVALID_ARGUMENT'),
+          rejection('INVALID_ARGUMENT'),
           field,
         )
     for (const text of ['', 'null', '[]', '{'])
-      assert.throws(() => shard.call('GROUP.KAFKA.SYNC', 'g', text), refusal('INVALID_ARGUMENT'))
+      assert.throws(() => shard.call('GROUP.KAFKA.SYNC', 'g', text), rejection('INVALID_ARGUMENT'))
   })
 
   it('ends every wait and removes all rows, whatever its members did before they fell silent', () => {
@@ -433,8 +434,8 @@ describe('a Kafka group', () => {
       const [shard, random] = [new Fixture(), new Prng(seed)]
       const pick = <Item>(...items: Item[]) => items[random.below(items.length)]!
       for (let step = 0; step < 100; step++) {
-        const who = pick('a', 'b', 'c', 'd@x', 'e@x', 'f@y', 'a@x', 'd')
-        const generation = Number.parseInt(shard.joined(who), 10) || 0
+        const member = pick('a', 'b', 'c', 'd@x', 'e@x', 'f@y', 'a@x', 'd')
+        const generation = Number.parseInt(shard.joined(member), 10) || 0
         const changes = {
           admission: pick('new', 'known', 'reserve'),
           delayMs: pick(0, 500),
@@ -442,11 +443,11 @@ describe('a Kafka group', () => {
           protocols: pick(protocolsOf('range'), protocolsOf('sticky', 'range'), protocolsOf('sticky')),
         } as const
         pick<() => unknown>(
-          () => shard.join(who, changes),
-          () => shard.join(who, changes),
-          () => shard.sync(who, generation, { a: 'x', d: 'y' }),
-          () => shard.beat(who, generation),
-          () => shard.leave(who),
+          () => shard.join(member, changes),
+          () => shard.join(member, changes),
+          () => shard.sync(member, generation, { a: 'x', d: 'y' }),
+          () => shard.beat(member, generation),
+          () => shard.leave(member),
           () => shard.wait(pick(100, 3_000)),
           () => [shard.state, shard.term++],
         )()

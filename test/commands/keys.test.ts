@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 describe('DEL, EXISTS, TYPE and DBSIZE', () => {
   it('DEL deletes keys of any type and counts those that existed', () => {
@@ -56,7 +56,7 @@ describe('MEMORY USAGE', () => {
       [6, 9, 10, 7, 301, null],
     )
     assert.deepEqual([usage('l', 'SAMPLES', '1'), usage('l', 'samples', '0')], [9, 7])
-    assert.throws(() => usage('l', 'SAMPLES', 'x'), refusal('SYNTAX'))
+    assert.throws(() => usage('l', 'SAMPLES', 'x'), rejection('SYNTAX'))
   })
 })
 
@@ -111,7 +111,7 @@ describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
   })
 
   it('NX requires no expiry, XX requires one, GT only extends and LT only shortens, with no expiry as infinite', () => {
-    const cases: [current: string | null, option: string, answer: number][] = [
+    const cases: [current: string | null, option: string, response: number][] = [
       [null, 'NX', 1],
       ['100', 'NX', 0],
       [null, 'XX', 0],
@@ -125,22 +125,22 @@ describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
       ['50', 'LT', 0],
       ['200', 'lt', 1],
     ]
-    for (const [current, option, answer] of cases) {
+    for (const [current, option, response] of cases) {
       const shard = new Shard()
       shard.call('SET', 'a', '1', ...(current === null ? [] : ['EX', current]))
-      assert.equal(shard.call('EXPIRE', 'a', '100', option), answer, `${option} over ${current}`)
-      assert.equal(shard.call('TTL', 'a'), answer === 1 ? 100 : Number(current ?? -1))
+      assert.equal(shard.call('EXPIRE', 'a', '100', option), response, `${option} over ${current}`)
+      assert.equal(shard.call('TTL', 'a'), response === 1 ? 100 : Number(current ?? -1))
     }
   })
 
   it('reject conflicting options and invalid times', () => {
     const shard = new Shard()
     const expire = (...args: string[]) => shard.call('EXPIRE', 'a', ...args)
-    assert.throws(() => expire('1', 'NX', 'GT'), refusal('SYNTAX'))
-    assert.throws(() => expire('1', 'GT', 'LT'), refusal('SYNTAX'))
-    assert.throws(() => expire('1', 'XY'), refusal('SYNTAX'))
-    assert.throws(() => expire('1.5'), refusal('NOT_INTEGER'))
-    assert.throws(() => expire('9223372036854775807'), refusal('INVALID_EXPIRE'))
+    assert.throws(() => expire('1', 'NX', 'GT'), rejection('SYNTAX'))
+    assert.throws(() => expire('1', 'GT', 'LT'), rejection('SYNTAX'))
+    assert.throws(() => expire('1', 'XY'), rejection('SYNTAX'))
+    assert.throws(() => expire('1.5'), rejection('NOT_INTEGER'))
+    assert.throws(() => expire('9223372036854775807'), rejection('INVALID_EXPIRE'))
   })
 
   it('a write to an expired key starts from nothing', () => {
@@ -171,7 +171,7 @@ describe('EXPIREAT and PEXPIREAT', () => {
 
   it('reject a time that is not an integer or is out of range', () => {
     const shard = new Shard()
-    assert.throws(() => shard.call('EXPIREAT', 'a', 'now'), refusal('NOT_INTEGER'))
+    assert.throws(() => shard.call('EXPIREAT', 'a', 'now'), rejection('NOT_INTEGER'))
     assert.throws(
       () => shard.call('EXPIREAT', 'a', '9223372036854775807'),
       /invalid expire time in 'expireat' command/,
@@ -184,7 +184,7 @@ describe('EXPIREAT and PEXPIREAT', () => {
       message: 'ERR GT and LT options at the same time are not compatible',
     })
     assert.throws(() => shard.call('EXPIRE', 'a', '1', 'NY'), { message: 'ERR Unsupported option NY' })
-    assert.throws(() => shard.call('PEXPIREAT', 'a'), refusal('WRONG_ARITY'))
+    assert.throws(() => shard.call('PEXPIREAT', 'a'), rejection('WRONG_ARITY'))
   })
 })
 
@@ -251,9 +251,9 @@ describe('RENAME', () => {
       () => shard.call('RENAME', 'a', 'b'),
       /CROSSSLOT Keys in request don't hash to the same slot: "a" is in 15495, "b" in 3300/,
     )
-    assert.throws(() => shard.call('RENAME', '', 'a'), refusal('EMPTY_KEY'))
-    assert.throws(() => shard.call('RENAME', 'a', ''), refusal('EMPTY_KEY'))
-    assert.throws(() => shard.call('RENAME', '{a}', `{a}${'x'.repeat(1024)}`), refusal('TOO_LARGE'))
+    assert.throws(() => shard.call('RENAME', '', 'a'), rejection('EMPTY_KEY'))
+    assert.throws(() => shard.call('RENAME', 'a', ''), rejection('EMPTY_KEY'))
+    assert.throws(() => shard.call('RENAME', '{a}', `{a}${'x'.repeat(1024)}`), rejection('TOO_LARGE'))
   })
 })
 
@@ -311,15 +311,15 @@ describe('COPY', () => {
       () => shard.call('COPY', 'a', 'a'),
       /^RoundhouseError: ERR source and destination objects are the same/,
     )
-    assert.throws(() => shard.call('COPY', 'a', 'b'), refusal('CROSS_SHARD'))
-    assert.throws(() => shard.call('COPY', '{t}a', '{t}b', 'DB'), refusal('SYNTAX'))
+    assert.throws(() => shard.call('COPY', 'a', 'b'), rejection('CROSS_SHARD'))
+    assert.throws(() => shard.call('COPY', '{t}a', '{t}b', 'DB'), rejection('SYNTAX'))
     shard.call('SADD', '{t}s', ...Array.from({ length: 10_000 }, (_, i) => `${i}`))
     shard.call('SET', '{t}to', 'v')
     assert.equal(shard.call('COPY', '{t}s', '{t}to', 'REPLACE'), 1)
     shard.call('SADD', '{t}s', 'one more')
-    assert.throws(() => shard.call('COPY', '{t}s', '{t}to', 'REPLACE'), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('COPY', '{t}s', '{t}to', 'REPLACE'), rejection('INVALID_ARGUMENT'))
     assert.equal(shard.call('SCARD', '{t}to'), 10_000)
     for (let i = 0; i < 33; i++) shard.call('RPUSH', '{t}wide', new Uint8Array(1024 * 1024))
-    assert.throws(() => shard.call('COPY', '{t}wide', '{t}x'), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('COPY', '{t}wide', '{t}x'), rejection('INVALID_ARGUMENT'))
   })
 })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { limits } from '../../src/keyspace/limits.ts'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 const numbers = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => `${from + i}`)
 const mebibyte = new Uint8Array(1024 * 1024)
@@ -69,18 +69,18 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
       () => shard.call('LPOP', 'l', '-1'),
       /^RoundhouseError: ERR value is out of range, must be positive/,
     )
-    assert.throws(() => shard.call('RPOP', 'l', 'all'), refusal('NOT_INTEGER'))
-    assert.throws(() => shard.call('LPOP', 'l', '1', '2'), refusal('WRONG_ARITY'))
-    assert.throws(() => shard.call('LPUSH', 'l'), refusal('WRONG_ARITY'))
+    assert.throws(() => shard.call('RPOP', 'l', 'all'), rejection('NOT_INTEGER'))
+    assert.throws(() => shard.call('LPOP', 'l', '1', '2'), rejection('WRONG_ARITY'))
+    assert.throws(() => shard.call('LPUSH', 'l'), rejection('WRONG_ARITY'))
   })
 
   it('pop at most 10,000 elements and 8 MiB, and reject a larger pop without changing the list', () => {
     const shard = filled(10_001)
-    assert.throws(() => shard.call('LPOP', 'l', '10001'), refusal('REPLY_TOO_LARGE'))
+    assert.throws(() => shard.call('LPOP', 'l', '10001'), rejection('REPLY_TOO_LARGE'))
     assert.equal(shard.call('LLEN', 'l'), 10_001)
     assert.equal((shard.call('LPOP', 'l', '10000') as unknown[]).length, 10_000)
     for (let i = 0; i < 9; i++) shard.call('RPUSH', 'wide', mebibyte)
-    assert.throws(() => shard.call('RPOP', 'wide', '9'), refusal('REPLY_TOO_LARGE'))
+    assert.throws(() => shard.call('RPOP', 'wide', '9'), rejection('REPLY_TOO_LARGE'))
     assert.equal(shard.call('LLEN', 'wide'), 9)
   })
 })
@@ -120,7 +120,7 @@ describe('LRANGE, LINDEX and LTRIM', () => {
     const shard = filled(10_001)
     assert.equal((shard.call('LRANGE', 'l', '0', '-1') as unknown[]).length, 10_001)
     for (let i = 0; i < 9; i++) shard.call('RPUSH', 'wide', mebibyte)
-    assert.throws(() => shard.call('LRANGE', 'wide', '0', '-1'), refusal('REPLY_TOO_LARGE'))
+    assert.throws(() => shard.call('LRANGE', 'wide', '0', '-1'), rejection('REPLY_TOO_LARGE'))
   })
 
   it('LTRIM leaves a large removal to the sweep, which preserves later pushes', () => {
@@ -160,10 +160,10 @@ describe('LRANGE, LINDEX and LTRIM', () => {
 
   it('reject non-integer arguments', () => {
     const shard = new Shard()
-    assert.throws(() => shard.call('LRANGE', 'l', 'a', '1'), refusal('NOT_INTEGER'))
-    assert.throws(() => shard.call('LTRIM', 'l', '0', '1.5'), refusal('NOT_INTEGER'))
-    assert.throws(() => shard.call('LINDEX', 'l', ''), refusal('NOT_INTEGER'))
-    assert.throws(() => shard.call('LRANGE', 'l', '0'), refusal('WRONG_ARITY'))
+    assert.throws(() => shard.call('LRANGE', 'l', 'a', '1'), rejection('NOT_INTEGER'))
+    assert.throws(() => shard.call('LTRIM', 'l', '0', '1.5'), rejection('NOT_INTEGER'))
+    assert.throws(() => shard.call('LINDEX', 'l', ''), rejection('NOT_INTEGER'))
+    assert.throws(() => shard.call('LRANGE', 'l', '0'), rejection('WRONG_ARITY'))
   })
 })
 
@@ -200,9 +200,9 @@ describe('LREM', () => {
     const removed = (count: string) => {
       const shard = new Shard()
       shard.call('RPUSH', 'l', 'a', 'b', 'a', 'c', 'a')
-      const answer = shard.call('LREM', 'l', count, 'a')
+      const response = shard.call('LREM', 'l', count, 'a')
       assert.equal(rows(shard, 'l'), Number(shard.call('LLEN', 'l')))
-      return [answer, (shard.call('LRANGE', 'l', '0', '-1') as string[]).join('')]
+      return [response, (shard.call('LRANGE', 'l', '0', '-1') as string[]).join('')]
     }
     assert.deepEqual(removed('2'), [2, 'bca'])
     assert.deepEqual(removed('-2'), [2, 'abc'])
@@ -219,12 +219,12 @@ describe('LREM', () => {
     const shard = filled(20_000)
     assert.equal(shard.call('LREM', 'l', '1', '9000'), 1)
     assert.equal(shard.call('LREM', 'l', '-1', '19999'), 1)
-    assert.throws(() => shard.call('LREM', 'l', '1', '12000'), refusal('INVALID_ARGUMENT'))
-    assert.throws(() => shard.call('LREM', 'l', '0', '5'), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('LREM', 'l', '1', '12000'), rejection('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('LREM', 'l', '0', '5'), rejection('INVALID_ARGUMENT'))
     assert.equal(shard.call('LLEN', 'l'), 19_998)
     assert.deepEqual(shard.call('LRANGE', 'l', '8999', '9000'), ['8999', '9001'])
     for (let i = 0; i < 33; i++) shard.call('RPUSH', 'wide', mebibyte)
-    assert.throws(() => shard.call('LREM', 'wide', '0', 'x'), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('LREM', 'wide', '0', 'x'), rejection('INVALID_ARGUMENT'))
   })
 })
 
@@ -243,10 +243,11 @@ describe('list commands', () => {
       ['LTRIM', 's', '0', '1'],
       ['LREM', 's', '0', 'a'],
     ] as [string, ...string[]][]
-    for (const call of calls) assert.throws(() => shard.call(...call), refusal('WRONG_TYPE'), call.join(' '))
+    for (const call of calls)
+      assert.throws(() => shard.call(...call), rejection('WRONG_TYPE'), call.join(' '))
     shard.call('RPUSH', 'l', 'a')
     assert.throws(() => shard.call('GET', 'l'), /WRONGTYPE .*: it holds a list, not a string/)
-    assert.throws(() => shard.call('HGETALL', 'l'), refusal('WRONG_TYPE'))
+    assert.throws(() => shard.call('HGETALL', 'l'), rejection('WRONG_TYPE'))
     assert.equal(shard.call('TYPE', 'l'), 'list')
     assert.equal(shard.call('SET', 'l', 'v'), true)
   })

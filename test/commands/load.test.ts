@@ -6,7 +6,7 @@ import { commands } from '../../src/commands/table.ts'
 import { decodeWhole, encodeWhole, type WholeValue } from '../../src/keyspace/types/whole-value.ts'
 import { Malformed } from '../../src/lib/byte-reader.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 const whole = (type: WholeValue['type'], elements: string[], others: Partial<WholeValue> = {}) =>
   encodeWhole({ type, how: 'replace', expiresAtMs: null, ...others, elements: elements.map(fromUtf8) })
@@ -23,20 +23,20 @@ describe('KEY.RAISE', () => {
     assert.equal(shard.call('KEY.REVISION', 'b'), 1_003)
     const again = new StateMachine(shard.rows, commands)
     assert.equal(again.revision, shard.machine.revision)
-    assert.throws(() => shard.call('KEY.RAISE', '9007199254740991'), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('KEY.RAISE', '9007199254740991'), rejection('INVALID_ARGUMENT'))
   })
 })
 
 describe('KEY.LOAD', () => {
   it('writes keys of all types as their own commands do', () => {
     const [loaded, written] = [new Shard(), new Shard()]
-    const answer = loaded.call(
+    const response = loaded.call(
       'KEY.LOAD',
       ...['s', whole('string', ['1']), 'h', whole('hash', ['f', 'v', '', 'g', 'w', ''])],
       ...['l', whole('list', ['a', 'b', 'a']), 't', whole('set', ['a', 'b'])],
       ...['z', whole('zset', ['1.5', 'a', '-inf', 'b'])],
     )
-    assert.equal(answer, 'wwwww')
+    assert.equal(response, 'wwwww')
     written.call('SET', 's', '1')
     written.call('HSET', 'h', 'f', 'v', 'g', 'w')
     written.call('RPUSH', 'l', 'a', 'b', 'a')
@@ -81,7 +81,7 @@ describe('KEY.LOAD', () => {
         () => shard.call('KEY.LOAD', 'a', wrong),
         error => ['INVALID_ARGUMENT', 'NOT_FLOAT'].includes((error as { code: string }).code),
       )
-    assert.throws(() => shard.call('KEY.LOAD', 'a'), refusal('WRONG_ARITY'))
+    assert.throws(() => shard.call('KEY.LOAD', 'a'), rejection('WRONG_ARITY'))
   })
 
   it('decodes only the canonical encoding of a value', () => {

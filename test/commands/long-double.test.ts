@@ -16,7 +16,7 @@ function sum(a: string, b: string): string {
 
 describe('sums of decimal numbers', () => {
   it('match the results of Redis 7', () => {
-    for (const [a, b, answer] of [
+    for (const [a, b, response] of [
       ['10.50', '0.1', '10.6'],
       ['10.6', '5.0e3', '5010.60000000000000009'],
       ['3', '1.000000000000000005', '4.00000000000000001'],
@@ -25,7 +25,7 @@ describe('sums of decimal numbers', () => {
       ['1', '-1', '0'],
       ['-0.5', '0.25', '-0.25'],
     ] as const)
-      assert.equal(sum(a, b), answer, `${a} + ${b}`)
+      assert.equal(sum(a, b), response, `${a} + ${b}`)
   })
 
   it('accept only numbers as operands', () => {

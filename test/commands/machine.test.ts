@@ -7,7 +7,7 @@ import { commands } from '../../src/commands/table.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
-import { plain, refusal, Shard, sessionId, toBytes } from './shard.ts'
+import { plain, rejection, Shard, sessionId, toBytes } from './shard.ts'
 
 describe('the state machine', () => {
   it('returns a reply for each operation of an entry, and the revision', () => {
@@ -42,7 +42,7 @@ describe('the state machine', () => {
       shard.operation('INCR', 'h'),
       shard.operation('SET', 'b', '1'),
     ])
-    assert.ok(applied.kind === 'refused')
+    assert.ok(applied.kind === 'rejected')
     assert.deepEqual([applied.error.code, applied.operation], ['WRONG_TYPE', 3])
     assert.deepEqual({ ...shard.dump(), cclock: '' }, { ...before, cclock: '' })
     assert.equal(shard.machine.revision, 2)
@@ -64,9 +64,9 @@ describe('the state machine', () => {
       session: null,
       operations: [shard.operation('SET', 'a', '2'), { command: 'NOPE', args: [] }],
     })
-    assert.throws(() => shard.machine.apply(2, unknown), refusal('UNSUPPORTED_ENTRY'))
-    assert.throws(() => shard.machine.apply(2, Uint8Array.of(9)), refusal('UNSUPPORTED_ENTRY'))
-    assert.throws(() => shard.machine.apply(2, Uint8Array.of(1, 0)), refusal('CORRUPT'))
+    assert.throws(() => shard.machine.apply(2, unknown), rejection('UNSUPPORTED_ENTRY'))
+    assert.throws(() => shard.machine.apply(2, Uint8Array.of(9)), rejection('UNSUPPORTED_ENTRY'))
+    assert.throws(() => shard.machine.apply(2, Uint8Array.of(1, 0)), rejection('CORRUPT'))
     assert.deepEqual(shard.dump(), before)
     assert.deepEqual([shard.machine.revision, shard.machine.logClockMs], [1, shard.nowMs])
   })
@@ -131,7 +131,7 @@ describe('the state machine', () => {
     const entry = (command: string) =>
       encodeEnvelope({ timestampMs: 1, session: null, operations: [{ command, args: [toBytes('x')] }] })
     assert.equal(machine.apply(1, entry('REMEMBER')).kind, 'replies')
-    assert.throws(() => machine.apply(2, entry('ECHO')), refusal('UNSUPPORTED_ENTRY'))
+    assert.throws(() => machine.apply(2, entry('ECHO')), rejection('UNSUPPORTED_ENTRY'))
     assert.equal(machine.apply(2, encodeEnvelope(clockEnvelope(7))).kind, 'replies')
     assert.equal(machine.logClockMs, 7)
   })
@@ -170,7 +170,7 @@ describe('the log clock', () => {
       [at(9, 'GET', 'a'), at(10, 'GET', 'a'), at(10, 'GET', 'b')],
       ['reply', 'clock-wanted', 'reply'],
     )
-    assert.deepEqual([at(10, 'HGET', 'a', 'f'), at(9, 'HGET', 'a', 'f')], ['clock-wanted', 'refused'])
+    assert.deepEqual([at(10, 'HGET', 'a', 'f'), at(9, 'HGET', 'a', 'f')], ['clock-wanted', 'rejected'])
     for (const command of ['EXISTS', 'TYPE', 'HLEN', 'HGETALL', 'TTL'])
       assert.deepEqual([at(999, command, 'h'), at(1000, command, 'h')], ['reply', 'clock-wanted'], command)
     assert.deepEqual([at(1000, 'HLEN', 'i'), at(1000, 'EXISTS', 'i')], ['clock-wanted', 'reply'])
@@ -219,7 +219,7 @@ describe('a write with a session', () => {
     const first = write(shard, 1, 'INCR', 'k')
     shard.call('DEL', 'k')
     const second = write(shard, 1, 'INCR', 'k')
-    assert.ok(first.kind === 'refused' && second.kind === 'refused')
+    assert.ok(first.kind === 'rejected' && second.kind === 'rejected')
     assert.deepEqual(
       [second.error.message, second.revision, second.isDuplicate],
       [first.error.message, first.revision, true],
@@ -234,13 +234,13 @@ describe('a write with a session', () => {
       sequence: 1,
       ackedBelow: 2,
     })
-    assert.ok(stale.kind === 'refused' && stale.error.code === 'SESSION_STALE')
+    assert.ok(stale.kind === 'rejected' && stale.error.code === 'SESSION_STALE')
     const old = shard.applyOperations([shard.operation('INCR', 'a')], {
       id: sessionId(shard.nowMs - limits.sessionIdleMs),
       sequence: 1,
       ackedBelow: 1,
     })
-    assert.ok(old.kind === 'refused' && old.error.code === 'OUTCOME_UNKNOWN')
+    assert.ok(old.kind === 'rejected' && old.error.code === 'OUTCOME_UNKNOWN')
     assert.equal(shard.call('GET', 'a'), null)
   })
 

@@ -71,7 +71,7 @@ class Model {
   }
 
   /** Returns the value, creating it if it is missing. An empty value is removed when the call ends. */
-  private made<Kind extends Value>(key: string, empty: Kind): Kind {
+  private created<Kind extends Value>(key: string, empty: Kind): Kind {
     const found = this.typed(key, empty.type) as Kind | undefined
     if (found === undefined) this.keys.set(key, { value: empty, expiresAt: never })
     return found ?? empty
@@ -107,8 +107,8 @@ class Model {
         const isMet =
           (!options.includes('NX') || entry === undefined) && (!options.includes('XX') || entry !== undefined)
         const px = options.indexOf('PX')
-        const kept = options.includes('KEEPTTL') ? (entry?.expiresAt ?? never) : never
-        const expiresAt = px === -1 ? kept : this.nowMs + Number(options[px + 1])
+        const retained = options.includes('KEEPTTL') ? (entry?.expiresAt ?? never) : never
+        const expiresAt = px === -1 ? retained : this.nowMs + Number(options[px + 1])
         if (isMet) this.keys.set(k, { value: text(first!), expiresAt })
         return options.includes('GET') ? (old ?? null) : isMet
       }
@@ -153,7 +153,7 @@ class Model {
         if (entry === undefined) return -2
         return entry.expiresAt === never ? -1 : entry.expiresAt - this.nowMs
       case 'HSET': {
-        const hash = this.made(k, { type: 'hash', fields: new Map() }).fields
+        const hash = this.created(k, { type: 'hash', fields: new Map() }).fields
         let created = 0
         for (let i = 0; i + 1 < args.length; i += 2) {
           if (!hash.has(args[i]!)) created++
@@ -207,7 +207,7 @@ class Model {
       case 'HEXISTS':
         return this.hash(k)?.has(first!) ? 1 : 0
       case 'HSETNX': {
-        const fields = this.made(k, { type: 'hash', fields: new Map() }).fields
+        const fields = this.created(k, { type: 'hash', fields: new Map() }).fields
         if (fields.has(first!)) return 0
         fields.set(first!, { value: second!, expiresAt: never })
         return 1
@@ -216,16 +216,16 @@ class Model {
         const old = this.hash(k)?.get(first!)
         if (old !== undefined && !/^(0|-?[1-9][0-9]*)$/.test(old.value)) throw 'HASH_VALUE_NOT_INTEGER'
         const sum = Number(old?.value ?? 0) + Number(second)
-        const fields = this.made(k, { type: 'hash', fields: new Map() }).fields
+        const fields = this.created(k, { type: 'hash', fields: new Map() }).fields
         fields.set(first!, { value: `${sum}`, expiresAt: old?.expiresAt ?? never })
         return sum
       }
       case 'LPUSH':
-        return this.made(k, { type: 'list', elements: [] as string[] }).elements.unshift(
+        return this.created(k, { type: 'list', elements: [] as string[] }).elements.unshift(
           ...[...args].reverse(),
         )
       case 'RPUSH':
-        return this.made(k, { type: 'list', elements: [] as string[] }).elements.push(...args)
+        return this.created(k, { type: 'list', elements: [] as string[] }).elements.push(...args)
       case 'LPOP':
       case 'RPOP': {
         const list = this.typed(k, 'list')?.elements
@@ -239,8 +239,8 @@ class Model {
       case 'LRANGE':
         return this.window(k, first!, second!)
       case 'LTRIM': {
-        const kept = this.window(k, first!, second!)
-        this.typed(k, 'list')?.elements.splice(0, Number.POSITIVE_INFINITY, ...kept)
+        const retained = this.window(k, first!, second!)
+        this.typed(k, 'list')?.elements.splice(0, Number.POSITIVE_INFINITY, ...retained)
         return true
       }
       case 'LINDEX':
@@ -268,7 +268,7 @@ class Model {
         return removed
       }
       case 'SADD': {
-        const { members } = this.made(k, { type: 'set', members: new Set() })
+        const { members } = this.created(k, { type: 'set', members: new Set() })
         const before = members.size
         for (const member of args) members.add(member)
         return members.size - before
@@ -296,13 +296,13 @@ class Model {
           if (old === undefined ? rule === 'XX' : rule === 'NX' || old === score) continue
           if (old !== undefined && ((rule === 'GT' && score < old) || (rule === 'LT' && score > old)))
             continue
-          this.made(k, { type: 'zset', scores: new Map() }).scores.set(member, score)
+          this.created(k, { type: 'zset', scores: new Map() }).scores.set(member, score)
           changed++
         }
         return changed
       }
       case 'ZINCRBY': {
-        const { scores } = this.made(k, { type: 'zset', scores: new Map() })
+        const { scores } = this.created(k, { type: 'zset', scores: new Map() })
         scores.set(second!, (scores.get(second!) ?? 0) + Number(first))
         return `${scores.get(second!)}`
       }
@@ -333,7 +333,7 @@ class Model {
           if (options.includes('LIMIT')) found = found.slice(1, 3)
         } else {
           if (isReversed) found.reverse()
-          found = cut(found, first!, second!)
+          found = trim(found, first!, second!)
         }
         return found.map(([member, score]): [string, string] => [member, `${score}`])
       }
@@ -343,7 +343,7 @@ class Model {
   }
 
   private window(key: string, start: string, stop: string): string[] {
-    return cut(this.typed(key, 'list')?.elements ?? [], start, stop)
+    return trim(this.typed(key, 'list')?.elements ?? [], start, stop)
   }
 
   private ranked(key: string): [member: string, score: number][] {
@@ -359,7 +359,7 @@ class Model {
 const text = (text: string): Value => ({ type: 'string', text })
 
 /** Returns the items from `start` to `stop` inclusive. A negative index counts from the end. */
-function cut<Item>(items: readonly Item[], start: string, stop: string): Item[] {
+function trim<Item>(items: readonly Item[], start: string, stop: string): Item[] {
   const at = (index: number) => (index < 0 ? items.length + index : index)
   return items.filter((_, i) => i >= at(Number(start)) && i <= at(Number(stop)))
 }
@@ -553,7 +553,7 @@ class Run {
   private write([name, ...args]: string[], sequence: number): Plain {
     const session = { id: this.id, sequence, ackedBelow: 1 }
     const applied = this.shard.applyOperations([this.shard.operation(name!, ...args)], session)
-    return applied.kind === 'refused' ? applied.error.code : plain(applied.replies[0]!)
+    return applied.kind === 'rejected' ? applied.error.code : plain(applied.replies[0]!)
   }
 
   private read(name: string, args: string[]): Plain {
@@ -646,8 +646,8 @@ describe('a shard under random calls', () => {
         const restarting = new MemoryRows()
         const machine = new StateMachine(rows, commands)
         for (const [i, entry] of shard.entries.entries()) {
-          const answer = machine.apply(i + 1, entry)
-          assert.deepEqual(new StateMachine(restarting, commands).apply(i + 1, entry), answer)
+          const response = machine.apply(i + 1, entry)
+          assert.deepEqual(new StateMachine(restarting, commands).apply(i + 1, entry), response)
         }
         const all = (rows: MemoryRows) => [...rows.range('', '\u00ff')]
         assert.deepEqual(all(rows), all(shard.rows))

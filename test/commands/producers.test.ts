@@ -13,9 +13,9 @@ import {
 } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
-const place = ['s/0', '1', '0'] as const
+const partitionArgs = ['s/0', '1', '0'] as const
 const body = (more: Partial<RecordBody> = {}): RecordBody => ({
   value: fromUtf8(''),
   key: null,
@@ -42,26 +42,26 @@ describe('an idempotent producer', () => {
     const send = producerOf(new Shard())
     for (let i = 0; i < 6; i++) assert.equal(send(2 * i, 2), 2 * i)
     for (let i = 1; i < 6; i++) assert.equal(send(2 * i, 2), 2 * i)
-    assert.throws(() => send(0, 2), refusal('PRODUCER_SEQUENCE'))
-    assert.throws(() => send(10, 1), refusal('PRODUCER_SEQUENCE'))
+    assert.throws(() => send(0, 2), rejection('PRODUCER_SEQUENCE'))
+    assert.throws(() => send(10, 1), rejection('PRODUCER_SEQUENCE'))
     assert.equal(send(12), 12)
   })
 
   it('cannot skip a batch, not even its first on a partition', () => {
     const shard = new Shard()
     const send = producerOf(shard)
-    assert.throws(() => send(1), refusal('PRODUCER_UNKNOWN'))
+    assert.throws(() => send(1), rejection('PRODUCER_UNKNOWN'))
     assert.equal(send(0), 0)
-    assert.throws(() => send(2), refusal('PRODUCER_SEQUENCE'))
-    assert.throws(() => producerOf(shard, shard.nowMs, '1')(1), refusal('PRODUCER_UNKNOWN'))
+    assert.throws(() => send(2), rejection('PRODUCER_SEQUENCE'))
+    assert.throws(() => producerOf(shard, shard.nowMs, '1')(1), rejection('PRODUCER_UNKNOWN'))
   })
 
   it('starts a new epoch at 0, which fences the old one', () => {
     const send = producerOf(new Shard())
     send(0)
-    assert.throws(() => send(1, 1, 1), refusal('PRODUCER_SEQUENCE'))
+    assert.throws(() => send(1, 1, 1), rejection('PRODUCER_SEQUENCE'))
     assert.equal(send(0, 1, 1), 1)
-    assert.throws(() => send(1, 1, 0), refusal('PRODUCER_FENCED'))
+    assert.throws(() => send(1, 1, 0), rejection('PRODUCER_FENCED'))
   })
 
   it('may start anywhere once its row could have expired, and wraps around to 0', () => {
@@ -91,7 +91,7 @@ describe('an idempotent producer', () => {
     const send = producerOf(shard)
     send(0)
     shard.call('STREAM.DROP', '2')
-    assert.throws(() => send(0), refusal('NO_SUCH_STREAM'))
+    assert.throws(() => send(0), rejection('NO_SUCH_STREAM'))
   })
 })
 
@@ -101,7 +101,11 @@ describe('record extensions', () => {
 
   function search(shard: Shard, timestampMs: number): number[] {
     for (let from = 0; ; ) {
-      const result = shard.read('STREAM.SEARCH', [...place, String(timestampMs), String(from)], shard.nowMs)
+      const result = shard.read(
+        'STREAM.SEARCH',
+        [...partitionArgs, String(timestampMs), String(from)],
+        shard.nowMs,
+      )
       assert.ok(result.kind === 'reply' && result.reply.kind === 'list')
       const found = result.reply.items.map(({ value }) => Number(toUtf8(value!)))
       if (found.length !== 1) return found
@@ -122,11 +126,11 @@ describe('record extensions', () => {
         for (const [afterMs, count] of all) {
           shard.nowMs++
           const givenMs = afterMs === undefined ? undefined : firstMs + afterMs
-          shard.call('STREAM.PRODUCE', ...place, timed(givenMs, count))
+          shard.call('STREAM.PRODUCE', ...partitionArgs, timed(givenMs, count))
           times = times.concat(new Array<number>(count).fill(givenMs ?? shard.nowMs))
         }
         const start = trimmed % (times.length + 1)
-        shard.call('STREAM.TRIM', ...place, String(start))
+        shard.call('STREAM.TRIM', ...partitionArgs, String(start))
         for (let leastMs = firstMs; leastMs < firstMs + 10; leastMs++) {
           const offset = times.findIndex((time, i) => i >= start && time >= leastMs)
           assert.deepEqual(search(shard, leastMs), offset < 0 ? [] : [offset, times[offset]])
@@ -138,8 +142,8 @@ describe('record extensions', () => {
 
   it('leave no index rows for truncated blocks or a deleted stream', () => {
     const shard = new Shard()
-    shard.call('STREAM.PRODUCE', ...place, timed(5, 9_000))
-    shard.call('STREAM.TRIM', ...place, '5000')
+    shard.call('STREAM.PRODUCE', ...partitionArgs, timed(5, 9_000))
+    shard.call('STREAM.TRIM', ...partitionArgs, '5000')
     assert.equal(rowsFrom(shard, 'n'), 2)
     shard.call('STREAM.DROP', '2')
     shard.sweep()
@@ -151,11 +155,14 @@ describe('record extensions', () => {
     const records = [false, true, undefined, false].map((isNull, i) =>
       encodeRecord(body({ key: fromUtf8(`k${i}`), isNull })),
     )
-    shard.call('STREAM.APPEND', ...place, ...records)
-    const kept = records.flatMap((record, i) => [String(i), keepRecord(record, recordStamp(shard.nowMs, 1))])
-    shard.call('STREAM.COMPACT', ...place, '0', '4', '0', ...kept)
-    shard.call('STREAM.COMPACT', ...place, '4', '4', String(shard.nowMs + 1))
-    const result = shard.read('STREAM.READ', [...place, '0', '1000'], shard.nowMs)
+    shard.call('STREAM.APPEND', ...partitionArgs, ...records)
+    const retained = records.flatMap((record, i) => [
+      String(i),
+      keepRecord(record, recordStamp(shard.nowMs, 1)),
+    ])
+    shard.call('STREAM.COMPACT', ...partitionArgs, '0', '4', '0', ...retained)
+    shard.call('STREAM.COMPACT', ...partitionArgs, '4', '4', String(shard.nowMs + 1))
+    const result = shard.read('STREAM.READ', [...partitionArgs, '0', '1000'], shard.nowMs)
     assert.ok(result.kind === 'reply' && result.reply.kind === 'list')
     assert.deepEqual(
       result.reply.items.map(({ key }) => toUtf8(key!)),
@@ -172,7 +179,9 @@ describe('record extensions', () => {
         'STREAM.PLACE': ['0', '0', '0', record],
         'STREAM.COMPACT': ['0', '1', '0', '0', keepRecord(record, recordStamp(1, 1))],
       }).map(([command, rest]) => {
-        const args = [...place, ...rest].map(each => (typeof each === 'string' ? fromUtf8(each) : each))
+        const args = [...partitionArgs, ...rest].map(each =>
+          typeof each === 'string' ? fromUtf8(each) : each,
+        )
         return levelOf([{ command, args }], commands)
       })
     assert.deepEqual(levels(encodeRecord(body({ key: fromUtf8('k') }))), [1, 2, 1, 3, 3])

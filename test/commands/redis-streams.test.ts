@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { type Plain, plain, refusal, Shard, sessionId } from './shard.ts'
+import { type Plain, plain, rejection, Shard, sessionId } from './shard.ts'
 
 /** Runs commands given as one line. */
 function open(): { shard: Shard; run: (line: string) => Plain } {
@@ -56,9 +56,9 @@ describe('a stream key', () => {
         if (ids.length < 2_500) fill(shard, 's', added[0]!, last)
         if (ids.length < 2_500) ids.push(...added)
       } else if (choice === 2) {
-        const kept = random.below(3) === 0 ? random.below(3) : random.below(ids.length + 1)
-        assert.equal(run(`XTRIM s MAXLEN ${kept}`), Math.max(0, ids.length - kept))
-        ids = ids.slice(Math.max(0, ids.length - kept))
+        const retained = random.below(3) === 0 ? random.below(3) : random.below(ids.length + 1)
+        assert.equal(run(`XTRIM s MAXLEN ${retained}`), Math.max(0, ids.length - retained))
+        ids = ids.slice(Math.max(0, ids.length - retained))
       } else if (choice === 3) {
         const id = last - random.below(2) * random.below(1_500)
         assert.equal(run(`XDEL s ${Math.max(0, id)}`), ids.includes(id) ? 1 : 0)
@@ -118,15 +118,15 @@ describe('a stream key', () => {
   it('limits entries and replies, and lets reads continue where a full reply ended', () => {
     const { shard, run } = open()
     const value = new Uint8Array(3 * 1024 * 1024)
-    assert.throws(() => shard.call('XADD', 's', '*', value, value, 'f', value), refusal('TOO_LARGE'))
+    assert.throws(() => shard.call('XADD', 's', '*', value, value, 'f', value), rejection('TOO_LARGE'))
     for (const id of ['1', '2', '3']) shard.call('XADD', 's', id, 'f', value)
-    assert.throws(() => run('XRANGE s - +'), refusal('REPLY_TOO_LARGE'))
+    assert.throws(() => run('XRANGE s - +'), rejection('REPLY_TOO_LARGE'))
     run('XGROUP CREATE s g 0')
     const read = () => idsOf((run('XREADGROUP GROUP g c STREAMS s >') as Plain[])[1]!)
     assert.deepEqual([read(), read()], [['1-0', '2-0'], ['3-0']])
     assert.equal((run('XAUTOCLAIM s g d 0 0') as Plain[])[0], '3-0')
     const name = 'g'.repeat(limits.streamNameBytesMax + 1)
-    assert.throws(() => run(`XGROUP CREATE s ${name} 0`), refusal('TOO_LARGE'))
+    assert.throws(() => run(`XGROUP CREATE s ${name} 0`), rejection('TOO_LARGE'))
   })
 
   it('works with the commands for any key', () => {
@@ -144,7 +144,7 @@ describe('a stream key', () => {
     assert.equal((run('XPENDING {a}s g') as Plain[])[0], 2)
     assert.equal(run('OBJECT ENCODING {a}s'), 'stream')
     assert.equal(run('MEMORY USAGE {a}s'), 4 + 2 * 18)
-    assert.throws(() => run('LPUSH {a}s x'), refusal('WRONG_TYPE'))
+    assert.throws(() => run('LPUSH {a}s x'), rejection('WRONG_TYPE'))
     run('SET {a}t x')
     run('PEXPIRE {a}s 10')
     shard.nowMs += 10

@@ -14,13 +14,13 @@ import { commands, parseCall } from '../../src/commands/table.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { fromLatin1, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { refusal, Shard, toBytes } from './shard.ts'
+import { rejection, Shard, toBytes } from './shard.ts'
 
 /** Shards that each hold their own keys. Plans are executed as the router does. */
 class Shards {
   readonly all: Shard[]
   private readonly random = new Prng(3)
-  asked = 0
+  requested = 0
 
   constructor(count: number) {
     this.all = Array.from({ length: count }, () => new Shard())
@@ -33,10 +33,10 @@ class Shards {
   follow(name: string, ...args: string[]): Reply {
     const { command, args: parsed } = parseCall(name, args.map(toBytes))
     let step: Plan | Reply = command.plan!(parsed, this.all.length, this.random)
-    while ('ask' in step)
+    while ('request' in step)
       step = step.next(
-        step.ask.map(({ shard, args }) => {
-          this.asked++
+        step.request.map(({ shard, args }) => {
+          this.requested++
           const { nowMs } = this.all[shard]!
           const result = this.all[shard]!.read(name, [...args], nowMs)
           assert.ok(result.kind === 'reply', `${name}: ${result.kind}`)
@@ -79,7 +79,7 @@ function pages(page: (cursor: string) => { keys: string[]; cursor: string }): st
 
 function elements(shard: Shard, name: string, key: string, cursor: string, ...options: string[]) {
   const result = shard.read(name, [key, cursor, ...options], null)
-  if (result.kind === 'refused') throw result.error
+  if (result.kind === 'rejected') throw result.error
   assert.ok(result.kind === 'reply')
   return paged(result.reply)
 }
@@ -187,20 +187,20 @@ describe('SCAN', () => {
   it('visits up to 256 shards per page while they have too few keys', () => {
     const shards = new Shards(1024)
     assert.equal(pages(cursor => shards.page(cursor)).length, 4)
-    assert.equal(shards.asked, 1024)
+    assert.equal(shards.requested, 1024)
   })
 
   it('rejects an invalid cursor, shard or option', () => {
     const shards = new Shards(4)
     for (const cursor of ['', 'x', '1', '-1.', '01.', '1.a', '1.=', '1.a+b', '4.', '99999.', '1.YR'])
       assert.throws(() => shards.page(cursor), /ERR invalid cursor/, cursor)
-    assert.throws(() => shards.page('0', 'COUNT', '0'), refusal('SYNTAX'))
-    assert.throws(() => shards.page('0', 'COUNT', 'x'), refusal('NOT_INTEGER'))
-    assert.throws(() => shards.page('0', 'COUNT'), refusal('SYNTAX'))
-    assert.throws(() => shards.page('0', 'NOVALUES'), refusal('SYNTAX'))
+    assert.throws(() => shards.page('0', 'COUNT', '0'), rejection('SYNTAX'))
+    assert.throws(() => shards.page('0', 'COUNT', 'x'), rejection('NOT_INTEGER'))
+    assert.throws(() => shards.page('0', 'COUNT'), rejection('SYNTAX'))
+    assert.throws(() => shards.page('0', 'NOVALUES'), rejection('SYNTAX'))
     assert.throws(
       () => shards.page('0', 'MATCH', '*'.repeat(limits.patternBytesMax + 1)),
-      refusal('TOO_LARGE'),
+      rejection('TOO_LARGE'),
     )
   })
 
@@ -300,7 +300,7 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
       const applied = shard.apply(
         encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, level }),
       )
-      return applied.kind === 'refused' ? applied.error : paged(applied.replies[0]!).keys.length
+      return applied.kind === 'rejected' ? applied.error : paged(applied.replies[0]!).keys.length
     })
     assert.deepEqual(sizes, [72, 20])
   })
@@ -337,14 +337,14 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
     const shard = new Shard()
     shard.call('SET', 's', 'v')
     for (const name of ['HSCAN', 'SSCAN', 'ZSCAN']) {
-      assert.throws(() => elements(shard, name, 's', '0'), refusal('WRONG_TYPE'))
+      assert.throws(() => elements(shard, name, 's', '0'), rejection('WRONG_TYPE'))
       for (const cursor of ['', '1', '0.', '.!', '.a', 'a.'])
         assert.throws(() => elements(shard, name, 'k', cursor), /ERR invalid cursor/, cursor)
-      assert.throws(() => elements(shard, name, 'k', '0', 'TYPE', 'hash'), refusal('SYNTAX'))
-      assert.throws(() => elements(shard, name, 'k', '0', 'COUNT', '-1'), refusal('SYNTAX'))
-      assert.throws(() => shard.call(name, 'k'), refusal('WRONG_ARITY'))
+      assert.throws(() => elements(shard, name, 'k', '0', 'TYPE', 'hash'), rejection('SYNTAX'))
+      assert.throws(() => elements(shard, name, 'k', '0', 'COUNT', '-1'), rejection('SYNTAX'))
+      assert.throws(() => shard.call(name, 'k'), rejection('WRONG_ARITY'))
     }
-    assert.throws(() => elements(shard, 'SSCAN', 'k', '0', 'NOVALUES'), refusal('SYNTAX'))
+    assert.throws(() => elements(shard, 'SSCAN', 'k', '0', 'NOVALUES'), rejection('SYNTAX'))
   })
 })
 
@@ -399,8 +399,8 @@ describe('RANDOMKEY', () => {
   })
 
   it('accepts no argument except the seed that nodes pass to each other', () => {
-    assert.throws(() => parseCall('RANDOMKEY', [toBytes('x')]), refusal('SYNTAX'))
-    assert.throws(() => parseCall('RANDOMKEY', ['1', '2'].map(toBytes)), refusal('WRONG_ARITY'))
+    assert.throws(() => parseCall('RANDOMKEY', [toBytes('x')]), rejection('SYNTAX'))
+    assert.throws(() => parseCall('RANDOMKEY', ['1', '2'].map(toBytes)), rejection('WRONG_ARITY'))
     assert.equal(commands.get('RANDOMKEY')!.access, 'read')
   })
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 const names = (reply: unknown) => (reply as [string, unknown][]).map(([name]) => name)
 
@@ -71,10 +71,10 @@ describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
       ['SISMEMBER', 'h', 'f'],
       ['SCARD', 'h'],
     ] as [string, ...string[]][])
-      assert.throws(() => shard.call(...call), refusal('WRONG_TYPE'), call.join(' '))
-    assert.throws(() => shard.call('SADD', 's'), refusal('WRONG_ARITY'))
+      assert.throws(() => shard.call(...call), rejection('WRONG_TYPE'), call.join(' '))
+    assert.throws(() => shard.call('SADD', 's'), rejection('WRONG_ARITY'))
     shard.call('SADD', 's', 'a')
-    assert.throws(() => shard.call('HGET', 's', 'a'), refusal('WRONG_TYPE'))
+    assert.throws(() => shard.call('HGET', 's', 'a'), rejection('WRONG_TYPE'))
     assert.equal(shard.call('TYPE', 's'), 'set')
   })
 })

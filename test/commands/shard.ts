@@ -37,7 +37,7 @@ export class Shard {
     const { command } = this.parse(name, args)
     if (command.access === 'write') {
       const applied = this.applyOperations([this.operation(name, ...args)])
-      if (applied.kind === 'refused') throw applied.error
+      if (applied.kind === 'rejected') throw applied.error
       return plain(applied.replies[0]!)
     }
     let result = this.read(name, args, this.nowMs)
@@ -46,7 +46,7 @@ export class Shard {
       result = this.read(name, args, this.nowMs)
     }
     if (result.kind === 'clock-wanted') throw new Error('the clock entry did not help')
-    if (result.kind === 'refused') throw result.error
+    if (result.kind === 'rejected') throw result.error
     return plain(result.reply)
   }
 
@@ -77,7 +77,7 @@ export class Shard {
 
   sweep(): number {
     const applied = this.apply(encodeEnvelope(sweepEnvelope(this.nowMs)))
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     const [reply] = applied.replies
     if (reply?.kind !== 'count') throw new Error('a sweep counts rows')
     return Number(reply.count)
@@ -125,7 +125,7 @@ function plainNested(value: RedisValue): Plain {
 }
 
 /** Returns an assert.throws matcher for an error with this code. */
-export function refusal(code: string): { name: string; code: string } {
+export function rejection(code: string): { name: string; code: string } {
   return { name: 'RoundhouseError', code }
 }
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { parseScore, scoreBytes } from '../../src/commands/shared/score.ts'
 import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 const names = (reply: unknown) => (reply as [string, unknown][]).map(([name]) => name).join(' ')
 
@@ -74,11 +74,11 @@ describe('ZADD', () => {
     assert.throws(() => add('INCR', '1', 'a', '2', 'b'), {
       message: 'ERR INCR option supports a single increment-element pair',
     })
-    assert.throws(() => add('1', 'a', '2'), refusal('SYNTAX'))
-    assert.throws(() => add('NX', 'CH'), refusal('SYNTAX'))
+    assert.throws(() => add('1', 'a', '2'), rejection('SYNTAX'))
+    assert.throws(() => add('NX', 'CH'), rejection('SYNTAX'))
     for (const score of ['', 'x', 'nan', '1 ', ' 1', '1e999', '0x10', '1e-999', '--1', '1e'])
       assert.throws(() => add(score, 'a'), /^RoundhouseError: ERR value is not a valid float/, score)
-    assert.throws(() => add('1'), refusal('WRONG_ARITY'))
+    assert.throws(() => add('1'), rejection('WRONG_ARITY'))
     assert.equal(shard.entries.length, 0)
   })
 })
@@ -201,13 +201,13 @@ describe('ZRANGE', () => {
 
   it('rejects what Redis rejects', () => {
     const shard = abcde()
-    const refused = (text: RegExp | { message: string }, ...args: string[]) =>
+    const rejection = (text: RegExp | { message: string }, ...args: string[]) =>
       assert.throws(() => shard.call('ZRANGE', 'z', ...args), text, args.join(' '))
-    refused(/value is not an integer/, 'a', '1')
-    refused(/^RoundhouseError: ERR min or max is not a float/, 'a', '1', 'BYSCORE')
-    refused(/^RoundhouseError: ERR min or max is not a float/, '(', '1', 'BYSCORE')
-    refused(/^RoundhouseError: ERR min or max not valid string range item/, 'a', '[b', 'BYLEX')
-    refused(
+    rejection(/value is not an integer/, 'a', '1')
+    rejection(/^RoundhouseError: ERR min or max is not a float/, 'a', '1', 'BYSCORE')
+    rejection(/^RoundhouseError: ERR min or max is not a float/, '(', '1', 'BYSCORE')
+    rejection(/^RoundhouseError: ERR min or max not valid string range item/, 'a', '[b', 'BYLEX')
+    rejection(
       { message: 'ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX' },
       '0',
       '1',
@@ -215,16 +215,16 @@ describe('ZRANGE', () => {
       '0',
       '1',
     )
-    refused(
+    rejection(
       { message: 'ERR syntax error, WITHSCORES not supported in combination with BYLEX' },
       '-',
       '+',
       'BYLEX',
       'WITHSCORES',
     )
-    refused(/syntax error/, '0', '1', 'BYSCORE', 'BYLEX')
-    refused(/syntax error/, '0', '1', 'BYSCORE', 'LIMIT', '1')
-    refused(/value is not an integer/, '0', '1', 'BYSCORE', 'LIMIT', 'a', '1')
+    rejection(/syntax error/, '0', '1', 'BYSCORE', 'BYLEX')
+    rejection(/syntax error/, '0', '1', 'BYSCORE', 'LIMIT', '1')
+    rejection(/value is not an integer/, '0', '1', 'BYSCORE', 'LIMIT', 'a', '1')
   })
 
   it('returns the requested members from any position in a large set', () => {
@@ -256,9 +256,9 @@ describe('sorted set commands', () => {
       ['ZINCRBY', 's', '1', 'a'],
       ['ZRANK', 's', 'a'],
     ] as [string, ...string[]][])
-      assert.throws(() => shard.call(...call), refusal('WRONG_TYPE'), call.join(' '))
+      assert.throws(() => shard.call(...call), rejection('WRONG_TYPE'), call.join(' '))
     shard.call('ZADD', 'z', '1', 'a')
-    assert.throws(() => shard.call('SADD', 'z', 'a'), refusal('WRONG_TYPE'))
+    assert.throws(() => shard.call('SADD', 'z', 'a'), rejection('WRONG_TYPE'))
     assert.equal(shard.call('TYPE', 'z'), 'zset')
   })
 })

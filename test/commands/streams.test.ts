@@ -47,7 +47,7 @@ describe('a deleted stream', () => {
       shard.operation('STREAM.APPEND', 's1/0', '1', '0', record('late')),
     ]
     const applied = shard.applyOperations(operations)
-    assert.ok(applied.kind === 'refused' && applied.error.code === 'NO_SUCH_STREAM')
+    assert.ok(applied.kind === 'rejected' && applied.error.code === 'NO_SUCH_STREAM')
     assert.equal(shard.call('EXISTS', 'k'), 0)
   })
 
@@ -84,7 +84,7 @@ describe('a deleted stream', () => {
     for (const [key, value] of shard.rows.range('', '\xff')) rows.put(key, value)
     const machine = new StateMachine(rows, commands)
     const applied = machine.apply(3, shard.entries[0]!)
-    assert.ok(applied.kind === 'refused' && applied.error.code === 'NO_SUCH_STREAM')
+    assert.ok(applied.kind === 'rejected' && applied.error.code === 'NO_SUCH_STREAM')
   })
 
   it('is tracked in one row whose size depends only on the number of live streams', () => {
@@ -95,7 +95,7 @@ describe('a deleted stream', () => {
 })
 
 describe('a copy of a partition', () => {
-  const place = ['s1/0', '1', '0'] as const
+  const partitionArgs = ['s1/0', '1', '0'] as const
   const copied = (
     shard: Shard,
     at: number,
@@ -103,11 +103,11 @@ describe('a copy of a partition', () => {
   ) =>
     shard.call(
       'STREAM.COPY',
-      ...place,
+      ...partitionArgs,
       String(at),
       ...records.flatMap(([timeMs, text]) => [String(timeMs), record(text)]),
     )
-  const kept = (shard: Shard, from: number) => {
+  const retained = (shard: Shard, from: number) => {
     const { records } = new Keyspace(shard.rows).partitions.read(
       { stream: 1, partition: 0 },
       from,
@@ -119,19 +119,20 @@ describe('a copy of a partition', () => {
       return [timestampMs, toUtf8(value)]
     })
   }
-  const info = (shard: Shard) => (shard.call('STREAM.INFO', ...place) as string[]).slice(0, 2).map(Number)
+  const info = (shard: Shard) =>
+    (shard.call('STREAM.INFO', ...partitionArgs) as string[]).slice(0, 2).map(Number)
 
   it('holds the same records at the same offsets with the same times', () => {
     const shard = new Shard()
     assert.equal(copied(shard, 0, [100, 'a'], [100, 'b'], [250, 'c']), 3)
     assert.equal(copied(shard, 3, [300, 'd']), 4)
-    assert.deepEqual(kept(shard, 0), [
+    assert.deepEqual(retained(shard, 0), [
       [100, 'a'],
       [100, 'b'],
       [250, 'c'],
       [300, 'd'],
     ])
-    assert.equal(shard.call('STREAM.SEEK', ...place, '101'), 2)
+    assert.equal(shard.call('STREAM.SEEK', ...partitionArgs, '101'), 2)
   })
 
   it('is applied once, however often it is sent', () => {
@@ -146,7 +147,7 @@ describe('a copy of a partition', () => {
     const shard = new Shard()
     assert.equal(copied(shard, 70, [100, 'a'], [200, 'b']), 72)
     assert.deepEqual(
-      [info(shard), kept(shard, 70)],
+      [info(shard), retained(shard, 70)],
       [
         [70, 72],
         [
@@ -155,9 +156,9 @@ describe('a copy of a partition', () => {
         ],
       ],
     )
-    shard.call('STREAM.TRIM', ...place, '72')
+    shard.call('STREAM.TRIM', ...partitionArgs, '72')
     assert.equal(copied(shard, 900, [300, 'c']), 901)
-    assert.deepEqual([info(shard), kept(shard, 900)], [[900, 901], [[300, 'c']]])
+    assert.deepEqual([info(shard), retained(shard, 900)], [[900, 901], [[300, 'c']]])
     assert.throws(() => copied(shard, 72, [300, 'late']), { code: 'OFFSET_OUT_OF_RANGE' })
     assert.equal(append(shard, 1, 'own'), 901)
   })
@@ -167,7 +168,7 @@ describe('a copy of a partition', () => {
     copied(shard, 0, [500, 'a'], [400, 'b'], [shard.nowMs + 60_000, 'c'])
     append(shard, 1, 'own')
     assert.deepEqual(
-      kept(shard, 0).map(([timeMs]) => timeMs),
+      retained(shard, 0).map(([timeMs]) => timeMs),
       [500, 500, shard.nowMs, shard.nowMs],
     )
   })
@@ -182,10 +183,10 @@ describe('a copy of a partition', () => {
 
   it('is rejected for a time without a record', () => {
     const shard = new Shard()
-    assert.throws(() => shard.call('STREAM.COPY', ...place, '0', '1', record('a'), '2'), {
+    assert.throws(() => shard.call('STREAM.COPY', ...partitionArgs, '0', '1', record('a'), '2'), {
       code: 'WRONG_ARITY',
     })
-    assert.throws(() => shard.call('STREAM.COPY', ...place, '0', 'soon', record('a')), {
+    assert.throws(() => shard.call('STREAM.COPY', ...partitionArgs, '0', 'soon', record('a')), {
       code: 'INVALID_ARGUMENT',
     })
   })
@@ -215,21 +216,21 @@ describe('STREAM.BATCH', () => {
 
   it('rejects invalid packing, invalid records and oversized batches', () => {
     const shard = new Shard()
-    const refused = (records: Bytes, message: RegExp, code = 'INVALID_ARGUMENT') =>
+    const rejection = (records: Bytes, message: RegExp, code = 'INVALID_ARGUMENT') =>
       assert.throws(() => batch(shard, records), { code, message })
-    refused(Buffer.alloc(0), /records of 0 bytes: none/)
-    refused(packed('a').subarray(1), /each prefixed with its length/)
-    refused(packed('a', 'b').subarray(0, -1), /records of \d+ bytes: needs/)
-    refused(pack([fromUtf8('no record')]).bytes, /a record with its checksum/)
-    refused(packed('x'.repeat(2 ** 20)), /record/, 'TOO_LARGE')
-    refused(pack(Array(limits.argumentsMax + 1).fill(record(''))).bytes, /more than \d+ in a call/)
-    refused(Buffer.alloc(8_000_000), /a record with its checksum/)
+    rejection(Buffer.alloc(0), /records of 0 bytes: none/)
+    rejection(packed('a').subarray(1), /each prefixed with its length/)
+    rejection(packed('a', 'b').subarray(0, -1), /records of \d+ bytes: needs/)
+    rejection(pack([fromUtf8('no record')]).bytes, /a record with its checksum/)
+    rejection(packed('x'.repeat(2 ** 20)), /record/, 'TOO_LARGE')
+    rejection(pack(Array(limits.argumentsMax + 1).fill(record(''))).bytes, /more than \d+ in a call/)
+    rejection(Buffer.alloc(8_000_000), /a record with its checksum/)
     assert.equal(end(shard, 1), 0)
   })
 
   it('must be the only operation in its entry', () => {
     const operation = { command: 'STREAM.BATCH', args: [...['s1/0', '1', '0'].map(fromUtf8), packed('a')] }
     const applied = new Shard().applyOperations([operation, operation])
-    assert.ok(applied.kind === 'refused' && applied.error.code === 'INVALID_ARGUMENT')
+    assert.ok(applied.kind === 'rejected' && applied.error.code === 'INVALID_ARGUMENT')
   })
 })

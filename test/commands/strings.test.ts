@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { refusal, Shard } from './shard.ts'
+import { rejection, Shard } from './shard.ts'
 
 describe('PING and ECHO', () => {
   it('PING returns PONG, or the message', () => {
@@ -60,7 +60,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('SET', 'k', '1', 'IFREV', first), true)
     assert.equal(shard.call('SET', 'k', '2', 'IFREV', first), false)
     assert.deepEqual(shard.call('GETREV', 'k'), ['1', revision()])
-    assert.throws(() => shard.call('SET', 'k', '2', 'IFREV', 'x'), refusal('NOT_INTEGER'))
+    assert.throws(() => shard.call('SET', 'k', '2', 'IFREV', 'x'), rejection('NOT_INTEGER'))
   })
 
   it('DELEX deletes only if its condition matches', () => {
@@ -70,7 +70,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('DELEX', 'k', 'IFREV', '0'), 0)
     assert.equal(shard.call('DELEX', 'k', 'ifeq', '0'), 1)
     assert.equal(shard.call('DELEX', 'k'), 0)
-    assert.throws(() => shard.call('DELEX', 'k', 'IF', '0'), refusal('SYNTAX'))
+    assert.throws(() => shard.call('DELEX', 'k', 'IF', '0'), rejection('SYNTAX'))
   })
 
   it('the GET option returns the previous value, whether or not it was replaced', () => {
@@ -84,8 +84,8 @@ describe('SET and GET', () => {
   it('SET replaces a hash, but rejects one with GET or IFEQ', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', 'v')
-    assert.throws(() => shard.call('SET', 'h', 'v', 'GET'), refusal('WRONG_TYPE'))
-    assert.throws(() => shard.call('SET', 'h', 'v', 'IFEQ', 'v'), refusal('WRONG_TYPE'))
+    assert.throws(() => shard.call('SET', 'h', 'v', 'GET'), rejection('WRONG_TYPE'))
+    assert.throws(() => shard.call('SET', 'h', 'v', 'IFEQ', 'v'), rejection('WRONG_TYPE'))
     assert.throws(() => shard.call('GET', 'h'), /^RoundhouseError: WRONGTYPE Operation against a key/)
     assert.equal(shard.call('SET', 'h', 'v'), true)
     assert.equal(shard.call('TYPE', 'h'), 'string')
@@ -127,16 +127,16 @@ describe('SET and GET', () => {
   it('SET rejects what Redis rejects, before an entry is proposed', () => {
     const shard = new Shard()
     const set = (...options: string[]) => shard.call('SET', 'k', 'v', ...options)
-    assert.throws(() => set('NX', 'XX'), refusal('SYNTAX'))
-    assert.throws(() => set('EX', '1', 'PX', '1'), refusal('SYNTAX'))
-    assert.throws(() => set('EX', '1', 'KEEPTTL'), refusal('SYNTAX'))
-    assert.throws(() => set('EX'), refusal('SYNTAX'))
-    assert.throws(() => set('NX', 'IFEQ', 'v'), refusal('SYNTAX'))
-    assert.throws(() => set('constructor'), refusal('SYNTAX'))
-    assert.throws(() => set('EX', 'soon'), refusal('NOT_INTEGER'))
+    assert.throws(() => set('NX', 'XX'), rejection('SYNTAX'))
+    assert.throws(() => set('EX', '1', 'PX', '1'), rejection('SYNTAX'))
+    assert.throws(() => set('EX', '1', 'KEEPTTL'), rejection('SYNTAX'))
+    assert.throws(() => set('EX'), rejection('SYNTAX'))
+    assert.throws(() => set('NX', 'IFEQ', 'v'), rejection('SYNTAX'))
+    assert.throws(() => set('constructor'), rejection('SYNTAX'))
+    assert.throws(() => set('EX', 'soon'), rejection('NOT_INTEGER'))
     assert.throws(() => set('EX', '0'), /ERR invalid expire time in 'set' command/)
-    assert.throws(() => set('PX', '-1'), refusal('INVALID_EXPIRE'))
-    assert.throws(() => set('EX', '9223372036854775807'), refusal('INVALID_EXPIRE'))
+    assert.throws(() => set('PX', '-1'), rejection('INVALID_EXPIRE'))
+    assert.throws(() => set('EX', '9223372036854775807'), rejection('INVALID_EXPIRE'))
     assert.equal(shard.entries.length, 0)
   })
 })
@@ -157,7 +157,7 @@ describe('MSET and MGET', () => {
   })
 
   it('MSET rejects a key without a value', () =>
-    assert.throws(() => new Shard().call('MSET', 'a', '1', 'b'), refusal('WRONG_ARITY')))
+    assert.throws(() => new Shard().call('MSET', 'a', '1', 'b'), rejection('WRONG_ARITY')))
 
   it('MGET rejects a reply over 8 MiB', () => {
     const shard = new Shard()
@@ -165,7 +165,7 @@ describe('MSET and MGET', () => {
     const keys = (count: number) => new Array<string>(count).fill('k')
     const seven = shard.read('MGET', keys(7), null)
     assert.equal(seven.kind, 'reply')
-    assert.throws(() => shard.call('MGET', ...keys(8)), refusal('REPLY_TOO_LARGE'))
+    assert.throws(() => shard.call('MGET', ...keys(8)), rejection('REPLY_TOO_LARGE'))
   })
 })
 
@@ -183,10 +183,10 @@ describe('INCR, INCRBY, DECR and DECRBY', () => {
     const shard = new Shard()
     shard.call('SET', 'max', '9223372036854775806')
     assert.equal(shard.call('INCR', 'max'), 9223372036854775807n)
-    assert.throws(() => shard.call('INCR', 'max'), refusal('OVERFLOW'))
+    assert.throws(() => shard.call('INCR', 'max'), rejection('OVERFLOW'))
     assert.equal(shard.call('GET', 'max'), '9223372036854775807')
     shard.call('SET', 'min', '-9223372036854775808')
-    assert.throws(() => shard.call('DECR', 'min'), refusal('OVERFLOW'))
+    assert.throws(() => shard.call('DECR', 'min'), rejection('OVERFLOW'))
     assert.equal(shard.call('INCRBY', 'min', '9223372036854775807'), -1)
     assert.throws(() => shard.call('DECRBY', 'min', '-9223372036854775808'), {
       code: 'OVERFLOW',
@@ -206,7 +206,7 @@ describe('INCR, INCRBY, DECR and DECRBY', () => {
     for (const text of ['', ' 1', '+1', '01', '-0', '1.0', 'x', '9223372036854775808', '1e3']) {
       shard.call('SET', 'a', text)
       assert.throws(() => shard.call('INCR', 'a'), /ERR value is not an integer or out of range/)
-      assert.throws(() => shard.call('INCRBY', 'b', text), refusal('NOT_INTEGER'))
+      assert.throws(() => shard.call('INCRBY', 'b', text), rejection('NOT_INTEGER'))
     }
     assert.equal(shard.call('EXISTS', 'b'), 0)
   })
@@ -214,7 +214,7 @@ describe('INCR, INCRBY, DECR and DECRBY', () => {
   it('reject a hash', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', '1')
-    assert.throws(() => shard.call('INCR', 'h'), refusal('WRONG_TYPE'))
+    assert.throws(() => shard.call('INCR', 'h'), rejection('WRONG_TYPE'))
   })
 })
 
@@ -244,7 +244,7 @@ describe('GETDEL, APPEND and STRLEN', () => {
   it('APPEND rejects a result over 1 MiB and leaves the value unchanged', () => {
     const shard = new Shard()
     shard.call('SET', 'k', new Uint8Array(1024 * 1024))
-    assert.throws(() => shard.call('APPEND', 'k', 'x'), refusal('TOO_LARGE'))
+    assert.throws(() => shard.call('APPEND', 'k', 'x'), rejection('TOO_LARGE'))
     assert.equal(shard.call('STRLEN', 'k'), 1024 * 1024)
   })
 
@@ -256,7 +256,7 @@ describe('GETDEL, APPEND and STRLEN', () => {
       ['APPEND', 'h', 'x'],
       ['STRLEN', 'h'],
     ] as [string, ...string[]][])
-      assert.throws(() => shard.call(...call), refusal('WRONG_TYPE'))
+      assert.throws(() => shard.call(...call), rejection('WRONG_TYPE'))
     assert.equal(shard.call('HLEN', 'h'), 1)
   })
 })

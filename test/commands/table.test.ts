@@ -5,7 +5,7 @@ import { commands, parseCall } from '../../src/commands/table.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { toUtf8 } from '../../src/lib/bytes.ts'
 import { assertShown } from '../docs/tables.ts'
-import { plain, refusal, Shard, toBytes } from './shard.ts'
+import { plain, rejection, Shard, toBytes } from './shard.ts'
 
 const parse = (name: string, ...args: (string | Uint8Array)[]) => parseCall(name, args.map(toBytes))
 
@@ -37,22 +37,22 @@ describe('the call parser', () => {
       message: "ERR unknown command 'hgetal': did you mean HGETALL?",
     })
     assert.throws(() => parse('NONSENSE', 'k'), { message: "ERR unknown command 'NONSENSE'" })
-    assert.throws(() => parse('SWEEP', '1'), refusal('UNKNOWN_COMMAND'))
-    assert.throws(() => parse('constructor'), refusal('UNKNOWN_COMMAND'))
+    assert.throws(() => parse('SWEEP', '1'), rejection('UNKNOWN_COMMAND'))
+    assert.throws(() => parse('constructor'), rejection('UNKNOWN_COMMAND'))
   })
 
   it('rejects a wrong number of arguments and shows the usage', () => {
     assert.throws(() => parse('GET'), /ERR wrong number of arguments for 'get' command: usage GET key/)
-    assert.throws(() => parse('GET', 'a', 'b'), refusal('WRONG_ARITY'))
-    assert.throws(() => parse('MSET', 'a', 'b', 'c'), refusal('WRONG_ARITY'))
+    assert.throws(() => parse('GET', 'a', 'b'), rejection('WRONG_ARITY'))
+    assert.throws(() => parse('MSET', 'a', 'b', 'c'), rejection('WRONG_ARITY'))
     const many = new Array<string>(limits.argumentsMax + 1).fill('k')
-    assert.throws(() => parse('DEL', ...many), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => parse('DEL', ...many), rejection('INVALID_ARGUMENT'))
   })
 
   it('rejects an empty key in any position, but no other empty argument', () => {
-    assert.throws(() => parse('GET', ''), refusal('EMPTY_KEY'))
-    assert.throws(() => parse('DEL', 'a', ''), refusal('EMPTY_KEY'))
-    assert.throws(() => parse('MSET', 'a', '1', '', '2'), refusal('EMPTY_KEY'))
+    assert.throws(() => parse('GET', ''), rejection('EMPTY_KEY'))
+    assert.throws(() => parse('DEL', 'a', ''), rejection('EMPTY_KEY'))
+    assert.throws(() => parse('MSET', 'a', '1', '', '2'), rejection('EMPTY_KEY'))
     assert.equal(parse('MSET', 'a', '').command.name, 'MSET')
     assert.equal(parse('ECHO', '').command.name, 'ECHO')
     assert.equal(parse('HSET', 'h', '', '').command.name, 'HSET')
@@ -60,7 +60,7 @@ describe('the call parser', () => {
 
   it('rejects keys over 1,024 bytes, values over 8 MiB, and calls larger than one with such a value', () => {
     const sized = (bytes: number) => new Uint8Array(bytes)
-    const tooLarge = refusal('TOO_LARGE')
+    const tooLarge = rejection('TOO_LARGE')
     assert.equal(parse('SET', sized(1024), sized(8 * 1024 * 1024), 'PX', '1000').args.length, 4)
     assert.throws(() => parse('SET', sized(1025), 'v'), tooLarge)
     assert.throws(() => parse('MSET', 'a', 'v', sized(1025), 'v'), tooLarge)

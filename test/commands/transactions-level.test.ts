@@ -53,7 +53,7 @@ describe('the feature level of a piece', () => {
         const read = shard.machine.read(readPiece, readArgs, { wallNowMs: shard.nowMs })
         assert(read.kind === 'reply')
         assert.deepEqual(responseIn(read.reply, 3).replies, [level])
-        const args = encodePrepare({ ...request, home: 1, step: 1, locks: new Map() })
+        const args = encodePrepare({ ...request, primaryShard: 1, step: 1, locks: new Map() })
         const { revision, replies } = responseIn(step(shard, prepare, args, preparedAt), 1)
         assert.deepEqual(replies, [level])
         step(shard, finish, encodeFinish({ id: request.id, verdict: 'commit', revision }), finishedAt)

@@ -27,11 +27,11 @@ import { encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { decodeOutcome, outcomeIn } from '../../src/keyspace/transactions/rows.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { plain, refusal, Shard, sessionId, toBytes } from './shard.ts'
+import { plain, rejection, Shard, sessionId, toBytes } from './shard.ts'
 
 const flags = { mayWait: false, isDry: false, frees: false, takes: false }
-const locked = refusal('LOCKED')
-const conflict = refusal('CONFLICT')
+const locked = rejection('LOCKED')
+const conflict = rejection('CONFLICT')
 
 /** `lines` are commands separated by semicolons. */
 function pieceOf(lines: string, timeMs = 0): Piece {
@@ -50,12 +50,19 @@ class Participant extends Shard {
   step({ name }: Command, args: readonly Bytes[], session: SessionUse | null = null): Reply {
     const operations = [{ command: name, args }]
     const applied = this.apply(encodeEnvelope({ timestampMs: this.nowMs, session, operations, level: 4 }))
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     return applied.replies[0]!
   }
 
   prepare(lines: string, id = this.id, timeMs = 0) {
-    const request = { ...flags, id, piece: pieceOf(lines, timeMs), home: 1, step: 1, locks: new Map() }
+    const request = {
+      ...flags,
+      id,
+      piece: pieceOf(lines, timeMs),
+      primaryShard: 1,
+      step: 1,
+      locks: new Map(),
+    }
     const response = readResponse(this.step(steps.prepare, encodePrepare(request)), 1)
     if (response instanceof Error) throw response
     return { revision: response.numbers[0]!, replies: decodeReplies(response.bytes).map(plain) }
@@ -130,7 +137,7 @@ describe('a prepared piece', () => {
     const operations = [shard.operation('INCR', 'free'), shard.operation('INCR', 'a')]
     const envelope = { timestampMs: shard.nowMs, session, operations, level: 4, isIndependent: true }
     const { revision } = shard.prepare('SET a 10')
-    assert.equal(shard.apply(encodeEnvelope(envelope)).kind, 'refused')
+    assert.equal(shard.apply(encodeEnvelope(envelope)).kind, 'rejected')
     shard.finish('commit', revision)
     const applied = shard.apply(encodeEnvelope(envelope))
     assert.deepEqual(applied.kind === 'replies' && applied.replies.map(plain), [1, 11])
@@ -258,7 +265,7 @@ describe('a prepared append', () => {
     const piece = { ...pieceOf('GET a'), operations }
     shard.step(
       steps.prepare,
-      encodePrepare({ ...flags, id: shard.id, piece, home: 1, step: 1, locks: new Map() }),
+      encodePrepare({ ...flags, id: shard.id, piece, primaryShard: 1, step: 1, locks: new Map() }),
     )
     const { revision, locks } = shard.machine.locks.holders.get(shard.id)!
     for (const key of ['{a}s/0', '{a}other']) {
@@ -281,7 +288,14 @@ describe('a damaged request', () => {
     const requests = [
       [
         steps.prepare,
-        encodePrepare({ ...flags, id: shard.id, piece, home: 1, step: 1, locks: new Map([['a', true]]) }),
+        encodePrepare({
+          ...flags,
+          id: shard.id,
+          piece,
+          primaryShard: 1,
+          step: 1,
+          locks: new Map([['a', true]]),
+        }),
       ],
       [steps.finish, encodeFinish({ id: shard.id, verdict: 'commit', revision: 1 })],
       [steps.resolve, encodeIds([shard.id])],
@@ -302,12 +316,15 @@ describe('a damaged request', () => {
 
 describe('a piece that was tried before some fields of a hash expired', () => {
   /** The field `short` expires after the trial, `long` much later, and `kept` never. */
-  function prepareLate(lines: string, { level = 5, hasKept = true, lock = null as boolean | null } = {}) {
+  function prepareLate(
+    lines: string,
+    { level = 5, hasKept: hasRetained = true, lock = null as boolean | null } = {},
+  ) {
     const shard = new Participant()
-    shard.call('HSET', 'h', 'short', '1', 'long', '1', ...(hasKept ? ['kept', '1'] : []))
+    shard.call('HSET', 'h', 'short', '1', 'long', '1', ...(hasRetained ? ['kept', '1'] : []))
     shard.call('HPEXPIRE', 'h', '100', 'FIELDS', '1', 'short')
     shard.call('HPEXPIRE', 'h', '9000', 'FIELDS', '1', 'long')
-    const request = { ...flags, id: shard.id, home: 1 }
+    const request = { ...flags, id: shard.id, primaryShard: 1 }
     if (lock !== null)
       shard.step(
         steps.prepare,

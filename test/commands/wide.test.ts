@@ -68,25 +68,25 @@ describe('an entry', () => {
   })
 
   it('is checked against the limits of the level at which it was written', () => {
-    const answers = [1, 3].map(level => {
+    const responses = [1, 3].map(level => {
       const shard = new Shard()
       const run = (name: string, ...args: (string | Uint8Array)[]) => {
         const operations = [shard.operation(name, ...args)]
         const applied = shard.apply(
           encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, level }),
         )
-        return applied.kind === 'refused' ? applied.error.code : plain(applied.replies[0]!)
+        return applied.kind === 'rejected' ? applied.error.code : plain(applied.replies[0]!)
       }
       run('SET', 'k', new Uint8Array(mebibyte))
       for (let i = 0; i < 3; i++) run('RPUSH', 'l', ...new Array<string>(5_000).fill('v'))
-      const lengthOf = (answer: unknown) => (Array.isArray(answer) ? answer.length : answer)
+      const lengthOf = (response: unknown) => (Array.isArray(response) ? response.length : response)
       const popped = lengthOf(run('LPOP', 'l', '12000'))
       run('HSET', 'h', ...Array.from({ length: 100 }, (_, i) => [`${i}`, 'v']).flat())
       run('ZADD', 'z', '1', 'a', '2', 'b', '3', 'c')
       const scanned = lengthOf(run('HSCAN', 'h', '0'))
       return [run('APPEND', 'k', 'x'), popped, scanned, lengthOf(run('ZRANGE', 'z', '[b', '+', 'BYLEX'))]
     })
-    assert.deepEqual(answers, [
+    assert.deepEqual(responses, [
       ['TOO_LARGE', 'REPLY_TOO_LARGE', 10, 0],
       [mebibyte + 1, 12_000, 100, 2],
     ])

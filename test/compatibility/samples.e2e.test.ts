@@ -39,22 +39,22 @@ async function assertWritable(client: Client): Promise<void> {
 
 for (const file of readdirSync(samples))
   describe(`the sample of release ${basename(file, '.tgz')}`, () => {
-    let home: string
+    let directory: string
     let expected: unknown
     /** Empty for a release without databases. */
     let jobs: string[] = []
     before(async () => {
-      home = temporaryDirectory()
-      await extractArchive(join(samples, file), home)
-      expected = JSON.parse(readFileSync(join(home, 'contents.json'), 'utf8'))
-      if (existsSync(join(home, 'jobs.json')))
-        jobs = JSON.parse(readFileSync(join(home, 'jobs.json'), 'utf8'))
+      directory = temporaryDirectory()
+      await extractArchive(join(samples, file), directory)
+      expected = JSON.parse(readFileSync(join(directory, 'contents.json'), 'utf8'))
+      if (existsSync(join(directory, 'jobs.json')))
+        jobs = JSON.parse(readFileSync(join(directory, 'jobs.json'), 'utf8'))
     })
-    after(() => removeDirectory(home))
+    after(() => removeDirectory(directory))
 
     it('has a data directory that opens with all its contents, also after another kill -9', async () => {
       const flags = ['--bootstrap', '--shard-count', '4', ...fastFlags]
-      const node = new NodeProcess('node1', await freePort(), join(home, 'data'), flags)
+      const node = new NodeProcess('node1', await freePort(), join(directory, 'data'), flags)
       try {
         await withClient(node.start(), async client => assert.deepEqual(await contentsOf(client), expected))
         await node.kill()
@@ -78,7 +78,7 @@ for (const file of readdirSync(samples))
         const node = cluster.node(1)
         const roundhouse = (...args: string[]) =>
           promisify(execFile)(process.execPath, [programPath(), ...args, '--node', node.address])
-        const { stdout } = await roundhouse('restore', join(home, 'backup'))
+        const { stdout } = await roundhouse('restore', join(directory, 'backup'))
         // A restore leaves retention off and prints the commands that turn it on again.
         for (const [command] of stdout.matchAll(/stream change \S+ --retention \S+/g))
           await roundhouse(...command.split(' '))

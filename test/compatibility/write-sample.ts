@@ -25,7 +25,7 @@ const main = resolve(checkout, 'dist/main.js')
 const { connect } = (await import(
   pathToFileURL(resolve(checkout, 'dist/client/entry.js')).href
 )) as typeof Entry
-const home = temporaryDirectory()
+const baseDir = temporaryDirectory()
 const port = await freePort()
 const address = `127.0.0.1:${port}`
 /** Far enough in the future that nothing in a sample expires. */
@@ -56,7 +56,7 @@ async function withNode(
     ? ['--import', `data:text/javascript,${encodeURIComponent(stallTransactions)}`]
     : []
   const node = spawn(process.execPath, [...preload, main, 'serve', ...flags.split(' ')], {
-    cwd: home,
+    cwd: baseDir,
     env,
     stdio: ['ignore', 'pipe', 'ignore'],
   })
@@ -125,17 +125,20 @@ await withNode({ directory: 'data', isKilled: true }, async client => {
   await eventually('the last transaction is prepared', 10_000, () => output.includes('withheld a COMMIT'))
 })
 // Reading would finish the transactions, so the release reads a copy.
-cpSync(join(home, 'data'), join(home, 'copy'), { recursive: true, filter: path => !path.endsWith('LOCK') })
+cpSync(join(baseDir, 'data'), join(baseDir, 'copy'), {
+  recursive: true,
+  filter: path => !path.endsWith('LOCK'),
+})
 await withNode({ directory: 'copy', isKilled: false }, async client => {
-  writeFileSync(join(home, 'contents.json'), JSON.stringify(await contentsOf(client), null, 2))
-  writeFileSync(join(home, 'jobs.json'), JSON.stringify(await jobsOf(port)))
-  execFileSync(process.execPath, [main, 'backup', 'backup', '--node', address], { cwd: home })
+  writeFileSync(join(baseDir, 'contents.json'), JSON.stringify(await contentsOf(client), null, 2))
+  writeFileSync(join(baseDir, 'jobs.json'), JSON.stringify(await jobsOf(port)))
+  execFileSync(process.execPath, [main, 'backup', 'backup', '--node', address], { cwd: baseDir })
 })
 const archive = join(import.meta.dirname, 'samples', `${name}.tgz`)
 execFileSync(
   'tar',
   ['-czf', archive, '--owner=0', '--group=0', 'data', 'backup', 'contents.json', 'jobs.json'],
   {
-    cwd: home,
+    cwd: baseDir,
   },
 )

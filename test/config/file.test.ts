@@ -119,9 +119,9 @@ describe('a settings file', () => {
   })
 
   it('is rejected before parsing if it is too large, too deeply nested or binary', () => {
-    const refused = (path: string, bytes: Uint8Array) => parseSettingsFile(path, bytes).problems[0]
-    assert.match(refused('a.yaml', new Uint8Array(32 * 1024 + 1))!, /larger than 32 KiB/)
-    assert.match(refused('a.toml', Uint8Array.of(0x61, 0xff))!, /not UTF-8/)
+    const rejection = (path: string, bytes: Uint8Array) => parseSettingsFile(path, bytes).problems[0]
+    assert.match(rejection('a.yaml', new Uint8Array(32 * 1024 + 1))!, /larger than 32 KiB/)
+    assert.match(rejection('a.toml', Uint8Array.of(0x61, 0xff))!, /not UTF-8/)
     // A longer version of each of these crashes the process that parses it.
     for (const deep of ['[ ', '{"a":', '- ', '? ', 'a: '])
       assert.match(parse('a.yaml', deep.repeat(5_000)).problems[0]!, /nested too deep/, deep)

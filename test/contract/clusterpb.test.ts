@@ -24,8 +24,8 @@ describe('clusterpb.ClusterNode, as its original clients use it,', () => {
   const raw = (bytes: Buffer) => bytes
   const send = (method: string, hex: string) =>
     new Promise<string>((resolve, reject) => {
-      const done = (error: ServiceError | null, answer?: Buffer) =>
-        error === null ? resolve(answer!.toString('hex')) : reject(error)
+      const done = (error: ServiceError | null, response?: Buffer) =>
+        error === null ? resolve(response!.toString('hex')) : reject(error)
       const request = Buffer.from(hex.replaceAll(' ', ''), 'hex')
       client.makeUnaryRequest(`/clusterpb.ClusterNode/${method}`, raw, raw, request, done)
     })
@@ -53,8 +53,8 @@ describe('clusterpb.ClusterNode, as its original clients use it,', () => {
       '2a0c 0a06 0a016b 120176 0a02 1200',
     ],
   ]
-  for (const [what, reply, hex] of replies) {
-    it(`returns ${what}`, async () => {
+  for (const [description, reply, hex] of replies) {
+    it(`returns ${description}`, async () => {
       h.service.onExecute = async () => ({ reply, revision: 0, lagMs: 0 })
       assert.equal(await send('RunCommand', request), hex.replaceAll(' ', ''))
     })
@@ -63,8 +63,8 @@ describe('clusterpb.ClusterNode, as its original clients use it,', () => {
   it('accepts a heartbeat with node_id (1), node_addr (2), alive (3) and last_seen (4), and returns peers in field 1', async () => {
     const node = '0a02 6e37 1203 783a31 1801 2005'
     h.service.view = []
-    const answer = await send('Heartbeat', `0a0d ${node} 120d ${node}`)
+    const response = await send('Heartbeat', `0a0d ${node} 120d ${node}`)
     // cluster_id (16) and wall_ms (17) are unknown to those clients.
-    assert.match(answer, /^82010263318801/)
+    assert.match(response, /^82010263318801/)
   })
 })

@@ -16,7 +16,7 @@ const languages = {
   Java: { plugin: 'grpc_java_plugin', compiler: 'javac' },
   'C++': { plugin: 'grpc_cpp_plugin', compiler: 'g++' },
 }
-const isHere = (program: string) => {
+const isLocal = (program: string) => {
   try {
     return execFileSync('sh', ['-c', `command -v ${program}`], { encoding: 'utf8', stdio: 'pipe' }) !== ''
   } catch {
@@ -24,10 +24,10 @@ const isHere = (program: string) => {
   }
 }
 /** Debian's packages are installed for Debian's Python, which may not be the first in PATH. */
-const python = ['python3', '/usr/bin/python3'].find(name => isHere(`${name} && ${name} -c 'import grpc'`))
+const python = ['python3', '/usr/bin/python3'].find(name => isLocal(`${name} && ${name} -c 'import grpc'`))
 const missing = (language: keyof typeof languages) => {
   const { plugin, compiler } = languages[language]
-  const names = ['protoc', plugin, compiler].filter(name => !isHere(name))
+  const names = ['protoc', plugin, compiler].filter(name => !isLocal(name))
   if (language === 'Python' && python === undefined) names.push('grpcio')
   return names.length === 0 ? false : `${names.join(', ')} not installed`
 }

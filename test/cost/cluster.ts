@@ -2,7 +2,7 @@
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { whyNotSettled } from '../../src/api/cluster-readiness.ts'
+import { unsettledReason } from '../../src/api/cluster-readiness.ts'
 import type { readSettings } from '../../src/config.ts'
 import { StatusResponse } from '../../src/gen/roundhouse/v1/admin.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
@@ -75,9 +75,9 @@ export async function startCluster(checkout: string, directory: string): Promise
 function countMessages(peers: GrpcPeers): () => number {
   let count = 0
   const { send, sendRound, execute } = peers
-  peers.send = function (node, lane, frame) {
+  peers.send = function (node, stream, frame) {
     count += frame.length
-    send.call(this, node, lane, frame)
+    send.call(this, node, stream, frame)
   }
   peers.sendRound = function (node, frame) {
     count++
@@ -96,9 +96,9 @@ async function settle(): Promise<void> {
     await elapse(pollMs)
     const response = await responseTo(connection, grpcRequest('/roundhouse.v1.Admin/Status', Buffer.alloc(0)))
     const status = StatusResponse.decode(response.subarray(framePrefixBytes))
-    const why = whyNotSettled(status, ids) ?? whyLeadersAreUneven(status)
-    if (why === null) return untilNoWorkerIsBusy()
-    if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${why}`)
+    const reason = unsettledReason(status, ids) ?? whyLeadersAreUneven(status)
+    if (reason === null) return untilNoWorkerIsBusy()
+    if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${reason}`)
   }
 }
 

@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os'
 import { join, resolve } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { compileMeter } from './compile.ts'
-import { type Figures, figureNames, platform, readRecording, risesOf, writeRecording } from './figures.ts'
+import { type FuzzStats, figureNames, platform, readRecording, risesOf, writeRecording } from './figures.ts'
 import type { Profile } from './profiles.ts'
 import { measure, type Result } from './run.ts'
 import { workloads } from './workloads.ts'
@@ -67,7 +67,7 @@ await Promise.all(
     for (let name = queue.shift(); name !== undefined; name = queue.shift()) {
       const result = await measure(name, { ...options, countsInstructions: countsInstructions(name) })
       results.set(name, result)
-      console.log(row(name, result.figures))
+      console.log(row(name, result.stats))
     }
   }),
 )
@@ -75,24 +75,21 @@ if (profile !== null) for (const name of names) console.log(listOf(name, results
 
 if (values.record !== undefined) {
   const earlier = recording.platform === platform ? recording.workloads : {}
-  const merged = Object.keys(workloads).map(name => [
-    name,
-    { ...earlier[name], ...results.get(name)?.figures },
-  ])
+  const merged = Object.keys(workloads).map(name => [name, { ...earlier[name], ...results.get(name)?.stats }])
   writeRecording({ why: values.record, platform, workloads: Object.fromEntries(merged) })
 } else if (values.check) {
   if (recording.platform !== platform)
     console.log(`\nInstructions and bytes are not checked: they were recorded with ${recording.platform}.`)
-  const rises = names.flatMap(name => risesOf(name, results.get(name)!.figures, recording))
+  const rises = names.flatMap(name => risesOf(name, results.get(name)!.stats, recording))
   if (rises.length > 0) {
     console.log(`\n${rises.join('\n')}\nLower them, or record them with --record WHY in the same commit.`)
     process.exit(1)
   }
 }
 
-function row(name: string, figures: Figures): string {
-  const cells = figureNames.map(figure => {
-    const [now, before] = [figures[figure], recording.workloads[name]?.[figure]]
+function row(name: string, stats: FuzzStats): string {
+  const cells = figureNames.map(formatNumber => {
+    const [now, before] = [stats[formatNumber], recording.workloads[name]?.[formatNumber]]
     if (now === undefined) return ''
     const text = now.toLocaleString('en-US', { maximumSignificantDigits: 4 })
     return before ? `${text} (${(now / before).toFixed(3)})` : text

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { Figures } from './figures.ts'
+import type { FuzzStats } from './figures.ts'
 import type { Job, Measurement } from './measure.ts'
 import { instructionsByFunction, instructionsIn, type Profile } from './profiles.ts'
 
@@ -31,7 +31,7 @@ export interface RunOptions {
 }
 
 export interface Result {
-  readonly figures: Figures
+  readonly stats: FuzzStats
   /** Per operation. */
   readonly profile: Profile
 }
@@ -86,7 +86,7 @@ async function measureIn(directory: string, workload: string, options: RunOption
       Object.entries(totals).map(([name, total]) => [name, Number((total / operations).toPrecision(4))]),
     ) as Totals
   return {
-    figures: perOperation({ ...(dump === null ? {} : { instructions: instructionsIn(dump) }), ...counters }),
+    stats: perOperation({ ...(dump === null ? {} : { instructions: instructionsIn(dump) }), ...counters }),
     profile: perOperation(costs),
   }
 }

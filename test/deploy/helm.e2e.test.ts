@@ -60,11 +60,11 @@ function environmentOf(objects: ReadonlyMap<string, string>, pod: number): Recor
   }
 }
 
-/** Returns the paths in `written` that are missing or different in `kept`. */
-function lost(written: unknown, kept: unknown, path = ''): string[] {
-  if (typeof written !== 'object' || written === null) return written === kept ? [] : [path]
+/** Returns the paths in `written` that are missing or different in `retained`. */
+function lost(written: unknown, retained: unknown, path = ''): string[] {
+  if (typeof written !== 'object' || written === null) return written === retained ? [] : [path]
   return Object.entries(written).flatMap(([key, value]) =>
-    lost(value, (kept as Record<string, unknown> | undefined)?.[key], `${path}/${key}`),
+    lost(value, (retained as Record<string, unknown> | undefined)?.[key], `${path}/${key}`),
   )
 }
 
@@ -88,10 +88,10 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
 
     const input = objects.get('StatefulSet on-roundhouse')!
     const command = ['set', 'env', '--local', '-f', '-', '-o', 'json', 'ONE_MORE=1']
-    const kept = JSON.parse(execFileSync('kubectl', command, { input, encoding: 'utf8' })) as unknown
+    const retained = JSON.parse(execFileSync('kubectl', command, { input, encoding: 'utf8' })) as unknown
     assert.deepEqual(
       // This field requires Kubernetes 1.22.
-      lost(read(input), kept).filter(path => path !== '/spec/minReadySeconds'),
+      lost(read(input), retained).filter(path => path !== '/spec/minReadySeconds'),
       [],
     )
   })
@@ -138,15 +138,15 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
   })
 
   it('looks up the zone of the machine only if pods do not know it', () => {
-    const isAsked = (values: string, kubernetes: string) => {
+    const isRequested = (values: string, kubernetes: string) => {
       const objects = render(values, { kubernetes })
       const { initContainers } = read(objects.get('StatefulSet store-roundhouse')).spec.template.spec
       assert.equal(objects.has('ClusterRole default-store-roundhouse'), initContainers !== undefined)
       return initContainers !== undefined
     }
-    assert.deepEqual([isAsked('', '1.34'), isAsked('', '1.35')], [true, false])
+    assert.deepEqual([isRequested('', '1.34'), isRequested('', '1.35')], [true, false])
     assert.deepEqual(
-      [isAsked('rbac: { create: false }', '1.34'), isAsked('settings: { ZONE: a }', '1.34')],
+      [isRequested('rbac: { create: false }', '1.34'), isRequested('settings: { ZONE: a }', '1.34')],
       [false, false],
     )
   })

@@ -28,7 +28,7 @@ describe('Prometheus', { skip }, () => {
   let cluster: Awaited<ReturnType<typeof startCluster>>
   let prometheus: ChildProcess
   let port: number
-  const home = mkdtempSync(join(tmpdir(), 'roundhouse-prometheus-'))
+  const directory = mkdtempSync(join(tmpdir(), 'roundhouse-prometheus-'))
 
   before(async () => {
     cluster = await startCluster({ nodes: 1 })
@@ -39,14 +39,14 @@ describe('Prometheus', { skip }, () => {
     const config = written!
       .replace('scrape_interval: 10s', 'scrape_interval: 500ms')
       .replace(/127\.0\.0\.1:808\d/g, cluster.addresses[0]!)
-    writeFileSync(join(home, 'prometheus.yml'), config)
-    symlinkSync(join(root, 'deploy'), join(home, 'deploy'))
+    writeFileSync(join(directory, 'prometheus.yml'), config)
+    symlinkSync(join(root, 'deploy'), join(directory, 'deploy'))
     port = await freePort()
     prometheus = spawn(
       'prometheus',
       [
-        `--config.file=${join(home, 'prometheus.yml')}`,
-        `--storage.tsdb.path=${join(home, 'data')}`,
+        `--config.file=${join(directory, 'prometheus.yml')}`,
+        `--storage.tsdb.path=${join(directory, 'data')}`,
         `--web.listen-address=127.0.0.1:${port}`,
       ],
       { stdio: 'ignore' },
@@ -56,17 +56,17 @@ describe('Prometheus', { skip }, () => {
     prometheus.kill()
     await cluster.stop()
     if (prometheus.exitCode === null) await new Promise(ended => prometheus.once('exit', ended))
-    rmSync(home, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   })
 
-  const ask = async <Data>(path: string): Promise<Data> => {
-    const answer = await fetch(`http://127.0.0.1:${port}/api/v1/${path}`)
-    const { status, data, error } = (await answer.json()) as { status: string; data: Data; error?: string }
+  const call = async <Data>(path: string): Promise<Data> => {
+    const response = await fetch(`http://127.0.0.1:${port}/api/v1/${path}`)
+    const { status, data, error } = (await response.json()) as { status: string; data: Data; error?: string }
     assert.equal(status, 'success', `${path}: ${error}`)
     return data
   }
   const samplesOf = async (query: string) =>
-    (await ask<{ result: unknown[] }>(`query?query=${encodeURIComponent(query)}`)).result.length
+    (await call<{ result: unknown[] }>(`query?query=${encodeURIComponent(query)}`)).result.length
 
   it('scrapes a node and returns data for every dashboard query', async () => {
     await until(
@@ -95,7 +95,7 @@ describe('Prometheus', { skip }, () => {
   })
 
   it('loads the alerts, and none fires', async () => {
-    const { groups } = await ask<{ groups: { rules: { name: string; query: string }[] }[] }>('rules')
+    const { groups } = await call<{ groups: { rules: { name: string; query: string }[] }[] }>('rules')
     const rules = groups.flatMap(each => each.rules)
     assert.ok(rules.length >= 10)
     for (const { name, query } of rules) assert.equal(await samplesOf(query), 0, name)

@@ -29,14 +29,14 @@ describe('the examples for Redis clients', () => {
       ([, text]) => text!,
     )
   }
-  const isThere = (program: string, ...args: string[]) =>
+  const exists = (program: string, ...args: string[]) =>
     run(program, args).then(
       () => true,
       () => false,
     )
 
   it('print the documented output', async t => {
-    if (!(await isThere('redis-benchmark', '--version'))) return t.skip('redis-tools are not installed')
+    if (!(await exists('redis-benchmark', '--version'))) return t.skip('redis-tools are not installed')
     for (const line of examples('sh').join('').trimEnd().split('\n')) {
       const [, command, expected] = /^(.*?)(?: +# → (.*))?$/.exec(line)!
       const { stdout } = await run('sh', ['-c', command!])
@@ -56,7 +56,7 @@ describe('the examples for Redis clients', () => {
 
   it('run with redis-py', async t => {
     const python = '/usr/bin/python3'
-    if (!(await isThere(python, '-c', 'import redis'))) return t.skip('python3-redis is not installed')
+    if (!(await exists(python, '-c', 'import redis'))) return t.skip('python3-redis is not installed')
     const { stdout } = await run(python, ['-c', examples('python')[0]!])
     assert.equal(stdout, "[('Grace', 15.0), ('Ada', 12.0)]\n")
   })

@@ -20,21 +20,21 @@ function blocksOf(heading: string): readonly [string, string] {
 }
 
 describe('the setups in docs/operations/security.md', () => {
-  const home = mkdtempSync(join(tmpdir(), 'roundhouse-security-'))
+  const directory = mkdtempSync(join(tmpdir(), 'roundhouse-security-'))
   const nodes: ChildProcess[] = []
-  copyFileSync(join(root, 'certs.sh'), join(home, 'certs.sh'))
+  copyFileSync(join(root, 'certs.sh'), join(directory, 'certs.sh'))
   after(async () => {
     for (const node of nodes) {
       const ended = new Promise(end => node.once('exit', end))
       node.kill('SIGINT')
       await ended
     }
-    rmSync(home, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   })
 
   const run = (text: string) =>
     new Promise<{ code: number | null; out: string }>(done => {
-      const child = execFile('bash', ['-c', text], { cwd: home, timeout: 60_000 }, (_, stdout, stderr) =>
+      const child = execFile('bash', ['-c', text], { cwd: directory, timeout: 60_000 }, (_, stdout, stderr) =>
         done({ code: child.exitCode, out: stdout + stderr }),
       )
     })
@@ -50,7 +50,7 @@ describe('the setups in docs/operations/security.md', () => {
       const [preparation, serve] = start.split(/(?=^\S+ \S+ serve )/m) as [string, string]
       const prepared = await run(`set -e\n${preparation}`)
       assert.equal(prepared.code, 0, prepared.out)
-      const node = spawn('bash', ['-c', `exec ${serve}`], { cwd: home, stdio: 'ignore' })
+      const node = spawn('bash', ['-c', `exec ${serve}`], { cwd: directory, stdio: 'ignore' })
       nodes.push(node)
       const scheme = serve.includes('--tls') ? 'https' : 'http'
       const isReady = async () => (await run(`curl -skf ${scheme}://127.0.0.1:${port}/readyz`)).code === 0

@@ -14,27 +14,27 @@ import { families } from '../../src/wire/http/metrics/families.ts'
 import { errorsTable } from './error-codes.ts'
 
 export const tables = [
-  { name: 'settings', page: 'docs/reference/configuration.md', make: settingsTable },
-  { name: 'commands', page: 'docs/reference/commands.md', make: commandsTable },
-  { name: 'methods', page: 'docs/guides/typescript.md', make: methodsTable },
-  { name: 'metrics', page: 'docs/reference/metrics.md', make: metricsTable },
-  { name: 'errors', page: 'docs/reference/errors.md', make: errorsTable },
+  { name: 'settings', page: 'docs/reference/configuration.md', create: settingsTable },
+  { name: 'commands', page: 'docs/reference/commands.md', create: commandsTable },
+  { name: 'methods', page: 'docs/guides/typescript.md', create: methodsTable },
+  { name: 'metrics', page: 'docs/reference/metrics.md', create: metricsTable },
+  { name: 'errors', page: 'docs/reference/errors.md', create: errorsTable },
 ] as const
 
 /** Asserts that a table in the documentation is up to date. */
 export function assertShown(table: (typeof tables)[number]['name']): void {
-  const { page, make } = tables.find(({ name }) => name === table)!
+  const { page, create } = tables.find(({ name }) => name === table)!
   const text = readFileSync(join(import.meta.dirname, '../..', page), 'utf8')
-  assert.ok(text === withTable(text, table, make()), `the table in ${page} is not up to date: npm run docs`)
+  assert.ok(text === withTable(text, table, create()), `the table in ${page} is not up to date: npm run docs`)
 }
 
 /** Returns `page` with the named table replaced by `text`. Throws if the page has no markers for it. */
 export function withTable(page: string, name: string, text: string): string {
-  const [begin, end] = [`<!-- ${name} -->\n`, `\n<!-- /${name} -->`]
-  const from = page.indexOf(begin)
+  const [start, end] = [`<!-- ${name} -->\n`, `\n<!-- /${name} -->`]
+  const from = page.indexOf(start)
   const to = page.indexOf(end, from)
   if (from < 0 || to < 0) throw new Error(`there is no place for the table of ${name}`)
-  return page.slice(0, from + begin.length) + text + page.slice(to)
+  return page.slice(0, from + start.length) + text + page.slice(to)
 }
 
 function settingsTable(): string {

@@ -53,20 +53,20 @@ const callsAtOnce = 100
 
 const calls: Family = {
   name: 'redis-call',
-  refuses: 'an error of the table',
+  rejects: 'an error of the table',
   share: 0.2,
   isStateful: true,
   open: async () => {
     let redis = new PureRedis()
-    let made = 0
+    let count = 0
     return {
       run(random) {
-        if (++made % callsAtOnce === 0) redis = new PureRedis()
+        if (++count % callsAtOnce === 0) redis = new PureRedis()
         const call = randomCall(random, isKnown)
         for (let changes = random.below(3); changes > 0; changes--)
           call[1 + random.below(call.length)] = extreme(random)
         const seen = redis.call(Array.from(call, word => word ?? ''))
-        return typeof seen === 'string' && /^-[A-Z]+ /.test(seen) ? 'refused' : 'taken'
+        return typeof seen === 'string' && /^-[A-Z]+ /.test(seen) ? 'rejected' : 'taken'
       },
     }
   },

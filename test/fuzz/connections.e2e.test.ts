@@ -73,18 +73,18 @@ class Bystander {
   }
 }
 
-/** Runs `trouble` alongside a bystander. Afterward the node must have leaked no descriptors and logged no error. */
-async function during(t: TestContext, cluster: Cluster, trouble: (node: NodeProcess) => Promise<void>) {
+/** Runs `injectFault` alongside a bystander. Afterward the node must have leaked no descriptors and logged no error. */
+async function during(t: TestContext, cluster: Cluster, injectFault: (node: NodeProcess) => Promise<void>) {
   const node = cluster.node(1)
   const descriptorsBefore = isLinux ? descriptors(node) : 0
   const before = isLinux ? residentBytes(node) : 0
-  let most = before
+  let max = before
   const watch = setInterval(() => {
-    if (isLinux && node.isRunning) most = Math.max(most, residentBytes(node))
+    if (isLinux && node.isRunning) max = Math.max(max, residentBytes(node))
   }, 20)
   const bystander = new Bystander(cluster, node)
   try {
-    await trouble(node)
+    await injectFault(node)
   } finally {
     clearInterval(watch)
     t.diagnostic(await bystander.end())
@@ -92,8 +92,8 @@ async function during(t: TestContext, cluster: Cluster, trouble: (node: NodeProc
   assert.ok(node.isRunning)
   assert.doesNotMatch(node.output, /"level":"error"|Warning/)
   if (!isLinux) return
-  t.diagnostic(`resident before ${mib(before)}, at most ${mib(most)}, after ${mib(residentBytes(node))}`)
-  assert.ok(most - before < grownBytesMax, `it grew from ${mib(before)} to ${mib(most)}`)
+  t.diagnostic(`resident before ${mib(before)}, at most ${mib(max)}, after ${mib(residentBytes(node))}`)
+  assert.ok(max - before < grownBytesMax, `it grew from ${mib(before)} to ${mib(max)}`)
   await eventually('its descriptors are as many as before', 10_000, () => {
     const now = descriptors(node)
     // A timer or a compaction may have a file open at this moment.
@@ -199,8 +199,8 @@ describe('a node', () => {
       await client
         .session()
         .write(() => address, { command: 'SET', key: 'large', args: [large] }, Date.now() + 10_000)
-      const part = (name: string, trouble: (node: NodeProcess) => Promise<void>) =>
-        t.test(name, sub => during(sub, cluster, trouble))
+      const part = (name: string, injectFault: (node: NodeProcess) => Promise<void>) =>
+        t.test(name, sub => during(sub, cluster, injectFault))
 
       await part('messages that are too large, or say so', async node => {
         const send = async (bytes: Buffer) => {
@@ -258,7 +258,7 @@ describe('a node', () => {
         // The connection is normal. Only the request is slow.
         const session = http2(node)
         const streams = Array.from({ length: 50 }, () => request(session, 'RunCommand'))
-        const answers = streams.map(statusOf)
+        const responses = streams.map(statusOf)
         const bytes = requestOf('GET', 'k')
         let sent = 0
         const drip = () => {
@@ -292,7 +292,7 @@ describe('a node', () => {
         // The slow requests get responses once they are complete.
         for (const stream of streams) stream.end(bytes.subarray(sent))
         assert.deepEqual(
-          await Promise.all(answers),
+          await Promise.all(responses),
           streams.map(() => ok),
         )
         session.destroy()

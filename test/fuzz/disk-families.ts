@@ -67,12 +67,12 @@ function nameOf(replica: number, entry: { index: number; term: number; kind: str
 /** The journal always opens, and serves no entry that was not written. */
 const journal: Family = {
   name: 'journal',
-  refuses: 'damage that is told',
+  rejects: 'damage that is told',
   share: 0.05,
   open: async random => {
-    const made = Array.from({ length: 3 }, () => smallJournal(random))
-    const mutator = new Mutator(made.map(each => each.bytes))
-    const written = new Set(made.flatMap(each => [...each.written]))
+    const created = Array.from({ length: 3 }, () => smallJournal(random))
+    const mutator = new Mutator(created.map(each => each.bytes))
+    const written = new Set(created.flatMap(each => [...each.written]))
     return {
       run: each => {
         const harness = new Harness(1, { segmentBytes })
@@ -89,7 +89,7 @@ const journal: Family = {
               throw new Error(`entry ${index} of replica ${replica} is served and was never written`)
           }
         }
-        return damage.length > 0 || torn !== null ? 'refused' : 'taken'
+        return damage.length > 0 || torn !== null ? 'rejected' : 'taken'
       },
     }
   },
@@ -147,7 +147,7 @@ function smallLog(random: Prng): LogFiles {
 /** With one corrupt file, the log opens or reports data loss, serves only appended records, and can seek by time. */
 const segmentLog: Family = {
   name: 'segment-log',
-  refuses: 'data_loss, CORRUPT at a read',
+  rejects: 'data_loss, CORRUPT at a read',
   share: 0.03,
   open: async random => {
     const { files, records } = smallLog(random)
@@ -164,7 +164,7 @@ const segmentLog: Family = {
           file.sync()
         }
         const opening = openLog(disk, each.below(2) === 0 ? null : { start: 0, end: records.length })
-        if (opening.kind !== 'open') return 'refused'
+        if (opening.kind !== 'open') return 'rejected'
         let isWhole = opening.log.nextOffset === records.length
         for (let offset = opening.log.lowestOffset; offset < opening.log.nextOffset; offset++) {
           try {
@@ -186,7 +186,7 @@ const segmentLog: Family = {
           if (!isError(error, 'CORRUPT')) throw error
           isWhole = false
         }
-        return isWhole ? 'taken' : 'refused'
+        return isWhole ? 'taken' : 'rejected'
       },
     }
   },
@@ -201,11 +201,11 @@ function someRows(random: Prng): { key: string; value: Bytes }[] {
   }))
 }
 
-const broken = (what: string): Error => Object.assign(new Error(what), { isPromised: true })
+const broken = (description: string): Error => Object.assign(new Error(description), { isPromised: true })
 
 const rows: Family = {
   name: 'rows',
-  refuses: 'what the caller names',
+  rejects: 'what the caller names',
   share: 1,
   open: async random => {
     const all = someRows(random)
@@ -227,7 +227,7 @@ const rows: Family = {
           }
           return 'taken'
         } catch (error) {
-          if ((error as { isPromised?: boolean }).isPromised === true) return 'refused'
+          if ((error as { isPromised?: boolean }).isPromised === true) return 'rejected'
           throw error
         }
       },
@@ -237,7 +237,7 @@ const rows: Family = {
 
 const checkpointRecords: Family = {
   name: 'checkpoint',
-  refuses: 'CORRUPT',
+  rejects: 'CORRUPT',
   share: 1,
   open: async () => {
     const configuration = encodeConfiguration(initialConfiguration(3, { replica: 7, node: 'node1' }))
@@ -257,13 +257,13 @@ const checkpointRecords: Family = {
 
 const snapshotParts: Family = {
   name: 'snapshot-part',
-  refuses: 'CORRUPT',
+  rejects: 'CORRUPT',
   share: 0.5,
   open: async random => {
     const parts = new Map<string, Buffer[]>()
     let current: Buffer[] = []
     const sink = {
-      begin: (name: string) => {
+      start: (name: string) => {
         current = []
         parts.set(name, current)
       },
@@ -274,8 +274,8 @@ const snapshotParts: Family = {
     for (const { key, value } of all) writer.add(key, value, rowChecksum(key, value))
     writer.end()
     const mutator = new Mutator([...parts.values()].map(each => Buffer.concat(each)))
-    const fail = (what: string): RoundhouseError => {
-      throw new Error(`a block with a right checksum has wrong rows: ${what}`)
+    const fail = (description: string): RoundhouseError => {
+      throw new Error(`a block with a right checksum has wrong rows: ${description}`)
     }
     return {
       run: each => {
@@ -307,7 +307,7 @@ function someManifest(random: Prng): SnapshotManifest {
 /** The payload of MsgSnap. An accepted offer names only valid files, and every chunk to fetch lies within one. */
 const snapshotOffers: Family = {
   name: 'snapshot-offer',
-  refuses: 'a line in the log',
+  rejects: 'a line in the log',
   share: 0.5,
   open: async random => {
     const corpus = [1, 2].map(() => {
@@ -352,7 +352,7 @@ const snapshotOffers: Family = {
         }
         const snapshot = { meta: { index: 500, term: 3, confState }, data: mutator.next(each) }
         snapshotter.receive(replica, { ...draft('MsgSnap', 7, 8, 3), snapshot, responses: [] })
-        return manifest === null ? 'refused' : 'taken'
+        return manifest === null ? 'rejected' : 'taken'
       },
     }
   },
@@ -360,7 +360,7 @@ const snapshotOffers: Family = {
 
 const identities: Family = {
   name: 'node-json',
-  refuses: 'a text that says what is wrong',
+  rejects: 'a text that says what is wrong',
   share: 1,
   open: async () => {
     const facts = {
@@ -379,7 +379,7 @@ const identities: Family = {
     return {
       run: each => {
         const parsed = parseIdentity(mutator.next(each))
-        if (typeof parsed === 'string') return 'refused'
+        if (typeof parsed === 'string') return 'rejected'
         // Whitespace and key order do not matter.
         const { format, clusterId, nodeId, storeId, startCount } = parsed
         if (JSON.stringify({ format, clusterId, nodeId, storeId, startCount }) !== JSON.stringify(facts))

@@ -14,11 +14,11 @@ import { stateFamilies } from './state-families.ts'
 import { streamFamilies } from './stream-families.ts'
 import { textFamilies } from './text-families.ts'
 import { watchFamilies } from './watch-families.ts'
-import { wireFamilies } from './wire-families.ts'
+import { grpcFamilies } from './wire-families.ts'
 
 /** Every decoder of untrusted bytes. */
 export const families: readonly Family[] = [
-  ...wireFamilies,
+  ...grpcFamilies,
   ...forwardingFamilies,
   ...http2Families,
   ...httpFamilies,

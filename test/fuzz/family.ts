@@ -10,12 +10,12 @@ import { type ErrorCode, isError } from '../../src/errors.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import type { Heartbeat } from './watchdog.ts'
 
-export type Outcome = 'taken' | 'refused'
+export type Outcome = 'taken' | 'rejected'
 
 export interface Family {
   readonly name: string
   /** Describes the errors that it may throw, for the results table. */
-  readonly refuses: string
+  readonly rejects: string
   /**
    * The fraction of the requested inputs to run: 1 for a decoder that takes microseconds, less for a whole recovery.
    */
@@ -49,11 +49,11 @@ export const limits = {
   findingsMax: 5,
 } as const
 
-export interface Figures {
+export interface FuzzStats {
   readonly family: string
   readonly inputs: number
   readonly taken: number
-  readonly refused: number
+  readonly rejected: number
   readonly seconds: number
   readonly slowestMs: number
   readonly peakBytes: number
@@ -90,13 +90,13 @@ export interface RunOptions {
   readonly heartbeat?: Heartbeat
 }
 
-export async function runFamily(family: Family, options: RunOptions): Promise<Figures> {
+export async function runFamily(family: Family, options: RunOptions): Promise<FuzzStats> {
   const { seed, heartbeat, only } = options
   const count = Math.max(1, Math.ceil(options.inputs * family.share))
   const from = only ?? 0
   const to = only === undefined ? count : only + 1
   const findings: string[] = []
-  const counts = { taken: 0, refused: 0 }
+  const counts = { taken: 0, rejected: 0 }
   let slowestMs = 0
   heartbeat?.beat(family.name, 0)
   const trial = await family.open(new Prng(seed))
@@ -107,12 +107,12 @@ export async function runFamily(family: Family, options: RunOptions): Promise<Fi
     counts[outcome instanceof Promise ? await outcome : outcome]++
     return performance.now() - startedMs
   }
-  const note = (number: number, what: string) => {
+  const note = (number: number, description: string) => {
     if (findings.length < limits.findingsMax)
       findings.push(
         family.isStateful === true
-          ? `--seed ${seed} --family ${family.name}, the ${number + 1}. input: ${what}`
-          : `--seed ${seed} --family ${family.name} --only ${number}: ${what}`,
+          ? `--seed ${seed} --family ${family.name}, the ${number + 1}. input: ${description}`
+          : `--seed ${seed} --family ${family.name} --only ${number}: ${description}`,
       )
   }
   // If enough inputs follow, the first ones are not measured, because they pay for compilation and caches.
@@ -170,7 +170,7 @@ export function decodes(codes: readonly ErrorCode[], decode: () => unknown): Out
     decode()
     return 'taken'
   } catch (error) {
-    if (isError(error) && codes.includes(error.code)) return 'refused'
+    if (isError(error) && codes.includes(error.code)) return 'rejected'
     throw error
   }
 }
@@ -181,7 +181,7 @@ export async function settles(codes: readonly ErrorCode[], work: Promise<unknown
     await work
     return 'taken'
   } catch (error) {
-    if (isError(error) && codes.includes(error.code)) return 'refused'
+    if (isError(error) && codes.includes(error.code)) return 'rejected'
     throw error
   }
 }

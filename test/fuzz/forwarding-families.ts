@@ -29,15 +29,15 @@ function family(
   name: string,
   written: () => Bytes,
   decode: (bytes: Bytes) => unknown,
-  refuses: ErrorCode = 'INVALID_ARGUMENT',
+  rejects: ErrorCode = 'INVALID_ARGUMENT',
 ): Family {
   return {
     name,
-    refuses,
+    rejects,
     share: 0.5,
     async open() {
       const mutator = new Mutator([written()])
-      return { run: random => decodes([refuses], () => decode(mutator.next(random))) }
+      return { run: random => decodes([rejects], () => decode(mutator.next(random))) }
     },
   }
 }

@@ -17,12 +17,12 @@ describe('bad input', () => {
 
   for (const family of families) {
     const known = family.awaits === undefined ? {} : { skip: family.awaits }
-    it(`of the kind ${family.name} is decoded or rejected: ${family.refuses}`, known, async t => {
-      const figures = await runFamily(family, { seed, inputs, heartbeat })
-      assert.deepEqual(figures.findings, [])
+    it(`of the kind ${family.name} is decoded or rejected: ${family.rejects}`, known, async t => {
+      const stats = await runFamily(family, { seed, inputs, heartbeat })
+      assert.deepEqual(stats.findings, [])
       // Inputs that all fail the first check would prove nothing.
-      assert.ok(figures.taken > 0 && figures.refused > 0, JSON.stringify(figures))
-      t.diagnostic(`${figures.inputs} inputs, ${figures.refused} refused, ${figures.seconds.toFixed(1)} s`)
+      assert.ok(stats.taken > 0 && stats.rejected > 0, JSON.stringify(stats))
+      t.diagnostic(`${stats.inputs} inputs, ${stats.rejected} rejected, ${stats.seconds.toFixed(1)} s`)
     })
   }
 })
@@ -33,13 +33,13 @@ function computeMore(): void {
 }
 
 describe('the harness', () => {
-  const family = (run: (random: Prng) => 'taken' | 'refused') => ({
+  const family = (run: (random: Prng) => 'taken' | 'rejected') => ({
     name: 'none',
-    refuses: '',
+    rejects: '',
     share: 1,
     open: async () => ({ run }),
   })
-  const of = (run: (random: Prng) => 'taken' | 'refused') => runFamily(family(run), { seed, inputs: 2_000 })
+  const of = (run: (random: Prng) => 'taken' | 'rejected') => runFamily(family(run), { seed, inputs: 2_000 })
 
   it('finds an undocumented exception and reproduces it by its number', async () => {
     const run = (random: Prng) =>
@@ -64,9 +64,9 @@ describe('the harness', () => {
   })
 
   it('finds excessive allocation for one input, and leaked memory', async () => {
-    const kept: Uint8Array[] = []
+    const retained: Uint8Array[] = []
     const { findings } = await of(random => {
-      kept.push(new Uint8Array(32 * 1024))
+      retained.push(new Uint8Array(32 * 1024))
       if (random.below(1_900) === 0) new Uint8Array(400 * 1024 * 1024).fill(1)
       return 'taken'
     })

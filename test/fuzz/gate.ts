@@ -22,7 +22,7 @@ import type { ProtocolOptions } from '../../src/wire/shared/options.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 
-export type UnaryHandler = (call: unknown, callback: (error: unknown, answer?: Buffer) => void) => void
+export type UnaryHandler = (call: unknown, callback: (error: unknown, response?: Buffer) => void) => void
 export interface RawMethod {
   readonly requestDeserialize: (bytes: Buffer) => unknown
 }
@@ -32,7 +32,7 @@ export function callOf(method: RawMethod, bytes: Uint8Array): EventEmitter {
     request: method.requestDeserialize(Buffer.from(bytes)),
     memory: uncounted,
     connection: { addressKind: 'client' },
-    isCancelled: false,
+    isCanceled: false,
     deadlineMs: Number.POSITIVE_INFINITY,
   })
 }
@@ -40,21 +40,21 @@ export function callOf(method: RawMethod, bytes: Uint8Array): EventEmitter {
 /** Returns the bytes of the response, or null for a status that rejects the request. */
 export function unaryNow(handler: unknown, method: RawMethod, bytes: Uint8Array): Buffer | null {
   let result: Buffer | null | undefined
-  ;(handler as UnaryHandler)(callOf(method, bytes), (error, answer) => {
-    result = error === null ? answer! : null
+  ;(handler as UnaryHandler)(callOf(method, bytes), (error, response) => {
+    result = error === null ? response! : null
   })
   if (result === undefined) throw new Error('no answer at once')
   return result
 }
 
-/** The handlers that `make` creates, with every call made by a caller that may do everything on `service`. */
+/** The handlers that `create` creates, with every call made by a caller that may do everything on `service`. */
 export function handlersOn(
   service: Service,
-  make: (options: ProtocolOptions) => object,
+  create: (options: ProtocolOptions) => object,
   peerService: PeerService = new FakePeerService(),
 ): Record<string, unknown> {
   const principal = trustedPrincipal({ service, peerService })
-  const bound = Object.entries(make(gateOptions(service))).map(([name, handler]) => [
+  const bound = Object.entries(create(gateOptions(service))).map(([name, handler]) => [
     name,
     (call: object, respond: unknown) =>
       handler(
@@ -80,10 +80,10 @@ export function gateOptions(node: Service): ProtocolOptions {
 /** Like `unaryNow`, for an asynchronous handler. Throws any undocumented error. */
 export function unaryLater(handler: unknown, method: RawMethod, bytes: Uint8Array): Promise<Buffer | null> {
   return new Promise((resolve, reject) => {
-    ;(handler as UnaryHandler)(callOf(method, bytes), (error, answer) => {
+    ;(handler as UnaryHandler)(callOf(method, bytes), (error, response) => {
       try {
         throwUnexpected()
-        resolve(error === null ? answer! : null)
+        resolve(error === null ? response! : null)
       } catch (failure) {
         reject(failure)
       }
@@ -138,7 +138,7 @@ export class OneShard extends FakeService {
     if (command.keys === 'none') return result(command.run(new Keyspace(new MemoryRows()), args))
     if (command.plan !== undefined) {
       let step: Plan | Reply = command.plan(args, 1, this.random)
-      while ('ask' in step) step = step.next(step.ask.map(part => this.runPart(command, part.args)))
+      while ('request' in step) step = step.next(step.request.map(part => this.runPart(command, part.args)))
       return result(step)
     }
     if (command.access === 'read') return result(this.read(command, args))
@@ -159,13 +159,13 @@ export class OneShard extends FakeService {
     })
     const bytes = encodeEnvelope({ timestampMs: this.wallMs, session, operations: prepared })
     const applied = this.machine.apply(++this.index, bytes)
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     return applied.replies
   }
 
   private read(command: Command, args: readonly Bytes[]): Reply {
     const read = this.machine.read(command, args, { wallNowMs: null })
-    if (read.kind === 'refused') throw read.error
+    if (read.kind === 'rejected') throw read.error
     if (read.kind === 'clock-wanted') throw new RoundhouseError('NOT_READY', { why: 'the clock' })
     return read.reply
   }

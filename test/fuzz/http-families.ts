@@ -130,23 +130,23 @@ const bodies = [
 
 const requests: Family = {
   name: 'http-request',
-  refuses: 'an answer of 400 or more that is no fault of the node',
+  rejects: 'an answer of 400 or more that is no fault of the node',
   share: 0.5,
   isStateful: true,
   open: async () => {
-    let answer = serve()
+    let respond = serve()
     let count = 0
     return {
       async run(random) {
         // Resets the state, so that stored data does not pile up.
-        if (++count % 500 === 0) answer = serve()
-        return answer(random)
+        if (++count % 500 === 0) respond = serve()
+        return respond(random)
       },
     }
   },
 }
 
-function serve(): (random: Prng) => Promise<'taken' | 'refused'> {
+function serve(): (random: Prng) => Promise<'taken' | 'rejected'> {
   const unexpected: unknown[] = []
   const service = new FakeService()
   const shard = new Shard()
@@ -155,18 +155,18 @@ function serve(): (random: Prng) => Promise<'taken' | 'refused'> {
     ...{ node: service, isKeyed: () => true, messageTimeoutMs: 1_000 },
     ...{ clock: systemClock, onUnexpected: error => unexpected.push(error) },
   }
-  const refusals = new RejectionReporter(systemClock, () => {})
-  const connections = new Connections(connectionLimits, systemClock, refusals)
+  const rejections = new RejectionReporter(systemClock, () => {})
+  const connections = new Connections(connectionLimits, systemClock, rejections)
   const http = httpService(options, service, connections)
   const connection = openConnection({}, service, connections)
   return async random => {
     const controller = new AbortController()
-    const { status, follow } = await http.answer(requestOf(random, connection, controller.signal))
+    const { status, follow } = await http.respond(requestOf(random, connection, controller.signal))
     controller.abort()
     await follow?.({ signal: controller.signal, write: async () => {} })
     if (unexpected.length > 0) throw unexpected[0]
     if (status >= 500 && status !== 503) throw new Error(`answered ${status}`)
-    return status < 400 ? 'taken' : 'refused'
+    return status < 400 ? 'taken' : 'rejected'
   }
 }
 

@@ -19,6 +19,7 @@ import {
   endBlock,
   endHeaders,
   endStream,
+  FakeSocket,
   type Frame,
   frame,
   framesOf,
@@ -34,7 +35,6 @@ import {
   settingsFrame,
   turn,
   types,
-  Wire,
   windowFrame,
 } from '../net/http2/caller.ts'
 import { openConnection } from '../wire/unauthenticated.ts'
@@ -82,7 +82,7 @@ interface Response {
   readonly messages: Buffer[]
 }
 
-function answerOf(frames: readonly Frame[], stream: number): Response | null {
+function responseOf(frames: readonly Frame[], stream: number): Response | null {
   const own = frames.filter(each => each.stream === stream)
   // A call whose response precedes the end of its request is reset after the response ends.
   const last = own.find(
@@ -114,7 +114,7 @@ const methods = ['runCommand', 'streamCommand', 'streamCommand', 'heartbeat'] as
  */
 const grpcCalls: Family = {
   name: 'grpc-call',
-  refuses: 'a status with one of our codes',
+  rejects: 'a status with one of our codes',
   share: 0.2,
   isStateful: true,
   open: async random => {
@@ -145,9 +145,9 @@ const grpcCalls: Family = {
             return { data: () => {}, complete: () => {}, closed: () => {} }
           },
         })
-        held = openConnection(caller.wire, service, connections)
+        held = openConnection(caller.socket, service, connections)
         connections.opened(held, () => caller.connection.destroy(codes.cancel))
-        const heard = await caller.send(preface, settingsFrame([initialWindow, window]))
+        const received = await caller.send(preface, settingsFrame([initialWindow, window]))
         let isTaken = false
         for (let call = 0; call < callsPerInput; call++) {
           const stream = 2 * call + 1
@@ -165,42 +165,42 @@ const grpcCalls: Family = {
             ...(timeout === undefined ? [] : ['grpc-timeout', timeout]),
           )
           open.set(stream, method)
-          heard.push(...(await caller.send(frame(types.headers, endHeaders, stream, headers))))
+          received.push(...(await caller.send(frame(types.headers, endHeaders, stream, headers))))
           for (const piece of pieces(body, each)) {
-            caller.wire.come(dataFrame(stream, piece))
-            if (each.below(4) === 0) heard.push(...(await caller.heard()))
+            caller.socket.come(dataFrame(stream, piece))
+            if (each.below(4) === 0) received.push(...(await caller.received()))
           }
           const end = each.below(16)
           if (end === 0) open.delete(stream)
-          caller.wire.come(end === 0 ? resetFrame(stream) : dataFrame(stream, '', endStream))
+          caller.socket.come(end === 0 ? resetFrame(stream) : dataFrame(stream, '', endStream))
         }
         for (const [stream, method] of open) {
-          let answer: Response | null = null
+          let response: Response | null = null
           for (let turns = 0; ; turns++) {
-            answer = answerOf(heard, stream)
-            if (answer !== null) break
+            response = responseOf(received, stream)
+            if (response !== null) break
             if (turns > turnsMax) throw new Error(`no end of ${method}`)
-            heard.push(
+            received.push(
               ...(await caller.send(windowFrame(stream, 1 + each.below(1_000)), windowFrame(0, 1_000))),
             )
           }
           throwUnexpected()
-          for (const message of answer.messages) decodeMessage<unknown>(decoders[method], message)
-          isTaken ||= answer.status === 0
+          for (const message of response.messages) decodeMessage<unknown>(decoders[method], message)
+          isTaken ||= response.status === 0
         }
-        await caller.heard()
-        if (caller.wire.isEnded) throw new Error('the connection ended')
+        await caller.received()
+        if (caller.socket.isEnded) throw new Error('the connection ended')
         if (held.bytes !== 0) throw new Error(`${held.bytes} bytes are held after the last call`)
-        caller.wire.destroy()
+        caller.socket.destroy()
         connections.closed(held)
-        return isTaken ? 'taken' : 'refused'
+        return isTaken ? 'taken' : 'rejected'
       },
     }
   },
 }
 
 /** Valid frames, and valid connections made of them. */
-function conversations(random: Prng): { readonly frames: Buffer[]; readonly whole: Buffer[] } {
+function clients(random: Prng): { readonly frames: Buffer[]; readonly whole: Buffer[] } {
   const long = block('x-long', 'x'.repeat(2_000))
   const ids = [1, 3, 5, 7]
   const indexed = Buffer.from('83868741016144012f64697265637400', 'hex')
@@ -253,13 +253,13 @@ function conversations(random: Prng): { readonly frames: Buffer[]; readonly whol
       frame(types.goAway, 0, 0, Buffer.alloc(8)),
     ],
   )
-  const begun = Buffer.concat([preface, settingsFrame([initialWindow, 65_535], [1, 4096])])
+  const started = Buffer.concat([preface, settingsFrame([initialWindow, 65_535], [1, 4096])])
   const whole = Array.from({ length: 60 }, () => {
     const calls = ids.flatMap(id => {
       return [callFrame(id), dataFrame(id, random.bytes(random.below(300))), dataFrame(id, '', endStream)]
     })
     const others = Array.from({ length: 6 }, () => frames[random.below(frames.length)]!)
-    return Buffer.concat([begun, ...calls, ...others])
+    return Buffer.concat([started, ...calls, ...others])
   })
   return { frames, whole }
 }
@@ -272,16 +272,16 @@ const knownCodes: ReadonlySet<number> = new Set(Object.values(codes))
  */
 const http2Frames: Family = {
   name: 'http2-frames',
-  refuses: 'GOAWAY with a code',
+  rejects: 'GOAWAY with a code',
   share: 0.5,
   open: async random => {
-    const { frames, whole } = conversations(random)
+    const { frames, whole } = clients(random)
     const mutators = { frames: new Mutator(frames), whole: new Mutator(whole) }
     const responseBytes = 500
     return {
       run: async each => {
         const closings: number[] = []
-        let answered = 0
+        let responded = 0
         const onCall = (call: Served) => {
           const nth = closings.push(0) - 1
           call.closed = () => void closings[nth]!++
@@ -291,7 +291,7 @@ const http2Frames: Family = {
           else if (kind === 2) call.stream.reset(codes.internal)
           else {
             const bytes = each.below(responseBytes)
-            answered += bytes + 200
+            responded += bytes + 200
             call.stream.respond(okBlock)
             call.stream.write(Buffer.alloc(bytes))
             if (kind > 3) call.stream.finish(endBlock)
@@ -310,45 +310,45 @@ const http2Frames: Family = {
                   each.below(32) === 0 ? mutators.frames.next(each) : frames[each.below(frames.length)]!,
                 ),
               ])
-        const heard: Frame[] = []
+        const received: Frame[] = []
         for (const piece of pieces(bytes, each)) {
-          caller.wire.come(piece)
-          if (each.below(8) === 0) heard.push(...(await caller.heard()))
+          caller.socket.come(piece)
+          if (each.below(8) === 0) received.push(...(await caller.received()))
           if (caller.connection.openStreams > 5)
             throw new Error(`${caller.connection.openStreams} calls are open`)
         }
-        for (let i = 0; i < 4; i++) heard.push(...(await caller.heard()))
-        const last = heard.at(-1)
-        const isRefused = caller.closings.length > 0
-        if (isRefused) {
-          if (!caller.wire.isEnded || typeof caller.closings[0] !== 'string' || last?.type !== types.goAway)
+        for (let i = 0; i < 4; i++) received.push(...(await caller.received()))
+        const last = received.at(-1)
+        const isRejected = caller.closings.length > 0
+        if (isRejected) {
+          if (!caller.socket.isEnded || typeof caller.closings[0] !== 'string' || last?.type !== types.goAway)
             throw new Error(`it ended with ${JSON.stringify(last)}: ${caller.closings}`)
           if (!knownCodes.has(last.payload.readUInt32BE(4)) || last.payload.readUInt32BE(4) === 0)
             throw new Error(`the code ${last.payload.readUInt32BE(4)}`)
-        } else if (caller.wire.isEnded || caller.wire.destroyed)
+        } else if (caller.socket.isEnded || caller.socket.destroyed)
           throw new Error('it ended and nobody knows why')
-        const saidBytes = heard.reduce((sum, { payload }) => sum + 9 + payload.byteLength, 0)
-        if (saidBytes > 1_000 + answered + 50 * bytes.byteLength)
-          throw new Error(`${saidBytes} bytes are said to ${bytes.byteLength}`)
-        for (const { type, payload } of heard) {
+        const outputBytes = received.reduce((sum, { payload }) => sum + 9 + payload.byteLength, 0)
+        if (outputBytes > 1_000 + responded + 50 * bytes.byteLength)
+          throw new Error(`${outputBytes} bytes are said to ${bytes.byteLength}`)
+        for (const { type, payload } of received) {
           if (type > types.continuation) throw new Error(`a frame of the type ${type}`)
           if (type === types.headers) readBlock(payload)
         }
-        caller.wire.destroy()
-        await caller.heard()
+        caller.socket.destroy()
+        await caller.received()
         if (caller.closings.length !== 1) throw new Error(`it is closed ${caller.closings.length} times`)
         if (closings.some(times => times !== 1)) throw new Error(`its calls are closed ${closings} times`)
         if (caller.connection.openStreams !== 0) throw new Error('calls are open after the end')
-        return isRefused ? 'refused' : 'taken'
+        return isRejected ? 'rejected' : 'taken'
       },
     }
   },
 }
 
 /** A server's bytes to a client with three calls. Each call ends once, and an invalid response ends the connection. */
-const http2Answers: Family = {
+const http2Responses: Family = {
   name: 'http2-answers',
-  refuses: 'GOAWAY with a code, or the error that a farewell names',
+  rejects: 'GOAWAY with a code, or the error that a farewell names',
   share: 0.5,
   open: async random => {
     const long = block('x-long', 'x'.repeat(3_000))
@@ -370,12 +370,12 @@ const http2Answers: Family = {
     const mutator = new Mutator(frames)
     return {
       run: async each => {
-        const wire = new Wire()
+        const socket = new FakeSocket()
         const closings: (string | null)[] = []
-        const connection = new ClientConnection(wire as Duplex, {
+        const connection = new ClientConnection(socket as Duplex, {
           receiveWindowBytes: 128 * 1024,
           onSettings: () => {},
-          onClosed: why => closings.push(why),
+          onClosed: reason => closings.push(reason),
         })
         const ends = [0, 0, 0]
         for (let i = 0; i < ends.length; i++) {
@@ -397,30 +397,31 @@ const http2Answers: Family = {
           ),
         ])
         for (const piece of pieces(bytes, each)) {
-          wire.come(piece)
+          socket.come(piece)
           if (each.below(4) === 0) await turn()
         }
         await turn()
         await turn()
-        const isRefused = typeof closings[0] === 'string'
-        const heard = framesOf(wire.written().subarray(preface.byteLength))
-        if (heard.rest.byteLength > 0) throw new Error(`${heard.rest.byteLength} bytes that are no frame`)
-        const said = heard.frames.at(-1)
+        const isRejected = typeof closings[0] === 'string'
+        const received = framesOf(socket.written().subarray(preface.byteLength))
+        if (received.rest.byteLength > 0)
+          throw new Error(`${received.rest.byteLength} bytes that are no frame`)
+        const output = received.frames.at(-1)
         // The connection may already have closed itself, after a GOAWAY and its last call.
         const isLeft = framesOf(bytes).frames.some(({ type }) => type === types.goAway)
-        if (isRefused && !wire.destroyed && !((said?.type === types.goAway || isLeft) && wire.isEnded))
-          throw new Error(`it ended with ${JSON.stringify(said)}: ${closings}`)
-        wire.destroy()
+        if (isRejected && !socket.destroyed && !((output?.type === types.goAway || isLeft) && socket.isEnded))
+          throw new Error(`it ended with ${JSON.stringify(output)}: ${closings}`)
+        socket.destroy()
         await turn()
         await turn()
         if (closings.length !== 1) throw new Error(`it is closed ${closings.length} times`)
         if (ends.some(times => times !== 1)) throw new Error(`its calls are closed ${ends} times`)
         if (connection.openStreams !== 0 || connection.availableStreams !== 0)
           throw new Error('it has calls, or room for them')
-        return isRefused ? 'refused' : 'taken'
+        return isRejected ? 'rejected' : 'taken'
       },
     }
   },
 }
 
-export const http2Families: readonly Family[] = [grpcCalls, http2Frames, http2Answers]
+export const http2Families: readonly Family[] = [grpcCalls, http2Frames, http2Responses]

@@ -8,10 +8,10 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { decodes, type Family, type Outcome } from './family.ts'
 import { Mutator } from './mutate.ts'
 
-function familyOf(name: string, refuses: string, samples: string[], read: (text: string) => Outcome): Family {
+function familyOf(name: string, rejects: string, samples: string[], read: (text: string) => Outcome): Family {
   return {
     name,
-    refuses,
+    rejects,
     share: 0.05,
     open: async () => {
       const mutator = new Mutator(samples.map(fromUtf8), { isText: true })
@@ -31,9 +31,9 @@ export const importFamilies: readonly Family[] = [
     ],
     text => {
       try {
-        return readGeoFile(text).errors.length === 0 ? 'taken' : 'refused'
+        return readGeoFile(text).errors.length === 0 ? 'taken' : 'rejected'
       } catch (error) {
-        if (error instanceof UnknownFormat) return 'refused'
+        if (error instanceof UnknownFormat) return 'rejected'
         throw error
       }
     },
@@ -51,6 +51,6 @@ export const importFamilies: readonly Family[] = [
       '# rules\np, staff, "key:a,b", read\ng;ada;staff;\n',
       `# users\nada:scrypt:15:8:1:${'A'.repeat(22)}:${'A'.repeat(43)}\n`,
     ],
-    text => (readPolicy(text, null).ok || readUsers(text).ok ? 'taken' : 'refused'),
+    text => (readPolicy(text, null).ok || readUsers(text).ok ? 'taken' : 'rejected'),
   ),
 ]

@@ -22,7 +22,7 @@ function attempt(work: () => void): Outcome {
     work()
     return 'taken'
   } catch (error) {
-    if (error instanceof KafkaError) return 'refused'
+    if (error instanceof KafkaError) return 'rejected'
     throw error
   }
 }
@@ -30,7 +30,7 @@ function attempt(work: () => void): Outcome {
 /** A batch that is accepted must become valid records, which a fetch returns unchanged. */
 const batches: Family = {
   name: 'kafka-batch',
-  refuses: 'KafkaError',
+  rejects: 'KafkaError',
   share: 1,
   open: async () => {
     await loadCodec(zstd)
@@ -77,7 +77,7 @@ const batches: Family = {
 
 const compression: Family = {
   name: 'kafka-compression',
-  refuses: 'KafkaError',
+  rejects: 'KafkaError',
   share: 0.2,
   open: async () => {
     await loadCodec(zstd)

@@ -12,7 +12,7 @@ import { Mutator } from './mutate.ts'
 
 const kafkaRequests: Family = {
   name: 'kafka-requests',
-  refuses: 'Malformed, which closes the connection',
+  rejects: 'Malformed, which closes the connection',
   share: 1,
   async open(seed) {
     const corpus: Buffer[] = []
@@ -33,11 +33,11 @@ const kafkaRequests: Family = {
           const reader = new KafkaReader(splitter.next(requestBytesMax) ?? Buffer.alloc(0))
           const { key, version } = readHeader(reader)
           const api = apis.get(key)
-          if (api === undefined) return 'refused'
+          if (api === undefined) return 'rejected'
           readRequest(reader, api.schema, version)
           return 'taken'
         } catch (error) {
-          if (error instanceof Malformed) return 'refused'
+          if (error instanceof Malformed) return 'rejected'
           throw error
         }
       },

@@ -146,8 +146,8 @@ describe('input from a peer', () => {
 
   it('may have only short requests', () => {
     const service = new FakePeerService()
-    const { ask } = peerHandlers(service, statusOf) as unknown as {
-      ask: (call: object, callback: (error: { details: string } | null) => void) => void
+    const { call } = peerHandlers(service, statusOf) as unknown as {
+      call: (call: object, callback: (error: { details: string } | null) => void) => void
     }
     const from = { clusterId: 'c', nodeId: 'n', storeId: 's', lane: '' }
     const request = encodeMessage(AskRequest, {
@@ -155,11 +155,11 @@ describe('input from a peer', () => {
       method: 'join',
       body: `["${'x'.repeat(1024 * 1024)}"]`,
     })
-    let told: string | null = null
-    ask({ request, metadata: {} }, error => {
-      told = error?.details ?? null
+    let reported: string | null = null
+    call({ request, metadata: {} }, error => {
+      reported = error?.details ?? null
     })
-    assert.match(told ?? '', /a request of at most 1048576 bytes/)
+    assert.match(reported ?? '', /a request of at most 1048576 bytes/)
   })
 
   it('leaves the outcome of a request unknown if the response is malformed', async () => {
@@ -172,7 +172,7 @@ describe('input from a peer', () => {
       requestDeserialize: raw,
     }
     const method = (path: string) => ({ path, ...shape, responseSerialize: raw, responseDeserialize: raw })
-    const garbage = (_call: unknown, callback: (error: null, answer: Buffer) => void) =>
+    const garbage = (_call: unknown, callback: (error: null, response: Buffer) => void) =>
       callback(null, Buffer.from([0x0f, 0xff, 0xff]))
     server.addService(
       {
@@ -192,13 +192,13 @@ describe('input from a peer', () => {
     const peers = new GrpcPeers({ identity, addressOf: () => null, clock: systemClock, random: new Prng(1) })
     try {
       const args = [Buffer.from('k'), Buffer.from('v')]
-      const place = { session: null, read: 'linearizable', forward: true, hops: 1, shard: null } as const
+      const location = { session: null, read: 'linearizable', forward: true, hops: 1, shard: null } as const
       const unknown = { code: 'OUTCOME_UNKNOWN' }
       await assert.rejects(
-        peers.execute(address, { command: 'SET', args, ...place, timeoutMs: 5_000 }),
+        peers.execute(address, { command: 'SET', args, ...location, timeoutMs: 5_000 }),
         unknown,
       )
-      await assert.rejects(peers.ask(address, 'join', '{}', 5_000), unknown)
+      await assert.rejects(peers.request(address, 'join', '{}', 5_000), unknown)
       await assert.rejects(
         peers.heartbeat(address, { clusterId: 'c1', view: [], wallMs: 0, clusterMs: 0 }, 5_000),
         unknown,

@@ -46,7 +46,7 @@ const words = [
 
 const lines: Family = {
   name: 'loggerhead-line',
-  refuses: 'an answer in words',
+  rejects: 'an answer in words',
   share: 1,
   open: async () => ({
     run(random: Prng) {
@@ -55,18 +55,18 @@ const lines: Family = {
       const noise = random.below(4) === 0 ? Buffer.from(random.bytes(random.below(40))) : Buffer.alloc(0)
       const text = Buffer.concat([Buffer.from(shape.join(' '), 'latin1'), noise, Buffer.from('\n')])
       const splitter = new LineSplitter()
-      const cut = random.below(text.length)
-      let asked = 0
-      for (const piece of [text.subarray(0, cut), text.subarray(cut)])
+      const splitAt = random.below(text.length)
+      let requested = 0
+      for (const piece of [text.subarray(0, splitAt), text.subarray(splitAt)])
         for (const line of splitter.push(piece))
           for (const port of ['read', 'write'] as const) {
             const query = readQuery(line!, port)
-            if (query.kind === 'answer') continue
-            asked++
+            if (query.kind === 'response') continue
+            requested++
             if (query.kind !== 'area' && query.kind !== 'subscription') parseCall(query.command, query.args)
             else parseCall('GEO.WITHIN', [query.namespace, ...query.box.map(word => Buffer.from(word))])
           }
-      return asked > 0 ? 'taken' : 'refused'
+      return requested > 0 ? 'taken' : 'rejected'
     },
   }),
 }

@@ -4,7 +4,7 @@
  */
 import { parseCommandLine, usage } from '../command-line.ts'
 import { families } from './families.ts'
-import { type Family, type Figures, runFamily } from './family.ts'
+import { type Family, type FuzzStats, runFamily } from './family.ts'
 import { Heartbeat } from './watchdog.ts'
 
 const help = `Usage: npm run fuzz -- [--inputs N] [--seed S] [--family NAME]… [--only NUMBER]
@@ -28,16 +28,25 @@ const values = parseCommandLine(help, {
 
 const mib = (bytes: number) => (bytes / 2 ** 20).toFixed(1).padStart(7)
 
-function line({ family, inputs, taken, refused, seconds, slowestMs, peakBytes, heldBytes }: Figures): string {
-  const counts = [inputs, taken, refused].map(each => String(each).padStart(8)).join(' ')
+function line({
+  family,
+  inputs,
+  taken,
+  rejected,
+  seconds,
+  slowestMs,
+  peakBytes,
+  heldBytes,
+}: FuzzStats): string {
+  const counts = [inputs, taken, rejected].map(each => String(each).padStart(8)).join(' ')
   const each = ((seconds * 1e6) / inputs).toFixed(0).padStart(7)
   return `${family.padEnd(18)} ${counts} ${each} ${slowestMs.toFixed(0).padStart(6)} ${mib(peakBytes)} ${mib(heldBytes)}`
 }
 
 async function main(): Promise<number> {
   if (values.list) {
-    for (const { name, refuses, awaits } of families)
-      console.log(`${name.padEnd(18)} ${refuses}${awaits === undefined ? '' : `; KNOWN FAULT: ${awaits}`}`)
+    for (const { name, rejects, awaits } of families)
+      console.log(`${name.padEnd(18)} ${rejects}${awaits === undefined ? '' : `; KNOWN FAULT: ${awaits}`}`)
     return 0
   }
   const unknown = values.family?.find(name => !families.some(each => each.name === name))
@@ -51,17 +60,17 @@ async function main(): Promise<number> {
   if (values.only !== undefined && chosen.length !== 1) usage('--only needs one --family')
   const seed = values.seed === undefined ? Date.now() % 2 ** 31 : Number(values.seed)
   console.log(`seed ${seed}`)
-  console.log('family               inputs    taken  refused  µs/in   slow   peak+   held+   (ms, MiB)')
+  console.log('family               inputs    taken rejected  µs/in   slow   peak+   held+   (ms, MiB)')
   const shares = chosen.reduce((sum, each) => sum + each.share, 0)
   const inputsOfShare = Math.ceil(Number(values.inputs) / shares)
   const heartbeat = new Heartbeat()
-  const all: Figures[] = []
+  const all: FuzzStats[] = []
   const run = async (family: Family) => {
     const only = values.only === undefined ? {} : { only: Number(values.only) }
-    const figures = await runFamily(family, { seed, inputs: inputsOfShare, heartbeat, ...only })
-    all.push(figures)
-    console.log(line(figures))
-    for (const finding of figures.findings) console.log(`  FINDING ${finding}`)
+    const stats = await runFamily(family, { seed, inputs: inputsOfShare, heartbeat, ...only })
+    all.push(stats)
+    console.log(line(stats))
+    for (const finding of stats.findings) console.log(`  FINDING ${finding}`)
   }
   for (const family of chosen) await run(family)
   for (const { name, awaits } of families)

@@ -22,7 +22,7 @@ function commandOf(random: Prng): string {
   return `*${all.length}\r\n${all.map(word => `$${word.length}\r\n${word}\r\n`).join('')}`
 }
 
-function isRefusedWell([name, ...args]: readonly Buffer[]): boolean {
+function isRejectedCleanly([name, ...args]: readonly Buffer[]): boolean {
   try {
     const command = redisCommand(name!.toString('latin1'), args)
     parseCall(command.name, args)
@@ -35,7 +35,7 @@ function isRefusedWell([name, ...args]: readonly Buffer[]): boolean {
 
 const respCommands: Family = {
   name: 'resp-commands',
-  refuses: 'Redis’s words, or a protocol error',
+  rejects: 'Redis’s words, or a protocol error',
   share: 0.5,
   open: async () => ({
     run(random: Prng) {
@@ -48,15 +48,15 @@ const respCommands: Family = {
       const bytes = Buffer.from(text, 'latin1')
       let taken = 0
       const parser = new RespParser((found: Words) => {
-        if (found !== null && !isRefusedWell(found)) taken++
+        if (found !== null && !isRejectedCleanly(found)) taken++
       })
-      const cut = random.below(bytes.length)
+      const splitAt = random.below(bytes.length)
       try {
-        for (const piece of [bytes.subarray(0, cut), bytes.subarray(cut)]) parser.push(piece)
+        for (const piece of [bytes.subarray(0, splitAt), bytes.subarray(splitAt)]) parser.push(piece)
       } catch (error) {
         if (!(error instanceof ProtocolError)) throw error
       }
-      return taken > 0 ? 'taken' : 'refused'
+      return taken > 0 ? 'taken' : 'rejected'
     },
   }),
 }
@@ -80,7 +80,7 @@ function replyOf(random: Prng, depth = 0): string {
 
 const respReplies: Family = {
   name: 'resp-replies',
-  refuses: 'it is no Redis',
+  rejects: 'it is no Redis',
   share: 1,
   open: async () => ({
     run(random: Prng) {
@@ -92,13 +92,13 @@ const respReplies: Family = {
       const bytes = Buffer.from(text, 'latin1')
       let taken = 0
       const parser = new ReplyParser(() => taken++)
-      const cut = random.below(bytes.length)
+      const splitAt = random.below(bytes.length)
       try {
-        for (const piece of [bytes.subarray(0, cut), bytes.subarray(cut)]) parser.push(piece)
+        for (const piece of [bytes.subarray(0, splitAt), bytes.subarray(splitAt)]) parser.push(piece)
       } catch (error) {
         if (!(error instanceof NotRedis)) throw error
       }
-      return taken > 0 ? 'taken' : 'refused'
+      return taken > 0 ? 'taken' : 'rejected'
     },
   }),
 }

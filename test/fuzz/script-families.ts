@@ -54,7 +54,7 @@ function damagedScript(random: Prng): string[] {
 export const scriptFamilies: readonly Family[] = [
   {
     name: 'scripts',
-    refuses: 'an error reply',
+    rejects: 'an error reply',
     share: 0.1,
     async open() {
       const node = new ScriptedNode()
@@ -62,7 +62,7 @@ export const scriptFamilies: readonly Family[] = [
         async run(random) {
           const reply = await node.call(random.below(20) === 0 ? damagedScript(random) : randomParse(random))
           node.shards[0]!.entries.fill(new Uint8Array(0), -1)
-          return typeof reply === 'string' && reply.startsWith('-') ? 'refused' : 'taken'
+          return typeof reply === 'string' && reply.startsWith('-') ? 'rejected' : 'taken'
         },
       }
     },

@@ -24,7 +24,7 @@ import { damagedJson, Mutator } from './mutate.ts'
 
 const envelopes: Family = {
   name: 'envelope',
-  refuses: 'CORRUPT, UNSUPPORTED_ENTRY',
+  rejects: 'CORRUPT, UNSUPPORTED_ENTRY',
   share: 1,
   open: async random => {
     const session = { id: random.bytes(16), sequence: 300, ackedBelow: 299 }
@@ -68,16 +68,16 @@ function replies(random: Prng): Reply[] {
 }
 
 /** The replies in a session's row. The row has its own checksum, so bad bytes here mean a bug in the writer. */
-const answers: Family = {
+const responses: Family = {
   name: 'answer',
-  refuses: 'CORRUPT',
+  rejects: 'CORRUPT',
   share: 1,
   open: async random => {
     const error = new RoundhouseError('NOT_INTEGER', { what: 'x' })
     const all: EntryResult[] = [
       { kind: 'replies', revision: 5_000, replies: replies(random) },
       { kind: 'replies', revision: 5_001, replies: [{ kind: 'value', value: random.bytes(5_000) }] },
-      { kind: 'refused', revision: 5_002, error, operation: 1 },
+      { kind: 'rejected', revision: 5_002, error, operation: 1 },
     ]
     const mutator = new Mutator(all.map(encodeResult), { isText: true })
     return { run: each => decodes(['CORRUPT'], () => decodeResult(mutator.next(each))) }
@@ -86,7 +86,7 @@ const answers: Family = {
 
 const configurations: Family = {
   name: 'configuration',
-  refuses: 'CORRUPT',
+  rejects: 'CORRUPT',
   share: 1,
   open: async () => {
     const first = initialConfiguration(3, { replica: 7, node: 'node1' })
@@ -127,13 +127,13 @@ const configurations: Family = {
 
 const settings = { shardCount: 4, replicationFactor: 3, vNodeCount: 128 }
 const address = { peerAddress: '10.0.0.1:8080', clientAddress: 'a.example:8080', zone: 'a' }
-const founder = { nodeId: 'node1', storeId: 'f'.repeat(32), ...address, metaReplica: 1 }
+const firstNode = { nodeId: 'node1', storeId: 'f'.repeat(32), ...address, metaReplica: 1 }
 const joiner = { nodeId: 'node2', storeId: 'e'.repeat(32), ...address, level: supportedLevel }
 const voters = [{ replica: 2, node: 'node1' }]
 
 /** A valid request for each command, in an order that works on a new cluster. */
 const requests: readonly (readonly [command: string, request: unknown])[] = [
-  ['META.FOUND', { clusterId: 'c1', settings, node: founder, firstReplica: 2 }],
+  ['META.FOUND', { clusterId: 'c1', settings, node: firstNode, firstReplica: 2 }],
   ['META.JOIN', { ...joiner, expected: { shardCount: 4 } }],
   ['META.STATE', { nodeId: 'node2', state: 'member' }],
   ['META.OPEN', { group: 0, replaces: 0, voters, learners: [{ node: 'node2', replica: null }] }],
@@ -174,7 +174,7 @@ function metadataDefect(metadata: ClusterMetadata): string | null {
 /** Applies mutated requests as meta shard entries. At worst they are rejected, and the metadata stays readable. */
 const metaRequests: Family = {
   name: 'meta-command',
-  refuses: 'a refusal, the same on every replica',
+  rejects: 'a refusal, the same on every replica',
   share: 0.1,
   open: async () => ({
     run: each => {
@@ -196,13 +196,13 @@ const metaRequests: Family = {
       const applied = apply(command, args)
       const read = metaCommands.get('META.READ')!
       const metadata = new MetadataReader().read(key => {
-        const answer = machine.read(read, [key], { wallNowMs: null })
-        return answer.kind === 'reply' && answer.reply.kind === 'value' ? answer.reply.value : undefined
+        const response = machine.read(read, [key], { wallNowMs: null })
+        return response.kind === 'reply' && response.reply.kind === 'value' ? response.reply.value : undefined
       })
-      const trouble = metadata === null ? 'it is gone' : metadataDefect(metadata)
-      if (trouble !== null)
-        throw new Error(`${command} ${args.slice(0, 300)} leaves a register with bad ${trouble}`)
-      return applied.kind === 'refused' ? 'refused' : 'taken'
+      const failure = metadata === null ? 'it is gone' : metadataDefect(metadata)
+      if (failure !== null)
+        throw new Error(`${command} ${args.slice(0, 300)} leaves a register with bad ${failure}`)
+      return applied.kind === 'rejected' ? 'rejected' : 'taken'
     },
   }),
 }
@@ -226,9 +226,9 @@ const bodies: readonly (readonly [method: string, body: unknown])[] = [
 ]
 
 /** Peer requests to a real node, for all methods except `meta-command`. */
-const peerQuestions: Family = {
+const peerQueries: Family = {
   name: 'peer-ask',
-  refuses: 'one of our codes',
+  rejects: 'one of our codes',
   share: 0.05,
   isStateful: true,
   open: async () => {
@@ -237,7 +237,7 @@ const peerQuestions: Family = {
     const { world } = cluster
     const { node } = cluster.machines[0]!
     const { clusterId } = JSON.parse(
-      await node!.ask({ clusterId: '', nodeId: 'n2', storeId: 's2' }, 'cluster', '{}'),
+      await node!.handleRequest({ clusterId: '', nodeId: 'n2', storeId: 's2' }, 'cluster', '{}'),
     ) as { clusterId: string }
     const from = { clusterId, nodeId: 'node2', storeId: joiner.storeId }
     return {
@@ -246,7 +246,7 @@ const peerQuestions: Family = {
         let body = JSON.stringify(damagedJson(good, each)) ?? ''
         if (each.below(10) === 0) body = body.slice(0, each.below(body.length + 1))
         let isSettled = false
-        const asked = settles(
+        const requested = settles(
           [
             ...([
               'INVALID_ARGUMENT',
@@ -259,16 +259,16 @@ const peerQuestions: Family = {
             'RELEASE_TOO_OLD' as const,
             'NO_SUCH_STREAM' as const,
           ],
-          node!.ask(from, method, body),
+          node!.handleRequest(from, method, body),
         ).finally(() => {
           isSettled = true
         })
         // The request may reject before it is awaited. Its outcome is still checked.
-        asked.catch(() => {})
+        requested.catch(() => {})
         await world.run(world.nowMs + 60_000, () => isSettled)
         const { ended } = cluster.machines[0]!
         if (ended !== null || cluster.machines[0]!.node !== node) throw new Error(`the node ended: ${ended}`)
-        return asked
+        return requested
       },
     }
   },
@@ -276,8 +276,8 @@ const peerQuestions: Family = {
 
 export const stateFamilies: readonly Family[] = [
   envelopes,
-  answers,
+  responses,
   configurations,
   metaRequests,
-  peerQuestions,
+  peerQueries,
 ]

@@ -72,9 +72,9 @@ const inputsOfOneNode = 2_000
 
 const text = (value: string): Buffer => Buffer.from(value)
 
-type WireRecord = ProduceRequest['records'][number]
+type ProtoRecord = ProduceRequest['records'][number]
 
-function someRecord(random: Prng): WireRecord {
+function someRecord(random: Prng): ProtoRecord {
   const headers = Array.from({ length: random.below(3) }, (_, i) => ({
     name: `h${i}`,
     value: Buffer.from(random.bytes(random.below(8))),
@@ -92,7 +92,7 @@ function someRecord(random: Prng): WireRecord {
 }
 
 /** Adds the checksum of what the node will store, as a careful producer does. */
-function checked(record: WireRecord): WireRecord {
+function checked(record: ProtoRecord): ProtoRecord {
   const { value, headers, type } = record
   const [stored] = encodeBatch([{ value, headers, type, key: record.key ?? null }])
   return { ...record, crc: new DataView(stored!.buffer, stored!.byteOffset).getUint32(0, true) }
@@ -136,7 +136,7 @@ const batchesOf = (random: Prng): Buffer[] =>
 /** The handwritten reader accepts nothing that the generated one rejects, and decodes the same values. */
 const produceRequests: Family = {
   name: 'produce-request',
-  refuses: 'INVALID_ARGUMENT',
+  rejects: 'INVALID_ARGUMENT',
   share: 1,
   open: async random => {
     const mutator = new Mutator(batchesOf(random))
@@ -144,7 +144,7 @@ const produceRequests: Family = {
       run: each => {
         const bytes = Buffer.from(mutator.next(each))
         const { message } = logMethods.produce.requestDeserialize(bytes)
-        if (message === null) return 'refused'
+        if (message === null) return 'rejected'
         const plain = decodeMessage(ProduceRequest, bytes)
         const known = plain.records.map(({ value, key, headers, type, crc }) =>
           textOf({ value, key: key ?? null, headers, type, crc }),
@@ -160,12 +160,12 @@ const produceRequests: Family = {
         const wrong = (): never => {
           throw new Error(`${read} are read, it says ${known}`)
         }
-        const isCut =
+        const isTruncated =
           known.length > produceLimits.recordsMax ||
           plain.records.some(({ headers }) => headers.length > produceLimits.headersMax)
         // The contract has separate fields for one record and for many. Our reader merges them into one list.
         if (plain.record !== undefined) return known.every(each => read.includes(each)) ? 'taken' : wrong()
-        if (!isCut && read.join() !== known.join()) wrong()
+        if (!isTruncated && read.join() !== known.join()) wrong()
         return 'taken'
       },
     }
@@ -182,7 +182,7 @@ function textOf(value: unknown): string {
 /** All log.v1 calls on in-memory streams. The generated code must be able to read whatever was accepted. */
 const logCalls: Family = {
   name: 'log-call',
-  refuses: 'a status with one of our codes',
+  rejects: 'a status with one of our codes',
   share: 0.5,
   isStateful: true,
   open: async random => {
@@ -194,16 +194,16 @@ const logCalls: Family = {
     let inputs = 0
     let service: FakeService
     let handlers: Record<string, unknown>
-    const begin = async () => {
+    const start = async () => {
       service = new FakeService()
       handlers = handlersOn(service, options => new LogHandlers(options).handlers())
       const retention = { retentionMs: null, retentionBytes: null }
       await service.streams.create({ name: 'orders', partitions: 3, ...retention, ifMissing: true })
     }
     const unary = async (name: 'produce' | 'consume' | 'getServers', bytes: Uint8Array) => {
-      const answer = await unaryLater(handlers[name], logMethods[name], bytes)
-      if (answer !== null && name === 'consume') decodeMessage(ConsumeResponse, answer)
-      return answer === null ? ('refused' as const) : ('taken' as const)
+      const response = await unaryLater(handlers[name], logMethods[name], bytes)
+      if (response !== null && name === 'consume') decodeMessage(ConsumeResponse, response)
+      return response === null ? ('rejected' as const) : ('taken' as const)
     }
     const run = async (each: Prng): Promise<Outcome> => {
       switch (each.below(6)) {
@@ -223,7 +223,7 @@ const logCalls: Family = {
     }
     return {
       run: async each => {
-        if (inputs++ % inputsOfOneNode === 0) await begin()
+        if (inputs++ % inputsOfOneNode === 0) await start()
         const outcome = await run(each)
         throwUnexpected()
         service.streams.batches.length = 0
@@ -263,7 +263,7 @@ async function produced(handler: unknown, requests: readonly Uint8Array[]): Prom
   await ended(stream, end)
   if (end.error === null && stream.written.length !== requests.length)
     throw new Error(`${stream.written.length} answers to ${requests.length} batches`)
-  return end.error === null ? 'taken' : 'refused'
+  return end.error === null ? 'taken' : 'rejected'
 }
 
 async function consumed(handler: unknown, bytes: Uint8Array): Promise<Outcome> {
@@ -280,13 +280,13 @@ async function consumed(handler: unknown, bytes: Uint8Array): Promise<Outcome> {
     stream.emit('close')
   } else await ended(stream, end)
   for (const each of stream.written) decodeMessage(ConsumeResponse, each)
-  return end.error === null ? 'taken' : 'refused'
+  return end.error === null ? 'taken' : 'rejected'
 }
 
-type Wish = NonNullable<AtomicRequest['operations'][number]['operation']>
+type Request = NonNullable<AtomicRequest['operations'][number]['operation']>
 
-function someOperation(random: Prng): Wish {
-  const command = (name: string, key: string, ...args: string[]): Wish => ({
+function someOperation(random: Prng): Request {
+  const command = (name: string, key: string, ...args: string[]): Request => ({
     $case: 'command',
     value: {
       ...{
@@ -319,7 +319,7 @@ function someOperation(random: Prng): Wish {
 /** Commands and appends as one entry on a single-shard node. Either all are applied or none. */
 const atomicRequests: Family = {
   name: 'atomic-request',
-  refuses: 'a status with one of our codes',
+  rejects: 'a status with one of our codes',
   share: 0.5,
   isStateful: true,
   open: async random => {
@@ -338,7 +338,7 @@ const atomicRequests: Family = {
     let inputs = 0
     let service: OneShard
     let handler: unknown
-    const begin = async () => {
+    const start = async () => {
       service = new OneShard(random)
       handler = handlersOn(service, options => new ClusterNodeHandlers(options).handlers()).atomic
       const retention = { retentionMs: null, retentionBytes: null }
@@ -346,14 +346,14 @@ const atomicRequests: Family = {
     }
     return {
       run: async each => {
-        if (inputs++ % inputsOfOneNode === 0) await begin()
+        if (inputs++ % inputsOfOneNode === 0) await start()
         const before = service.stamp
-        const answer = await unaryLater(handler, clusterNodeMethods.atomic, mutator.next(each))
-        if (answer === null) {
+        const response = await unaryLater(handler, clusterNodeMethods.atomic, mutator.next(each))
+        if (response === null) {
           if (service.stamp !== before) throw new Error('refused, and something of it is applied')
-          return 'refused'
+          return 'rejected'
         }
-        decodeMessage(AtomicResponse, answer)
+        decodeMessage(AtomicResponse, response)
         return 'taken'
       },
     }
@@ -397,7 +397,7 @@ const streamRequests: readonly (readonly [name: keyof typeof streamsMethods, byt
 /** The catalog and its records, on a real node in the simulator. */
 const streamsCalls: Family = {
   name: 'streams-call',
-  refuses: 'a status with one of our codes',
+  rejects: 'a status with one of our codes',
   share: 0.02,
   isStateful: true,
   open: async random => {
@@ -421,15 +421,15 @@ const streamsCalls: Family = {
             isSettled = true
           })
         const [name, mutator] = mutators[each.below(mutators.length)]!
-        const answered =
+        const responded =
           each.below(4) === 0
             ? called('produce', logMethods.produce, produce.next(each))
             : called(name, streamsMethods[name], mutator.next(each))
-        answered.catch(() => {})
+        responded.catch(() => {})
         await world.run(world.nowMs + 60_000, () => isSettled)
         const { ended } = cluster.machines[0]!
         if (ended !== null || cluster.machines[0]!.node !== node) throw new Error(`the node ended: ${ended}`)
-        return (await answered) === null ? 'refused' : 'taken'
+        return (await responded) === null ? 'rejected' : 'taken'
       },
     }
   },
@@ -439,7 +439,7 @@ const streamsCalls: Family = {
 
 const waitRequests: Family = {
   name: 'stream-wait',
-  refuses: 'INVALID_ARGUMENT',
+  rejects: 'INVALID_ARGUMENT',
   share: 1,
   open: async () => {
     const good = { shard: 1, id: 7, partition: 0, offset: 40, timeoutMs: 20_000 }
@@ -449,7 +449,7 @@ const waitRequests: Family = {
           JSON.stringify(each.below(32) === 0 ? good : damagedJson(good, each)) ?? 'null',
         )
         // The node rejects anything but an object before it dispatches the request.
-        if (typeof given !== 'object' || given === null) return 'refused'
+        if (typeof given !== 'object' || given === null) return 'rejected'
         return decodes(['INVALID_ARGUMENT'], () => {
           const { shard, id, partition, offset, timeoutMs } = parsePeerRequest(
             'STREAM.WAIT',
@@ -476,7 +476,7 @@ function storedOf(random: Prng): Bytes {
  */
 const records: Family = {
   name: 'stream-record',
-  refuses: 'CORRUPT',
+  rejects: 'CORRUPT',
   share: 1,
   open: async random => {
     const corpus = Array.from({ length: 50 }, () => storedOf(random))
@@ -489,12 +489,12 @@ const records: Family = {
         const isForged = each.below(2) === 0 && record.byteLength >= 4
         if (isForged)
           new DataView(record.buffer, record.byteOffset).setUint32(0, crc32(record.subarray(4)), true)
-        const kept =
+        const retained =
           each.below(4) === 0
             ? mutator.next(each)
             : keepRecord(record, recordStamp(each.below(2 ** 31), each.below(100)))
-        decodes(['CORRUPT'], () => timestampOf(kept))
-        decodes(['CORRUPT'], () => decodeStored(kept))
+        decodes(['CORRUPT'], () => timestampOf(retained))
+        decodes(['CORRUPT'], () => decodeStored(retained))
         return decodes(['CORRUPT'], () => {
           const { value, key, headers, type } = decodeRecord(record)
           if (!isForged && record.byteLength > 4 && !written.has(Buffer.from(record).toString('hex')))
@@ -523,7 +523,7 @@ const records: Family = {
 /** A row has its own checksum, so bad bytes mean a bug in the writer. They may stop a replica, but never hang it. */
 const groupRows: Family = {
   name: 'group-row',
-  refuses: 'Malformed, or a broken invariant',
+  rejects: 'Malformed, or a broken invariant',
   share: 1,
   open: async () => {
     const streams = [
@@ -539,7 +539,7 @@ const groupRows: Family = {
     const awaited = { stream: 900, partition: 1_000 }
     const group = {
       ...{
-        life: 'a'.repeat(12),
+        incarnation: 'a'.repeat(12),
         strategy: 'sticky' as const,
         generation: 7,
         filedMs: 2 ** 40,
@@ -565,7 +565,7 @@ const groupRows: Family = {
           decode(mutator.next(each))
           return 'taken'
         } catch (error) {
-          if (error instanceof Malformed || error instanceof BrokenInvariant) return 'refused'
+          if (error instanceof Malformed || error instanceof BrokenInvariant) return 'rejected'
           throw error
         }
       },
@@ -577,7 +577,7 @@ const groupRows: Family = {
 
 const generation = 'streams/7/1'
 const segmentBytesMax = 600
-const homeOf = (disk: SimDisk) => ({
+const contextOf = (disk: SimDisk) => ({
   ...{ disk, map: heapMapper(disk), random: new Prng(1), warm: new WarmSegments(2), segmentBytesMax },
 })
 
@@ -585,7 +585,7 @@ const homeOf = (disk: SimDisk) => ({
 function rowOf(records: readonly Bytes[], revision: number): readonly [row: string, value: Bytes] {
   const rows = new MemoryRows()
   const keyspace = new Keyspace(rows)
-  keyspace.beginEntry(revision, 1_000, 1)
+  keyspace.startEntry(revision, 1_000, 1)
   keyspace.partitions.append({ stream: 3, partition: 1 }, text('orders/1'), [pack(records)])
   const [row] = rows.range(prefixes.partition, `${prefixes.partition}\uffff`)
   if (row === undefined) throw new Error('no row is written')
@@ -598,7 +598,7 @@ function rowOf(records: readonly Bytes[], revision: number): readonly [row: stri
  */
 const packedCalls: Family = {
   name: 'stream-batch',
-  refuses: 'INVALID_ARGUMENT or TOO_LARGE',
+  rejects: 'INVALID_ARGUMENT or TOO_LARGE',
   share: 0.5,
   open: async random => {
     const corpus = Array.from(
@@ -615,13 +615,13 @@ const packedCalls: Family = {
         return decodes(['INVALID_ARGUMENT', 'TOO_LARGE'], () => {
           const { command } = parseCall('STREAM.BATCH', args)
           const keyspace = new Keyspace(new MemoryRows())
-          keyspace.beginEntry(1, 1_000, 1)
+          keyspace.startEntry(1, 1_000, 1)
           command.run(keyspace, args)
           const sent = packed.flatMap(unpack)
-          const { records: kept } = keyspace.partitions.read({ stream: 3, partition: 1 }, 0, 1e6, 1e9)
-          if (kept.length !== sent.length)
-            throw new Error(`${sent.length} were sent, ${kept.length} are kept`)
-          for (const [i, record] of kept.entries()) {
+          const { records: retained } = keyspace.partitions.read({ stream: 3, partition: 1 }, 0, 1e6, 1e9)
+          if (retained.length !== sent.length)
+            throw new Error(`${sent.length} were sent, ${retained.length} are kept`)
+          for (const [i, record] of retained.entries()) {
             decodeStored(record)
             if (!equalBytes(record, keepRecord(sent[i]!, recordStamp(1_000, 1))))
               throw new Error(`record ${i} is not what was sent`)
@@ -640,7 +640,7 @@ const packedCalls: Family = {
  */
 const recordFiles: Family = {
   name: 'record-files',
-  refuses: 'CORRUPT',
+  rejects: 'CORRUPT',
   share: 0.03,
   open: async random => {
     const stored = Array.from({ length: 30 }, () => storedOf(random))
@@ -650,7 +650,7 @@ const recordFiles: Family = {
     const log = `3/1-${decodePartition(whole).birth}`
     const files = new Map<string, Uint8Array>()
     const source = new SimDisk({ schedule: run => run() })
-    const logs = openLogs(homeOf(source), generation, [])
+    const logs = openLogs(contextOf(source), generation, [])
     const directory = `${generation}/${log}`
     for (const [offset, each] of stored.entries()) {
       logs.append(log, offset, [pack([each])], stamp)
@@ -678,7 +678,7 @@ const recordFiles: Family = {
         const scrubbed = scrubOutcome(disk, partitionRow, given)
         const read = decodes(['CORRUPT'], () => {
           const partition = decodePartition(given)
-          const opened = openLogs(homeOf(disk), generation, [[partitionRow, given]])
+          const opened = openLogs(contextOf(disk), generation, [[partitionRow, given]])
           const log = `3/1-${partition.birth}`
           try {
             for (let at = partition.start; at < partition.end; ) {
@@ -692,7 +692,7 @@ const recordFiles: Family = {
             opened.close()
           }
         })
-        if (scrubbed === 'taken' && read === 'refused' && bad.endsWith('.store'))
+        if (scrubbed === 'taken' && read === 'rejected' && bad.endsWith('.store'))
           throw new Error('the scrub finds nothing, and a record can not be read')
         return read
       },
@@ -720,7 +720,7 @@ function scrubOutcome(disk: SimDisk, row: string, value: Bytes): Outcome {
  */
 const recordParts: Family = {
   name: 'record-part',
-  refuses: 'null: a part of another kind',
+  rejects: 'null: a part of another kind',
   share: 1,
   open: async () => {
     const mutator = new Mutator(['log.3.1-9.0', 'log.12.0-77.4096', 'rows.0', 'log.3.1-9.'].map(text), {
@@ -728,10 +728,10 @@ const recordParts: Family = {
     })
     return {
       run: each => {
-        const place = parseRecordPartName(Buffer.from(mutator.next(each)).toString('latin1'))
-        if (place === null) return 'refused'
-        if (!/^\d+\/\d+-\d+$/.test(place.log) || !(place.baseOffset >= 0))
-          throw new Error(`a place that is none: ${textOf(place)}`)
+        const part = parseRecordPartName(Buffer.from(mutator.next(each)).toString('latin1'))
+        if (part === null) return 'rejected'
+        if (!/^\d+\/\d+-\d+$/.test(part.log) || !(part.baseOffset >= 0))
+          throw new Error(`a place that is none: ${textOf(part)}`)
         return 'taken'
       },
     }

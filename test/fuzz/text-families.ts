@@ -64,7 +64,7 @@ const env = `NODE_ID=n1\nexport PORT="9081"\n# a note\nSEED_NODES='a:1,b:2'\nDAT
 /** Parsing yields entries or errors and never throws. Validation then yields settings or all of their errors. */
 const settingsFiles: Family = {
   name: 'settings-file',
-  refuses: 'mistakes with their lines, CONFIG',
+  rejects: 'mistakes with their lines, CONFIG',
   share: 0.1,
   open: async () => {
     const kinds = Object.entries({ 'a.yaml': yaml, 'a.toml': toml, 'a.json': json, '.env': env }).map(
@@ -77,7 +77,7 @@ const settingsFiles: Family = {
         const { problems } = checkFile(file)
         const files = path === '.env' ? { dotenv: file, config: null } : { dotenv: null, config: file }
         const outcome = decodes(['CONFIG'], () => readSettings({}, {}, [], files))
-        return problems.length > 0 ? 'refused' : outcome
+        return problems.length > 0 ? 'rejected' : outcome
       },
     }
   },
@@ -153,7 +153,7 @@ function meaningOf(found: FoundLine): string {
 /** Random command lines. Each gets a documented exit status, and an invalid one gets the usage status. */
 const argv: Family = {
   name: 'argv',
-  refuses: `exit status ${exitCodes.usage}`,
+  rejects: `exit status ${exitCodes.usage}`,
   share: 0.01,
   open: async () => {
     const subcommands = inertSubcommands()
@@ -225,10 +225,10 @@ const argv: Family = {
         const code = await runCli(args, shell, subcommands)
         if (code !== exitCodes.done && code !== exitCodes.usage)
           throw new Error(`exit ${code} for ${JSON.stringify(args)}: ${shell.stderr.text()}`)
-        const said = shell.stdout.text() + shell.stderr.text()
-        if (code === exitCodes.usage && said === '')
+        const output = shell.stdout.text() + shell.stderr.text()
+        if (code === exitCodes.usage && output === '')
           throw new Error(`nothing is said to ${JSON.stringify(args)}`)
-        return code === exitCodes.done ? 'taken' : 'refused'
+        return code === exitCodes.done ? 'taken' : 'rejected'
       },
     }
   },
@@ -237,7 +237,7 @@ const argv: Family = {
 /** Lines of `produce --json`, and headers. */
 const recordLines: Family = {
   name: 'record-line',
-  refuses: 'UsageError',
+  rejects: 'UsageError',
   share: 0.5,
   open: async () => {
     const lines = [
@@ -268,7 +268,7 @@ const recordLines: Family = {
 /** Saved text yields the same lines whether it is read whole or in chunks. */
 const savedText: Family = {
   name: 'saved-text',
-  refuses: 'UnreadableText, LineTooLarge',
+  rejects: 'UnreadableText, LineTooLarge',
   share: 0.5,
   open: async () => {
     const text = `SET k "é"\r\nGET k\r\n\r\nlast`
@@ -289,18 +289,18 @@ const savedText: Family = {
     return {
       run: async each => {
         const bytes = Buffer.from(mutator.next(each))
-        const cut = each.below(bytes.byteLength + 1)
+        const splitAt = each.below(bytes.byteLength + 1)
         const found = await read(bytes)
-        if ((await read(bytes.subarray(0, cut), bytes.subarray(cut))) !== found)
+        if ((await read(bytes.subarray(0, splitAt), bytes.subarray(splitAt))) !== found)
           throw new Error('lines depend on how they came')
-        if (!found.startsWith('[')) return 'refused'
+        if (!found.startsWith('[')) return 'rejected'
         try {
           const whole = textOf(bytes).split('\n')
           if (whole.at(-1) === '') whole.pop()
           if (JSON.stringify(whole) !== found) throw new Error('a file has other lines than a stream')
           return 'taken'
         } catch (error) {
-          if (error instanceof UnreadableText) return 'refused'
+          if (error instanceof UnreadableText) return 'rejected'
           throw error
         }
       },
@@ -318,7 +318,7 @@ function understood(read: () => unknown): Outcome {
     read()
     return 'taken'
   } catch (error) {
-    if (error instanceof UsageError) return 'refused'
+    if (error instanceof UsageError) return 'rejected'
     throw error
   }
 }
@@ -326,7 +326,7 @@ function understood(read: () => unknown): Outcome {
 /** Files of `run --atomic`. */
 const atomicFiles: Family = {
   name: 'atomic-file',
-  refuses: 'UsageError',
+  rejects: 'UsageError',
   share: 0.5,
   open: async () => {
     const text = `# an order
@@ -360,7 +360,7 @@ const edn = `{:process 9, :type :invoke, :f :append, :key "0", :value "x 9 0 y"}
 
 const histories: Family = {
   name: 'history',
-  refuses: 'LineError, HistoryError',
+  rejects: 'LineError, HistoryError',
   share: 0.25,
   open: async () => {
     const call = { process: 'c1', timeMs: 3, f: 'set', key: 'k', args: ['v'] } as const
@@ -376,15 +376,15 @@ const histories: Family = {
     return {
       run: async each => {
         const bytes = mutator.next(each)
-        const cut = each.below(bytes.byteLength + 1)
+        const splitAt = each.below(bytes.byteLength + 1)
         try {
-          await readAnyHistory([bytes.subarray(0, cut), bytes.subarray(cut)], {
+          await readAnyHistory([bytes.subarray(0, splitAt), bytes.subarray(splitAt)], {
             format: null,
             model: models[each.below(3)]!,
           })
           return 'taken'
         } catch (error) {
-          if (error instanceof HistoryError) return 'refused'
+          if (error instanceof HistoryError) return 'rejected'
           throw error
         }
       },

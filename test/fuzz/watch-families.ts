@@ -18,46 +18,46 @@ const text = (value: string): Buffer => Buffer.from(value)
 
 const cursors: Family = {
   name: 'watch-cursor',
-  refuses: 'null',
+  rejects: 'null',
   share: 1,
   open: async () => {
     const mutator = new Mutator([fromUtf8('3:1044,17:9'), fromUtf8('0:0')], { isText: true })
     return {
       run: each => {
         const cursor = parseCursor(Buffer.from(mutator.next(each)).toString('latin1'))
-        if (cursor === null) return 'refused'
-        const places = Object.entries(cursor).map(([shard, index]) => [Number(shard), index] as const)
-        const again = parseCursor(cursorText(places))
-        if (JSON.stringify(again) !== JSON.stringify(cursor)) throw new Error(cursorText(places))
+        if (cursor === null) return 'rejected'
+        const positions = Object.entries(cursor).map(([shard, index]) => [Number(shard), index] as const)
+        const again = parseCursor(cursorText(positions))
+        if (JSON.stringify(again) !== JSON.stringify(cursor)) throw new Error(cursorText(positions))
         return 'taken'
       },
     }
   },
 }
 
-const questions: Family = {
+const queries: Family = {
   name: 'changes-request',
-  refuses: 'INVALID_ARGUMENT; of an answer, null or what its reader catches',
+  rejects: 'INVALID_ARGUMENT; of an answer, null or what its reader catches',
   share: 1,
   open: async () => {
-    const question = { shard: 1, after: 40, target: { kind: 'key', key: 'k' }, bytesMax: 1_000, waitMs: 10 }
+    const query = { shard: 1, after: 40, target: { kind: 'key', key: 'k' }, bytesMax: 1_000, waitMs: 10 }
     const change = { index: 41, number: 0, kind: 'set', key: 'k', type: 1, timeMs: 5, value: 'dg==' }
-    const answer = { start: 2, end: 50, upTo: 41, changes: [change] }
-    const answers = new Mutator([fromUtf8(JSON.stringify(answer))], { isText: true })
+    const response = { start: 2, end: 50, upTo: 41, changes: [change] }
+    const responses = new Mutator([fromUtf8(JSON.stringify(response))], { isText: true })
     return {
       run: each => {
         if (each.below(2) === 0) {
           try {
-            return readResponse(JSON.parse(Buffer.from(answers.next(each)).toString('utf8'))) === null
-              ? 'refused'
+            return readResponse(JSON.parse(Buffer.from(responses.next(each)).toString('utf8'))) === null
+              ? 'rejected'
               : 'taken'
           } catch {
-            return 'refused'
+            return 'rejected'
           }
         }
-        const given: unknown = JSON.parse(JSON.stringify(damagedJson(question, each)) ?? 'null')
+        const given: unknown = JSON.parse(JSON.stringify(damagedJson(query, each)) ?? 'null')
         // The node rejects anything but an object before it dispatches the request.
-        if (typeof given !== 'object' || given === null) return 'refused'
+        if (typeof given !== 'object' || given === null) return 'rejected'
         return decodes(['INVALID_ARGUMENT'], () => {
           const { shard, after, bytesMax, waitMs } = parsePeerRequest('WATCH.READ', JSON.stringify(given))
           for (const number of [shard, Math.max(0, after), bytesMax, waitMs])
@@ -71,7 +71,7 @@ const questions: Family = {
 /** Opens, briefly reads and closes watches on a real node in the simulator. Also fuzzes copies of records. */
 const calls: Family = {
   name: 'watch-call',
-  refuses: 'a status with one of our codes',
+  rejects: 'a status with one of our codes',
   share: 0.02,
   isStateful: true,
   open: async () => {
@@ -119,13 +119,13 @@ const calls: Family = {
       run: async each => {
         if (each.below(4) === 0) {
           let isSettled = false
-          const answered = unaryLater(handlers.copy, streamsMethods.copy, copy.next(each)).finally(() => {
+          const responded = unaryLater(handlers.copy, streamsMethods.copy, copy.next(each)).finally(() => {
             isSettled = true
           })
-          answered.catch(() => {})
+          responded.catch(() => {})
           await world.run(world.nowMs + 60_000, () => isSettled)
           alive()
-          return (await answered) === null ? 'refused' : 'taken'
+          return (await responded) === null ? 'rejected' : 'taken'
         }
         const request = watchMethods.watch.requestDeserialize(Buffer.from(watch.next(each)))
         const stream = Object.assign(new FakeStream(), { request })
@@ -144,10 +144,10 @@ const calls: Family = {
         const ended = error as (Error & { code?: unknown }) | null
         if (ended !== null && typeof ended.code !== 'number') throw ended
         for (const bytes of stream.written) decodeMessage(WatchResponse, bytes)
-        return ended === null ? 'taken' : 'refused'
+        return ended === null ? 'taken' : 'rejected'
       },
     }
   },
 }
 
-export const watchFamilies: readonly Family[] = [cursors, questions, calls]
+export const watchFamilies: readonly Family[] = [cursors, queries, calls]

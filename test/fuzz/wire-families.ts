@@ -119,7 +119,7 @@ function assertSound({ group, message: m }: PeerMessage): void {
 
 const peerFrames: Family = {
   name: 'peer-frames',
-  refuses: 'INVALID_ARGUMENT',
+  rejects: 'INVALID_ARGUMENT',
   share: 1,
   open: async random => {
     const mutator = new Mutator(frames(random))
@@ -142,7 +142,7 @@ function rounds(random: Prng): Buffer[] {
 
 const readRounds: Family = {
   name: 'read-rounds',
-  refuses: 'INVALID_ARGUMENT',
+  rejects: 'INVALID_ARGUMENT',
   share: 1,
   open: async random => {
     const mutator = new Mutator(rounds(random))
@@ -159,7 +159,7 @@ const readRounds: Family = {
 
 const handshakes: Family = {
   name: 'handshake',
-  refuses: 'INVALID_ARGUMENT',
+  rejects: 'INVALID_ARGUMENT',
   share: 1,
   open: async random => {
     const identity = { clusterId: 'c'.repeat(32), nodeId: 'node1', storeId: 'f'.repeat(32) }
@@ -176,7 +176,7 @@ const handshakes: Family = {
 /** A whole peer stream through the real handlers: a handshake, frames and exactly one end. */
 const peerStreams: Family = {
   name: 'peer-stream',
-  refuses: 'a status of the stream',
+  rejects: 'a status of the stream',
   share: 0.5,
   open: async random => {
     const identity = { clusterId: 'c1', nodeId: 'n2', storeId: 's2' }
@@ -192,10 +192,10 @@ const peerStreams: Family = {
       run: each => {
         const stream = new FakeStream()
         let ends = 0
-        let refusal: unknown = null
+        let rejection: unknown = null
         open(stream, error => {
           ends++
-          refusal = error
+          rejection = error
         })
         // Usually starts with a valid handshake, because what follows is the interesting part.
         stream.emit('data', each.below(4) === 0 ? mutator.next(each) : corpus[0])
@@ -204,7 +204,7 @@ const peerStreams: Family = {
         if (ends !== 1) throw new Error(`the stream ended ${ends} times`)
         service.received.length = 0
         service.admitted.length = 0
-        return refusal === null ? 'taken' : 'refused'
+        return rejection === null ? 'taken' : 'rejected'
       },
     }
   },
@@ -216,9 +216,9 @@ function expectedStatus(error: unknown) {
   return statusOf(error)
 }
 
-const questions: Family = {
+const queries: Family = {
   name: 'peer-question',
-  refuses: 'INVALID_ARGUMENT',
+  rejects: 'INVALID_ARGUMENT',
   share: 0.5,
   open: async () => {
     const from = { clusterId: 'c1', nodeId: 'n2', storeId: 's2', lane: '' }
@@ -231,15 +231,15 @@ const questions: Family = {
       { isText: true },
     )
     const handlers = peerHandlers(new FakePeerService(), expectedStatus)
-    const ask = handlers.ask as unknown as (
+    const call = handlers.ask as unknown as (
       call: { request: Bytes },
       callback: (error: unknown) => void,
     ) => void
     return {
       run: each =>
         new Promise<Outcome>(resolve => {
-          ask({ request: Buffer.from(mutator.next(each)) }, error =>
-            resolve(error === null ? 'taken' : 'refused'),
+          call({ request: Buffer.from(mutator.next(each)) }, error =>
+            resolve(error === null ? 'taken' : 'rejected'),
           )
         }),
     }
@@ -271,7 +271,7 @@ function memberRecords(): MemberRecord[] {
 /** Decodes heartbeats as the server does, merges them into a real view, and encodes that view as the next response. */
 const heartbeats: Family = {
   name: 'heartbeat',
-  refuses: 'INVALID_ARGUMENT',
+  rejects: 'INVALID_ARGUMENT',
   share: 1,
   open: async random => {
     const records = memberRecords()
@@ -295,13 +295,13 @@ const heartbeats: Family = {
     const handlers = handlersOn(service, options => new ClusterNodeHandlers(options).handlers())
     return {
       run: each => {
-        const answer = unaryNow(handlers.heartbeat, clusterNodeMethods.heartbeat, mutator.next(each))
-        if (answer === null) return 'refused'
-        const sent = decodeMessage(HeartbeatResponse, answer)
-        const heard = readMembers(undefined, sent.peers)
+        const response = unaryNow(handlers.heartbeat, clusterNodeMethods.heartbeat, mutator.next(each))
+        if (response === null) return 'rejected'
+        const sent = decodeMessage(HeartbeatResponse, response)
+        const received = readMembers(undefined, sent.peers)
         // Only registered nodes are members, whatever the heartbeats report.
-        if (heard.length !== records.length || sent.peers.length !== records.length)
-          throw new Error(`${sent.peers.length} members are sent, ${heard.length} of them readable`)
+        if (received.length !== records.length || sent.peers.length !== records.length)
+          throw new Error(`${sent.peers.length} members are sent, ${received.length} of them readable`)
         return 'taken'
       },
     }
@@ -434,7 +434,7 @@ export const inputsOfOneShard = 5_000
 
 const unaryCommands: Family = {
   name: 'run-command',
-  refuses: 'a status with one of our codes',
+  rejects: 'a status with one of our codes',
   share: 1,
   isStateful: true,
   open: async random => {
@@ -448,9 +448,9 @@ const unaryCommands: Family = {
             new ClusterNodeHandlers(options).handlers(),
           ).runCommand
         const bytes = requestBytes(each, mutator)
-        return unaryLater(handler, clusterNodeMethods.runCommand, bytes).then(answer => {
-          if (answer === null) return 'refused'
-          decodeMessage(CommandResponse, answer)
+        return unaryLater(handler, clusterNodeMethods.runCommand, bytes).then(response => {
+          if (response === null) return 'rejected'
+          decodeMessage(CommandResponse, response)
           return 'taken'
         })
       },
@@ -461,7 +461,7 @@ const unaryCommands: Family = {
 /** A stream of requests, some of them bad, gets one response per request, in order, and then ends. */
 const streamedCommands: Family = {
   name: 'stream-command',
-  refuses: 'an error in band',
+  rejects: 'an error in band',
   share: 0.25,
   isStateful: true,
   open: async random => {
@@ -499,11 +499,11 @@ const streamedCommands: Family = {
           throw new Error(`${stream.written.length} answers to ${ids.length} requests, ${stream.ends} ends`)
         let outcome: Outcome = 'taken'
         stream.written.forEach((bytes, i) => {
-          const answer = decodeMessage(CommandResponse, bytes)
-          if (answer.code === 'INTERNAL') throw new Error(`INTERNAL: ${answer.error}`)
-          if (answer.code !== '') outcome = 'refused'
-          if (answer.code === '' && ids[i] !== null && answer.id !== ids[i])
-            throw new Error(`answer ${i} has the id ${answer.id}, asked was ${ids[i]}`)
+          const response = decodeMessage(CommandResponse, bytes)
+          if (response.code === 'INTERNAL') throw new Error(`INTERNAL: ${response.error}`)
+          if (response.code !== '') outcome = 'rejected'
+          if (response.code === '' && ids[i] !== null && response.id !== ids[i])
+            throw new Error(`answer ${i} has the id ${response.id}, asked was ${ids[i]}`)
         })
         return outcome
       },
@@ -526,7 +526,7 @@ function replies(random: Prng): Reply[] {
 
 const responses: Family = {
   name: 'response',
-  refuses: 'INVALID_ARGUMENT, or what protobuf throws',
+  rejects: 'INVALID_ARGUMENT, or what protobuf throws',
   share: 1,
   open: async random => {
     const corpus = replies(random).map(reply =>
@@ -540,7 +540,7 @@ const responses: Family = {
         try {
           response = decodeMessage(CommandResponse, bytes)
         } catch {
-          return 'refused'
+          return 'rejected'
         }
         return decodes(['INVALID_ARGUMENT'], () => readResponse(response))
       },
@@ -550,7 +550,7 @@ const responses: Family = {
 
 const errorDetails: Family = {
   name: 'error-details',
-  refuses: 'null: the status is told as it is',
+  rejects: 'null: the status is told as it is',
   share: 1,
   open: async () => {
     const info = { reason: 'NOT_LEADER', metadata: { leader: '10.0.0.1:8080' } }
@@ -560,7 +560,7 @@ const errorDetails: Family = {
         const metadata = new Metadata()
         metadata.set(statusDetailsKey, Buffer.from(mutator.next(each)))
         const error = Object.assign(new Error('x'), { code: status.UNAVAILABLE, details: 'x', metadata })
-        return remoteErrorOf(error as ServiceError) === null ? 'refused' : 'taken'
+        return remoteErrorOf(error as ServiceError) === null ? 'rejected' : 'taken'
       },
     }
   },
@@ -569,7 +569,7 @@ const errorDetails: Family = {
 /** Snapshot chunks from a peer that sends anything. A chunk is passed on only if it matches its checksum. */
 const chunks: Family = {
   name: 'chunk',
-  refuses: 'CORRUPT, OUTCOME_UNKNOWN, the code of the answer',
+  rejects: 'CORRUPT, OUTCOME_UNKNOWN, the code of the answer',
   share: 0.5,
   open: async random => {
     const bytes = random.bytes(200)
@@ -600,7 +600,7 @@ const chunks: Family = {
           return 'taken'
         } catch (error) {
           if (isError(error, 'CORRUPT') || isError(error, 'OUTCOME_UNKNOWN') || error instanceof RemoteError)
-            return 'refused'
+            return 'rejected'
           throw error
         }
       },
@@ -614,7 +614,7 @@ const chunks: Family = {
 /** The TypeScript client decodes a response to the value that its types promise, or to an error. */
 const clientReplies: Family = {
   name: 'client-reply',
-  refuses: 'CallError, RangeError for what no number holds, or what protobuf throws',
+  rejects: 'CallError, RangeError for what no number holds, or what protobuf throws',
   share: 1,
   open: async random => {
     const kinds = [
@@ -639,7 +639,7 @@ const clientReplies: Family = {
         try {
           response = decodeMessage(CommandResponse, mutator.next(each))
         } catch {
-          return 'refused'
+          return 'rejected'
         }
         const access = each.below(2) === 0 ? 'read' : 'write'
         try {
@@ -649,7 +649,7 @@ const clientReplies: Family = {
             throw new Error(`${spec.reply} ${reply}`)
           return 'taken'
         } catch (error) {
-          if (error instanceof CallError || error instanceof RangeError) return 'refused'
+          if (error instanceof CallError || error instanceof RangeError) return 'rejected'
           throw error
         }
       },
@@ -660,7 +660,7 @@ const clientReplies: Family = {
 /** A shard map from a node that sends anything. Each shard resolves to an address or to none. */
 const shardMaps: Family = {
   name: 'shard-map',
-  refuses: 'a map that is not taken',
+  rejects: 'a map that is not taken',
   share: 1,
   open: async () => {
     const node = (i: number) => ({
@@ -676,7 +676,7 @@ const shardMaps: Family = {
     return {
       run: each => {
         const known = new ShardMap(['10.0.0.1:8080'])
-        const places = ['', 'k', '{k}a', '\u00e9'].map(text)
+        const shards = ['', 'k', '{k}a', '\u00e9'].map(text)
         let isTaken = false
         for (let i = 1 + each.below(2); i > 0; i--) {
           let map: ReturnType<typeof MapResponse.create> | null = null
@@ -686,27 +686,27 @@ const shardMaps: Family = {
             // gRPC reports this, and the client tries the next node.
           }
           if (map !== null) isTaken = known.take(map, known.mark())
-          for (const key of places) {
-            const place = known.placeOf(key)
-            if (!Number.isInteger(place) || place < 0 || place >= 16_384) throw new Error(`place ${place}`)
-            const leader = known.leaderOf(place)
+          for (const key of shards) {
+            const shard = known.shardOf(key)
+            if (!Number.isInteger(shard) || shard < 0 || shard >= 16_384) throw new Error(`place ${shard}`)
+            const leader = known.leaderOf(shard)
             if (leader !== null && typeof leader !== 'string') throw new Error(`leader ${leader}`)
-            if (leader !== null) known.forget(place, known.learn(place, leader))
+            if (leader !== null) known.forget(shard, known.learn(shard, leader))
           }
           if (!known.addresses().every(address => typeof address === 'string')) throw new Error('addresses')
         }
-        return isTaken ? 'taken' : 'refused'
+        return isTaken ? 'taken' : 'rejected'
       },
     }
   },
 }
 
-export const wireFamilies: readonly Family[] = [
+export const grpcFamilies: readonly Family[] = [
   peerFrames,
   readRounds,
   handshakes,
   peerStreams,
-  questions,
+  queries,
   heartbeats,
   unaryCommands,
   streamedCommands,

@@ -52,11 +52,11 @@ describe('an area', () => {
     const draw = (max: number) =>
       random.below(2) === 0 ? (random.below(17) - 8) * (max / 8) : random.next() * 2 * max - max
     for (let i = 0; i < 2_000; i++) {
-      const centre = at(draw(90), draw(180))
+      const center = at(draw(90), draw(180))
       const area =
         i % 2 === 0
-          ? boxArea([draw(90), centre.latitude], draw(180), centre.longitude)
-          : circleArea(centre, 10 ** random.below(8))
+          ? boxArea([draw(90), center.latitude], draw(180), center.longitude)
+          : circleArea(center, 10 ** random.below(8))
       const ranges = rangesOver(area.boxes, i % 3 === 0 ? 12 : 96)
       for (const [j, [from, to]] of ranges.entries())
         assert.ok(from < to && (j === 0 || ranges[j - 1]![1] < from))
@@ -65,7 +65,7 @@ describe('an area', () => {
         const point =
           j % 2 === 0
             ? at(draw(90), draw(180))
-            : at(centre.latitude * (1 - near), centre.longitude * (1 - near))
+            : at(center.latitude * (1 - near), center.longitude * (1 - near))
         if (!area.contains(point)) continue
         const cell = cellNumberOf(point)
         assert.ok(ranges.some(([from, to]) => cell >= from && cell < to))

@@ -9,10 +9,10 @@ import { Network, registration } from './network.ts'
 const settings = { heartbeatIntervalMs: 1000, gossipPeerCount: 2, suspectAfterMs: 3000, deadAfterMs: 6000 }
 
 function detector(count: number, now = 0): Detector {
-  const made = new Detector({ ...registration(0), incarnation: 1 }, settings, new Prng(1), now)
-  for (let i = 1; i < count; i++) made.register(registration(i))
-  made.update({ state: 'alive' })
-  return made
+  const created = new Detector({ ...registration(0), incarnation: 1 }, settings, new Prng(1), now)
+  for (let i = 1; i < count; i++) created.register(registration(i))
+  created.update({ state: 'alive' })
+  return created
 }
 
 function report(index: number, changed: Partial<MemberRecord> = {}): MemberRecord {
@@ -185,7 +185,7 @@ describe('Detector', () => {
   it('responds to unknown nodes without adding them', () => {
     const mine = detector(2)
     assert.deepEqual(mine.receive([report(9), report(1)], 0), [
-      { kind: 'ignored', nodeId: 'node9', why: 'unregistered' },
+      { kind: 'ignored', nodeId: 'node9', reason: 'unregistered' },
       { kind: 'state', nodeId: 'node1', from: 'joining', to: 'alive' },
     ])
     assert.deepEqual(
@@ -197,15 +197,15 @@ describe('Detector', () => {
   it('reads at most a thousand records of a message and reports the excess', () => {
     const mine = detector(2)
     const many = Array.from({ length: membersMax + 5 }, () => report(1))
-    assert.deepEqual(mine.receive(many, 0).at(-1), { kind: 'ignored', nodeId: 'node1', why: 'too-many' })
+    assert.deepEqual(mine.receive(many, 0).at(-1), { kind: 'ignored', nodeId: 'node1', reason: 'too-many' })
   })
 
   it('rejects settings that cannot work', () => {
-    const make = (changed: object) =>
+    const create = (changed: object) =>
       new Detector({ ...registration(0), incarnation: 1 }, { ...settings, ...changed }, new Prng(1), 0)
-    assert.throws(() => make({ gossipPeerCount: 0 }), /peer count/)
-    assert.throws(() => make({ suspectAfterMs: 1000 }), /suspect after/)
-    assert.throws(() => make({ deadAfterMs: 2000 }), /dead after/)
+    assert.throws(() => create({ gossipPeerCount: 0 }), /peer count/)
+    assert.throws(() => create({ suspectAfterMs: 1000 }), /suspect after/)
+    assert.throws(() => create({ deadAfterMs: 2000 }), /dead after/)
   })
 })
 

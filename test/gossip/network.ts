@@ -100,17 +100,17 @@ export class Network {
     const reaches = (a: number, b: number) => this.connects(a, b) && this.random.next() >= this.loss
     const caller = this.nodes[from]!
     const callee = this.nodes[to]!
-    let answered = false
+    let responded = false
     if (!this.stopped.has(to) && reaches(from, to)) {
       this.note(to, callee.receive(caller.payload(), this.now))
       if (reaches(to, from)) {
         this.note(from, caller.receive(callee.payload(), this.now))
-        answered = true
+        responded = true
       }
     }
     this.calls++
-    if (!answered) this.failedCalls++
-    caller.noteCall(`node${to}`, answered)
+    if (!responded) this.failedCalls++
+    caller.noteCall(`node${to}`, responded)
   }
 
   private note(index: number, changes: readonly Change[]): void {

@@ -6,9 +6,9 @@ import { membersMax, View } from '../../src/gossip/view.ts'
 import { registration } from './network.ts'
 
 function view(count = 3): View {
-  const made = new View({ ...registration(0), incarnation: 1 })
-  for (let i = 0; i < count; i++) made.register(registration(i))
-  return made
+  const created = new View({ ...registration(0), incarnation: 1 })
+  for (let i = 0; i < count; i++) created.register(registration(i))
+  return created
 }
 
 function report(index: number, changed: Partial<MemberRecord> = {}): MemberRecord {
@@ -51,7 +51,7 @@ describe('View', () => {
 
   it('adds no unregistered node', () => {
     const mine = view()
-    assert.deepEqual(mine.merge(report(7)), [{ kind: 'ignored', nodeId: 'node7', why: 'unregistered' }])
+    assert.deepEqual(mine.merge(report(7)), [{ kind: 'ignored', nodeId: 'node7', reason: 'unregistered' }])
     assert.equal(mine.member('node7'), undefined)
     assert.equal(mine.size, 3)
   })
@@ -60,15 +60,15 @@ describe('View', () => {
     const mine = view()
     mine.merge(report(1))
     const impostor = report(1, { storeId: 'another', incarnation: 9 })
-    assert.deepEqual(mine.merge(impostor), [{ kind: 'ignored', nodeId: 'node1', why: 'store-mismatch' }])
+    assert.deepEqual(mine.merge(impostor), [{ kind: 'ignored', nodeId: 'node1', reason: 'store-mismatch' }])
     assert.deepEqual(mine.member('node1'), report(1))
     const twin = report(0, { storeId: 'another', incarnation: 9, state: 'dead' })
-    assert.deepEqual(mine.merge(twin), [{ kind: 'ignored', nodeId: 'node0', why: 'store-mismatch' }])
+    assert.deepEqual(mine.merge(twin), [{ kind: 'ignored', nodeId: 'node0', reason: 'store-mismatch' }])
   })
 
   it('ignores reports that exceed the limits', () => {
     assert.deepEqual(view().merge(report(1, { heartbeat: -1 })), [
-      { kind: 'ignored', nodeId: 'node1', why: 'malformed' },
+      { kind: 'ignored', nodeId: 'node1', reason: 'malformed' },
     ])
   })
 
@@ -100,7 +100,7 @@ describe('View', () => {
     assert.deepEqual(mine.unregister('node1'), [{ kind: 'removed', nodeId: 'node1' }])
     assert.deepEqual(mine.unregister('node1'), [])
     assert.deepEqual(mine.merge(report(1, { heartbeat: 5 })), [
-      { kind: 'ignored', nodeId: 'node1', why: 'unregistered' },
+      { kind: 'ignored', nodeId: 'node1', reason: 'unregistered' },
     ])
   })
 

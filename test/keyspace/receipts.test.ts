@@ -28,14 +28,14 @@ class Shard {
     const { sessions } = this.keyspace
     const use = { id, sequence, ackedBelow }
     const check = sessions.check(use, this.nowMs, level)
-    if (check.kind === 'refused') return check.error.code
+    if (check.kind === 'rejected') return check.error.code
     if (check.kind === 'repeated') return `repeated ${toLatin1(check.result)}`
     sessions.keep(use, this.nowMs, level, fromLatin1(`${++this.applied}`))
     return `applied ${this.applied}`
   }
 
   sweep(rowsMax = 1_000): void {
-    this.keyspace.beginEntry(1, this.nowMs)
+    this.keyspace.startEntry(1, this.nowMs)
     this.keyspace.sweep(rowsMax)
   }
 }

@@ -17,8 +17,8 @@ function listed(rows: RowStore, from: string, to: string): [string, string][] {
   return [...rows.range(from, to)].map(([name, value]) => [name, toLatin1(value)])
 }
 
-/** `make` returns a store that already holds `before`. */
-function behavesLikeRows(make: (before: ReadonlyMap<string, string>) => RowStore): void {
+/** `create` returns a store that already holds `before`. */
+function behavesLikeRows(create: (before: ReadonlyMap<string, string>) => RowStore): void {
   it('returns the last value put, and lists rows in byte order', () => {
     fc.assert(
       fc.property(
@@ -28,7 +28,7 @@ function behavesLikeRows(make: (before: ReadonlyMap<string, string>) => RowStore
         key,
         (before, steps, from, to) => {
           const model = new Map(Object.entries(before))
-          const rows = make(model)
+          const rows = create(model)
           for (const { kind, ...row } of steps) {
             if (kind === 'put') {
               const value = 'value' in row ? row.value : ''

@@ -22,7 +22,7 @@ class Table {
   write(tail: number, sequence: number, ackedBelow: number, padding = ''): string {
     const use = { id: sessionId(start, tail), sequence, ackedBelow }
     const check = this.sessions.check(use, this.nowMs, 4)
-    if (check.kind === 'refused') return check.error.code
+    if (check.kind === 'rejected') return check.error.code
     if (check.kind === 'repeated') return toLatin1(check.result)
     this.sessions.keep(use, this.nowMs, 4, fromLatin1(`${++this.applied}${padding}`))
     this.overlay.commit()

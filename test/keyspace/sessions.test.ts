@@ -25,7 +25,7 @@ class Fixture {
   use(sequence: number, { ackedBelow = 0, createdMs = start, tail = 1 } = {}): string {
     const write = { id: sessionId(createdMs, tail), sequence, ackedBelow }
     const check = this.table.check(write, this.nowMs, 3)
-    if (check.kind === 'refused') return check.error.code
+    if (check.kind === 'rejected') return check.error.code
     if (check.kind === 'repeated') return `repeated ${toLatin1(check.result)}`
     this.table.keep(write, this.nowMs, 3, fromLatin1(`${sequence}`))
     return 'new'

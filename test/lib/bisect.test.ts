@@ -13,8 +13,8 @@ describe('firstWhere', () => {
   })
 
   it('calls the predicate a logarithmic number of times', () => {
-    let asked = 0
-    firstWhere(0, 2 ** 40, at => ++asked > 0 && at >= 12_345)
-    assert.ok(asked <= 41, `${asked}`)
+    let requested = 0
+    firstWhere(0, 2 ** 40, at => ++requested > 0 && at >= 12_345)
+    assert.ok(requested <= 41, `${requested}`)
   })
 })

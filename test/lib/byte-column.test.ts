@@ -27,12 +27,12 @@ describe('a column of bytes', () => {
         for (let at = 0; at < size; at++) column.share(size - 1 - at, before, at)
         model.reverse()
       }
-      const asked = random.below(size)
-      const [bytes, expected] = [column.bytes(asked), model[asked]!]
+      const requested = random.below(size)
+      const [bytes, expected] = [column.bytes(requested), model[requested]!]
       assert.equal(bytes && toLatin1(bytes), expected)
-      assert.equal(column.length(asked), expected?.length ?? 0)
+      assert.equal(column.length(requested), expected?.length ?? 0)
       if (bytes === null || bytes.length === 0) continue
-      assert.equal(column.text(asked, 1), expected.slice(1))
+      assert.equal(column.text(requested, 1), expected.slice(1))
       views.push([bytes, expected])
     }
     for (const [bytes, text] of views) assert.equal(toLatin1(bytes), text)

@@ -148,13 +148,13 @@ export class Client {
       'grpc.max_reconnect_backoff_ms': 200,
     })
     const options = { channelOverride: channel }
-    const made = {
+    const cluster = {
       channel,
       cluster: new ClusterNodeClient(address, insecure, options),
       admin: new AdminClient(address, insecure, options),
     }
-    this.stubs.set(address, made)
-    return made
+    this.stubs.set(address, cluster)
+    return cluster
   }
 }
 

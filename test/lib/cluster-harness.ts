@@ -5,7 +5,7 @@
 
 import { join } from 'node:path'
 import { after, before, type TestContext } from 'node:test'
-import { whyNotSettled } from '../../src/api/cluster-readiness.ts'
+import { unsettledReason } from '../../src/api/cluster-readiness.ts'
 import type { StatusResponse } from '../../src/gen/roundhouse/v1/admin.ts'
 import { Client } from './cluster-client.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from './cluster-node.ts'
@@ -38,7 +38,7 @@ export const fastFlags = ['--heartbeat-interval', '200ms', '--raft-tick', '25ms'
 const compileLater = process.version.startsWith('v20.')
   ? '--interrupt-budget=400000'
   : '--invocation-count-for-turbofan=9000'
-const shortLife = isFull ? [] : ['--max-semi-space-size=64', '--min-semi-space-size=16', compileLater]
+const shortRunFlags = isFull ? [] : ['--max-semi-space-size=64', '--min-semi-space-size=16', compileLater]
 
 /** The number of lines of each node's log in a failure report. */
 const reportLines = 25
@@ -55,7 +55,7 @@ export class Cluster {
   private readonly program: string | undefined
 
   private constructor(options: ClusterOptions) {
-    const { nodes = 3, shardCount = 16, flags = fastFlags, env = {}, runtime = shortLife } = options
+    const { nodes = 3, shardCount = 16, flags = fastFlags, env = {}, runtime = shortRunFlags } = options
     this.count = nodes
     this.portFlags = options.portFlags ?? []
     this.flags = ['--shard-count', String(shardCount), '--log-level', 'info', ...flags]
@@ -108,8 +108,8 @@ export class Cluster {
   async add(): Promise<NodeProcess> {
     const id = `node${this.nodes.length + 1}`
     const seeds = this.nodes.map(node => node.address).join(',')
-    const place = seeds === '' ? ['--bootstrap'] : ['--seed', seeds]
-    const flags = [...this.flags, ...place]
+    const joinFlags = seeds === '' ? ['--bootstrap'] : ['--seed', seeds]
+    const flags = [...this.flags, ...joinFlags]
     for (const flag of this.portFlags) flags.push(flag, String(await freePort()))
     const node = new NodeProcess(id, await freePort(), join(this.directory, id), flags)
     node.env = this.env
@@ -152,11 +152,11 @@ export class Cluster {
       let first: StatusResponse | null = null
       for (const node of this.awake) {
         const status = await this.status(node)
-        const trouble =
+        const failure =
           status.nodes.length === members.length
-            ? whyNotSettled(status, members)
+            ? unsettledReason(status, members)
             : `the cluster has ${status.nodes.length} members, expected ${members.length}`
-        if (trouble !== null) throw new Error(`${node.id}: ${trouble}`)
+        if (failure !== null) throw new Error(`${node.id}: ${failure}`)
         first ??= status
       }
       return first
@@ -166,8 +166,8 @@ export class Cluster {
   /** The node that leads the most shards. */
   async busiestLeader(): Promise<NodeProcess> {
     const status = await this.status(this.awake[0]!)
-    const most = [...status.nodes].sort((a, b) => b.leaders - a.leaders)[0]!
-    return this.nodes.find(node => node.id === most.nodeId)!
+    const max = [...status.nodes].sort((a, b) => b.leaders - a.leaders)[0]!
+    return this.nodes.find(node => node.id === max.nodeId)!
   }
 
   /** The end of every node's log. */
@@ -186,7 +186,7 @@ export class Cluster {
 
 /** Polls until `condition` neither throws nor returns false or null. Rejects with the last failure at the deadline. */
 export async function eventually<T>(
-  what: string,
+  description: string,
   withinMs: number,
   condition: () => Promise<T> | T,
 ): Promise<NonNullable<Exclude<T, false>>> {
@@ -200,7 +200,7 @@ export async function eventually<T>(
     } catch (error) {
       last = (error as Error).message
     }
-    if (Date.now() > untilMs) throw new Error(`not within ${withinMs} ms: ${what}; last: ${last}`)
+    if (Date.now() > untilMs) throw new Error(`not within ${withinMs} ms: ${description}; last: ${last}`)
     await new Promise(resolve => setTimeout(resolve, 50))
   }
 }

@@ -14,7 +14,7 @@ import { scale } from './scale.ts'
 /** The pause between two calls of a client, which leaves CPU for the tests that run concurrently. */
 const thinkMs = scale(60, 0)
 /** A client's timeout, which is far longer than any failure may last. */
-const patienceMs = 60_000
+const timeoutMs = 60_000
 /** The maximum number of violations that are reported. */
 const violationsMax = 10
 
@@ -140,7 +140,7 @@ export class Load {
         const response = await this.client.read(
           () => address,
           { command: 'GET', key: name },
-          Date.now() + patienceMs,
+          Date.now() + timeoutMs,
         )
         const value = numberOf(response)
         if (value !== replies.size)
@@ -156,7 +156,7 @@ export class Load {
     await session.write(
       this.options.pick,
       { command: 'SET', key: this.keyName(key), args },
-      Date.now() + patienceMs,
+      Date.now() + timeoutMs,
     )
     this.floor[key] = Math.max(this.floor[key]!, version)
     this.counts.retried += session.retried - retriedBefore
@@ -173,12 +173,14 @@ export class Load {
       address = pick()
       return address
     }
-    const response = await this.client.read(choose, { command: 'GET', key: name }, Date.now() + patienceMs)
+    const response = await this.client.read(choose, { command: 'GET', key: name }, Date.now() + timeoutMs)
     const value = numberOf(response)
     const sent = this.sent[key]!
     if (value < floor) {
-      const what = response.response === undefined ? 'not found' : String(value)
-      this.violate(`${name} is ${what} through ${address}, though ${floor} was known before the read began`)
+      const description = response.response === undefined ? 'not found' : String(value)
+      this.violate(
+        `${name} is ${description} through ${address}, though ${floor} was known before the read began`,
+      )
     } else if (value > sent || Number.isNaN(value))
       this.violate(`${name} is ${value} through ${address}, though only ${sent} were written`)
     else this.floor[key] = Math.max(this.floor[key]!, value)
@@ -191,7 +193,7 @@ export class Load {
     const response = await session.write(
       this.options.pick,
       { command: 'INCR', key: name },
-      Date.now() + patienceMs,
+      Date.now() + timeoutMs,
     )
     const replies = this.replies[counter]!
     const value = numberOf(response)
@@ -210,8 +212,8 @@ export class Load {
     return `${this.options.prefix}:counter:${counter}`
   }
 
-  private violate(what: string): void {
-    if (this.violations.length < violationsMax) this.violations.push(what)
+  private violate(description: string): void {
+    if (this.violations.length < violationsMax) this.violations.push(description)
   }
 }
 

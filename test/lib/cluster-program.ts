@@ -33,27 +33,27 @@ export function programPath(): string {
 }
 
 function build(): string {
-  const home = join(cache, fingerprint())
-  const main = join(home, 'dist', 'main.js')
+  const directory = join(cache, fingerprint())
+  const main = join(directory, 'dist', 'main.js')
   mkdirSync(cache, { recursive: true })
   for (const name of readdirSync(cache)) {
     const path = join(cache, name)
     const age = Date.now() - (statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? Date.now())
-    if (path !== home && age > unusedMsMax) rmSync(path, { recursive: true, force: true })
+    if (path !== directory && age > unusedMsMax) rmSync(path, { recursive: true, force: true })
   }
   if (existsSync(main)) return main
   const draft = mkdtempSync(join(cache, 'draft-'))
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
   const dist = join(draft, 'dist')
   // This build needs its own build info file. With that of `npm run build`, tsc would find nothing to emit.
-  const places = ['--outDir', dist, '--tsBuildInfoFile', join(dist, '.tsbuildinfo')]
-  const args = [compiler, '-p', join(root, 'tsconfig.build.json'), ...places, '--sourceMap', 'false']
+  const outputFlags = ['--outDir', dist, '--tsBuildInfoFile', join(dist, '.tsbuildinfo')]
+  const args = [compiler, '-p', join(root, 'tsconfig.build.json'), ...outputFlags, '--sourceMap', 'false']
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   // Type errors are left to `npm run types`.
   if (!existsSync(join(dist, 'main.js'))) throw new Error(`tsc wrote no program:\n${stdout}${stderr}`)
   copyFileSync(join(root, 'package.json'), join(draft, 'package.json'))
   try {
-    renameSync(draft, home)
+    renameSync(draft, directory)
   } catch (error) {
     // Another test file compiled the same sources at the same time.
     rmSync(draft, { recursive: true, force: true })

@@ -35,8 +35,8 @@ describe('CRC-32', () => {
   it('of two parts combines into that of their concatenation', () =>
     fc.assert(
       fc.property(bytes, bytes, seeds, (first, second, seed) => {
-        const begun = crc32(first, seed)
-        assert.equal(crc32Combined(begun, crc32(second), second.length), crc32(second, begun))
+        const started = crc32(first, seed)
+        assert.equal(crc32Combined(started, crc32(second), second.length), crc32(second, started))
       }),
     ))
 

@@ -4,7 +4,7 @@ import type { Clock } from '../../src/lib/clock.ts'
 export const settle = () => new Promise<void>(resolve => setImmediate(resolve))
 
 /** A clock that advances only when a test moves it. */
-export class HandClock implements Clock {
+export class ManualClock implements Clock {
   private nowMs = 0
   private readonly timers = new Set<{ readonly atMs: number; readonly run: () => void }>()
   now = () => this.nowMs

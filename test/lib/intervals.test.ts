@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Intervals } from '../../src/lib/intervals.ts'
-import { HandClock } from './hand-clock.ts'
+import { ManualClock } from './hand-clock.ts'
 
 describe('intervals', () => {
   it('run each task at its own period, with one timer per period', async () => {
-    const clock = new HandClock()
+    const clock = new ManualClock()
     const intervals = new Intervals(clock)
     const ran: string[] = []
     for (const [name, ms] of Object.entries({ a: 50, b: 120, c: 50 }))
@@ -16,7 +16,7 @@ describe('intervals', () => {
   })
 
   it('share a timer if one period divides the other, and do not drift with its late rounds', async () => {
-    const clock = new HandClock()
+    const clock = new ManualClock()
     const intervals = new Intervals({
       now: () => clock.now(),
       wall: () => 0,
@@ -31,7 +31,7 @@ describe('intervals', () => {
   })
 
   it('run nothing once they are stopped, not even the rest of a round, and leave no timer', async () => {
-    const clock = new HandClock()
+    const clock = new ManualClock()
     const intervals = new Intervals(clock)
     const ran: string[] = []
     intervals.every(50, () => intervals.stop())

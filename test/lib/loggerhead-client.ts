@@ -35,18 +35,18 @@ export class LoggerheadClient {
   }
 
   /** Sends one query and returns its response of one or more lines. Calls must not overlap. */
-  ask(line: string): Promise<string[]> {
+  call(line: string): Promise<string[]> {
     return this.send([line])
   }
 
   /**
    * Sends many queries and returns all responses. It pipelines only a few at a time, so that a busy machine keeps up.
    */
-  async askAll(queries: readonly string[]): Promise<string[]> {
-    const answers: string[] = []
+  async callAll(queries: readonly string[]): Promise<string[]> {
+    const responses: string[] = []
     for (let at = 0; at < queries.length; at += atOnce)
-      for (const line of await this.send(queries.slice(at, at + atOnce))) answers.push(line)
-    return answers
+      for (const line of await this.send(queries.slice(at, at + atOnce))) responses.push(line)
+    return responses
   }
 
   private send(queries: readonly string[]): Promise<string[]> {

@@ -11,15 +11,15 @@ const compiled = process.env.TEST_BUILD
 
 /** The Node.js arguments that run the program whose source is at `path`. */
 export function programArguments(path: string): string[] {
-  const made = modulePath(path)
-  return made === path ? ['--import', 'tsx', path] : ['--enable-source-maps', made]
+  const created = modulePath(path)
+  return created === path ? ['--import', 'tsx', path] : ['--enable-source-maps', created]
 }
 
 /** The path from which a program loads this source module: the compiled one if this run has it. */
 export function modulePath(path: string): string {
   const name = relative(root, path).replace(/\.ts$/, '.js').replaceAll('/', '.')
-  const made = compiled === undefined ? null : join(compiled, 'tests', name)
-  return made !== null && existsSync(made) ? made : path
+  const created = compiled === undefined ? null : join(compiled, 'tests', name)
+  return created !== null && existsSync(created) ? created : path
 }
 
 /** The `main.js` of this run, or null if none was compiled. */

@@ -21,12 +21,12 @@ async function read(pieces: readonly (Uint8Array | string)[], options = {}): Pro
   return found.map(each => each.toString())
 }
 
-/** Splits `bytes` into chunks that end at `cuts`. */
-function piecesOf(bytes: Buffer, cuts: readonly number[]): Buffer[] {
-  const ends = [...new Set([...cuts.map(cut => cut % (bytes.length + 1)), bytes.length])].sort(
+/** Splits `bytes` into chunks that end at `splitPoints`. */
+function piecesOf(bytes: Buffer, splitPoints: readonly number[]): Buffer[] {
+  const ends = [...new Set([...splitPoints.map(splitAt => splitAt % (bytes.length + 1)), bytes.length])].sort(
     (a, b) => a - b,
   )
-  return ends.map((end, place) => bytes.subarray(ends[place - 1] ?? 0, end))
+  return ends.map((end, index) => bytes.subarray(ends[index - 1] ?? 0, end))
 }
 
 describe('saved text', () => {
@@ -39,12 +39,12 @@ describe('saved text', () => {
       hasLastEnd: fc.boolean(),
       // UTF-16 without a byte order mark is detected by a first line of Latin letters.
       lines: fc.array(line, { minLength: 1, maxLength: 6 }).map(lines => ['SET é 1', ...lines, 'last']),
-      cuts: fc.array(fc.nat(), { maxLength: 8 }),
+      splitPoints: fc.array(fc.nat(), { maxLength: 8 }),
     })
     await fc.assert(
-      fc.asyncProperty(saved, async ({ encoding, end, hasLastEnd, lines, cuts }) => {
+      fc.asyncProperty(saved, async ({ encoding, end, hasLastEnd, lines, splitPoints }) => {
         const bytes = encodings[encoding](`${lines.join(end)}${hasLastEnd ? end : ''}`)
-        assert.deepEqual(await read(piecesOf(bytes, cuts)), lines)
+        assert.deepEqual(await read(piecesOf(bytes, splitPoints)), lines)
         assert.equal(textOf(bytes), `${lines.join('\n')}${hasLastEnd ? '\n' : ''}`)
       }),
       { numRuns: 500 },
@@ -70,7 +70,7 @@ describe('saved text', () => {
   it('yields no lines for empty input, and omits a truncated last line', async () => {
     assert.deepEqual(await read([]), [])
     assert.deepEqual(await read([Buffer.from('\ufeff')]), [])
-    assert.deepEqual(await read(['a\nb'], { isCut: () => true }), ['a'])
+    assert.deepEqual(await read(['a\nb'], { isInterrupted: () => true }), ['a'])
     assert.equal(textOf(Buffer.from('\ufeff')), '')
   })
 
@@ -84,7 +84,7 @@ describe('saved text', () => {
   })
 
   it('reports the number and size of an oversized line, after all earlier lines', async () => {
-    for (const [size, cut] of [
+    for (const [size, truncated] of [
       [201, 3],
       [5_000, 3],
       [5_000, 150],
@@ -94,7 +94,7 @@ describe('saved text', () => {
         const bytes = Buffer.from(`a\nb\n${'x'.repeat(size)}${end}`)
         const before: string[] = []
         const reading = (async () => {
-          for await (const lines of linesOf(Readable.from(piecesOf(bytes, [cut])), { lineBytesMax }))
+          for await (const lines of linesOf(Readable.from(piecesOf(bytes, [truncated])), { lineBytesMax }))
             before.push(...lines.map(String))
         })()
         const message = `line 3 is too large (${size.toLocaleString('en-US')} bytes; at most 200)`

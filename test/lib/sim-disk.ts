@@ -72,7 +72,7 @@ export class SimDisk implements Disk {
   readonly counts = { writes: 0, syncs: 0, commits: 0, directorySyncs: 0, bytesWritten: 0, reads: 0 }
   private readonly schedule: (run: () => void) => void
   private root: DirectoryNode = makeDirectoryNode()
-  private life = 0
+  private incarnation = 0
   private stalled: (() => void)[] | null = null
 
   constructor(options: SimDiskOptions) {
@@ -90,7 +90,7 @@ export class SimDisk implements Disk {
       change(parent, [{ name, node }])
     }
     if (node.kind !== 'file') throw failure('EISDIR', path)
-    return new SimFile(this, node, path, this.life)
+    return new SimFile(this, node, path, this.incarnation)
   }
 
   exists(path: string): boolean {
@@ -161,17 +161,17 @@ export class SimDisk implements Disk {
     this.counts.directorySyncs++
   }
 
-  syncDirectoryAside(directory: string, done: (error: Error | null) => void): void {
-    const { life } = this
+  syncDirectoryAsync(directory: string, done: (error: Error | null) => void): void {
+    const { incarnation } = this
     this.later(() => {
-      if (this.isAlive(life)) done(attempted(() => this.syncNames(directory)))
+      if (this.isAlive(incarnation)) done(attempted(() => this.syncNames(directory)))
     })
   }
 
-  removeAside(path: string, done: (error: Error | null) => void): void {
-    const { life } = this
+  removeAsync(path: string, done: (error: Error | null) => void): void {
+    const { incarnation } = this
     this.later(() => {
-      if (this.isAlive(life)) done(attempted(() => this.removeNow(path)))
+      if (this.isAlive(incarnation)) done(attempted(() => this.removeNow(path)))
     })
   }
 
@@ -184,8 +184,9 @@ export class SimDisk implements Disk {
   /** Makes the next `operation` (on `path`, if given) fail once with EIO. */
   failOnce(operation: DiskOperation, path?: string): void {
     const before = this.fault
-    this.fault = (asked, where) => {
-      if (asked !== operation || (path !== undefined && where !== path)) return before?.(asked, where) ?? null
+    this.fault = (requested, where) => {
+      if (requested !== operation || (path !== undefined && where !== path))
+        return before?.(requested, where) ?? null
       this.fault = before
       return failure('EIO', where)
     }
@@ -227,7 +228,7 @@ export class SimDisk implements Disk {
   }
 
   crashWith(fate: CrashFate): void {
-    this.life++
+    this.incarnation++
     this.stalled = null
     settleNames(this.root, '', fate)
     const seen = new Set<FileNode>()
@@ -263,8 +264,8 @@ export class SimDisk implements Disk {
 
   // --- For SimFile ---------------------------------------------------------------------------------------------------
 
-  isAlive(life: number): boolean {
-    return life === this.life
+  isAlive(incarnation: number): boolean {
+    return incarnation === this.incarnation
   }
 
   check(operation: DiskOperation, path: string): void {
@@ -301,15 +302,15 @@ class SimFile implements File {
   readonly path: string
   private readonly disk: SimDisk
   private readonly node: FileNode
-  private readonly life: number
+  private readonly incarnation: number
   private isCommitting = false
   private isClosed = false
 
-  constructor(disk: SimDisk, node: FileNode, path: string, life: number) {
+  constructor(disk: SimDisk, node: FileNode, path: string, incarnation: number) {
     this.disk = disk
     this.node = node
     this.path = path
-    this.life = life
+    this.incarnation = incarnation
   }
 
   size(): number {
@@ -379,7 +380,7 @@ class SimFile implements File {
     assert(!this.isCommitting, `${this.path}: a commit is in progress`)
     this.isCommitting = true
     const { node, disk } = this
-    let trouble: Error | null = null
+    let failure: Error | null = null
     let at = position
     try {
       for (const chunk of chunks) {
@@ -387,18 +388,18 @@ class SimFile implements File {
         at += chunk.byteLength
       }
     } catch (error) {
-      trouble = error as Error
+      failure = error as Error
     }
     const layer = node.dirty
     const size = node.size
-    if (trouble === null) {
+    if (failure === null) {
       node.dirty = new Map()
       node.below.unshift(layer)
     }
     disk.later(() => {
-      if (!disk.isAlive(this.life)) return
+      if (!disk.isAlive(this.incarnation)) return
       this.isCommitting = false
-      if (trouble === null) {
+      if (failure === null) {
         try {
           disk.check('sync', this.path)
           // A failed sync leaves its layer at risk permanently, because the kernel has marked the pages clean.
@@ -407,10 +408,10 @@ class SimFile implements File {
           node.sizeSynced = size
           disk.counts.commits++
         } catch (error) {
-          trouble = error as Error
+          failure = error as Error
         }
       }
-      done(trouble)
+      done(failure)
     })
   }
 
@@ -422,7 +423,7 @@ class SimFile implements File {
 
   private assertOpen(): void {
     assert(!this.isClosed, `${this.path}: used after close`)
-    assert(this.disk.isAlive(this.life), `${this.path}: used after the crash of its disk`)
+    assert(this.disk.isAlive(this.incarnation), `${this.path}: used after the crash of its disk`)
   }
 }
 
@@ -498,8 +499,8 @@ function forget(below: readonly Layer[], layer: Layer): void {
 }
 
 function settleNames(directory: DirectoryNode, path: string, fate: CrashFate): void {
-  const kept = directory.pending.length === 0 ? 0 : fate.names(path, directory.pending.length)
-  for (const changes of directory.pending.slice(0, kept)) applyNames(directory.stateDisk, changes)
+  const retained = directory.pending.length === 0 ? 0 : fate.names(path, directory.pending.length)
+  for (const changes of directory.pending.slice(0, retained)) applyNames(directory.stateDisk, changes)
   directory.pending = []
   directory.cache = new Map(directory.stateDisk)
   for (const [name, node] of directory.cache) {
@@ -522,8 +523,8 @@ function settleFile(path: string, file: FileNode, fate: CrashFate): void {
         bytes.set(old)
         continue
       }
-      const cut = from + fate.random.below(to - from)
-      if (chosen === 'torn') bytes.set(old.subarray(cut), cut)
+      const splitAt = from + fate.random.below(to - from)
+      if (chosen === 'torn') bytes.set(old.subarray(splitAt), splitAt)
       if (chosen === 'garbled') bytes.set(fate.random.bytes(to - from), from)
       break
     }

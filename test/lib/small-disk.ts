@@ -21,7 +21,7 @@ export class SmallDisk {
   }
 
   /** Returns null if this process may not mount. */
-  static make(bytes: number, filesMax = 0): SmallDisk | null {
+  static create(bytes: number, filesMax = 0): SmallDisk | null {
     if (process.platform !== 'linux' || process.getuid?.() !== 0) return null
     const path = mkdtempSync(join(tmpdir(), 'small-disk-'))
     const { status } = spawnSync('mount', [

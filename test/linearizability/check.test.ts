@@ -11,12 +11,12 @@ import {
   appendCall,
   atomicOperations,
   isOrderable,
-  kvAsk,
   kvCall,
+  kvRequest,
   operationsOf,
   type Row,
-  registerAsk,
   registerCall,
+  registerRequest,
 } from './histories.ts'
 
 const register = registerModel(null)
@@ -113,7 +113,7 @@ describe('the checker', () => {
     )
   })
 
-  for (const [name, model, call, most] of [
+  for (const [name, model, call, max] of [
     ['register', register, registerCall, 7],
     ['kv', kv, kvCall, 7],
     ['append', kv, appendCall, 6],
@@ -121,7 +121,7 @@ describe('the checker', () => {
     it(`agrees with a search over all orders: ${name}`, () => {
       const seen = { right: 0, wrong: 0 }
       fc.assert(
-        fc.property(anyOperations(call, most), operations => {
+        fc.property(anyOperations(call, max), operations => {
           const isRight = isOrderable(operations, model)
           seen[isRight ? 'right' : 'wrong']++
           assert.equal(check(operations, model).kind, isRight ? 'linearizable' : 'not-linearizable')
@@ -133,13 +133,13 @@ describe('the checker', () => {
     })
   }
 
-  for (const [name, model, ask] of [
-    ['register', register, registerAsk],
-    ['kv', kv, kvAsk],
+  for (const [name, model, request] of [
+    ['register', register, registerRequest],
+    ['kv', kv, kvRequest],
   ] as const) {
     it(`accepts the history of an atomic object, but not with a read of an unwritten value: ${name}`, () => {
       fc.assert(
-        fc.property(atomicOperations(model, ask, 300), fc.nat(), (operations, draw) => {
+        fc.property(atomicOperations(model, request, 300), fc.nat(), (operations, draw) => {
           assert.equal(check(operations, model).kind, 'linearizable')
           const reads = operations.filter(each => /read|get/.test(each.f) && each.result !== undefined)
           if (reads.length === 0) return
@@ -183,14 +183,14 @@ describe('the limits of a search', () => {
     let ms = 0
     const verdict = check(hard(14), kv, { timeoutMs: 500, now: () => (ms += 10) })
     assert.ok(verdict.kind === 'unknown')
-    assert.equal(verdict.why, 'time')
+    assert.equal(verdict.reason, 'time')
     assert.deepEqual(verdict.undecided, [''])
   })
 
   it('yield "unknown" when memory runs out', () => {
     const verdict = check(hard(14), kv, { bytesMax: 2 ** 20 })
     assert.ok(verdict.kind === 'unknown')
-    assert.equal(verdict.why, 'memory')
+    assert.equal(verdict.reason, 'memory')
   })
 
   it('do not let a hard key hide a violation on another key', () => {

@@ -61,7 +61,7 @@ function jepsenValueOf(edn: Edn): JepsenValue {
   return { kind: 'pair', values: [first.value, second.value] }
 }
 
-const wrong = (what: string) => new HistoryError(`${what}: accepted is ${accepted}`)
+const wrong = (description: string) => new HistoryError(`${description}: accepted is ${accepted}`)
 
 /** Reads the subset of EDN that these lines use. Commas are whitespace. */
 class Reader {
@@ -138,9 +138,9 @@ class Reader {
     if (!this.skips(char)) throw this.unexpected(char)
   }
 
-  private unexpected(what: string): HistoryError {
+  private unexpected(description: string): HistoryError {
     const found =
       this.at < this.text.length ? JSON.stringify(this.text.slice(this.at, this.at + 16)) : 'the end'
-    return wrong(`column ${this.at + 1}: ${found} where ${what} should be`)
+    return wrong(`column ${this.at + 1}: ${found} where ${description} should be`)
   }
 }

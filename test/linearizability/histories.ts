@@ -51,15 +51,15 @@ export function isOrderable(operations: readonly Operation[], model: Model): boo
   return go(model.initial, operations)
 }
 
-export interface Asked {
+export interface Invocation {
   readonly f: string
   readonly args: readonly Value[]
 }
 
 /** Arbitrary operations, linearizable or not, whose events have distinct positions. */
 export function anyOperations(
-  call: fc.Arbitrary<Asked & { result: Value | undefined }>,
-  most: number,
+  call: fc.Arbitrary<Invocation & { result: Value | undefined }>,
+  max: number,
 ): fc.Arbitrary<Operation[]> {
   const one = fc.record({
     call,
@@ -68,12 +68,12 @@ export function anyOperations(
     isKnown: fc.boolean(),
     sure: fc.nat(3),
   })
-  return fc.array(one, { minLength: 1, maxLength: most }).map(drafts => {
-    const places = drafts.flatMap(({ from, length }, index) => [
+  return fc.array(one, { minLength: 1, maxLength: max }).map(drafts => {
+    const positions = drafts.flatMap(({ from, length }, index) => [
       { at: from + index / 100, index, isCall: true },
       { at: from + length + index / 100, index, isCall: false },
     ])
-    places.sort((a, b) => a.at - b.at)
+    positions.sort((a, b) => a.at - b.at)
     return drafts.map(({ call: { f, args, result }, sure, isKnown }, index) => {
       const isUnknown = sure === 0 && !isKnown
       return {
@@ -82,10 +82,10 @@ export function anyOperations(
         key: '',
         args,
         result: isUnknown ? undefined : result,
-        calledAt: places.findIndex(each => each.index === index && each.isCall),
+        calledAt: positions.findIndex(each => each.index === index && each.isCall),
         returnedAt: isUnknown
           ? Number.POSITIVE_INFINITY
-          : places.findIndex(each => each.index === index && !each.isCall),
+          : positions.findIndex(each => each.index === index && !each.isCall),
         calledMs: null,
         returnedMs: null,
       }
@@ -99,23 +99,23 @@ export function anyOperations(
  */
 export function atomicOperations(
   model: Model,
-  ask: fc.Arbitrary<Asked>,
-  most: number,
+  request: fc.Arbitrary<Invocation>,
+  max: number,
 ): fc.Arbitrary<Operation[]> {
-  const step = fc.record({ process: fc.nat(3), ask, isLost: fc.integer({ min: 0, max: 9 }) })
-  return fc.array(step, { maxLength: most }).map(steps => {
+  const step = fc.record({ process: fc.nat(3), request, isLost: fc.integer({ min: 0, max: 9 }) })
+  return fc.array(step, { maxLength: max }).map(steps => {
     let state = model.initial
     const operations: (Operation & { result: Value | undefined; returnedAt: number })[] = []
     const open = new Map<
       number,
-      { operation: (typeof operations)[number]; answer: Value | undefined | null; isDone: boolean }
+      { operation: (typeof operations)[number]; response: Value | undefined | null; isDone: boolean }
     >()
-    steps.forEach(({ process, ask: { f, args }, isLost }, at) => {
+    steps.forEach(({ process, request: { f, args }, isLost }, at) => {
       const call = open.get(process)
       if (call === undefined) {
         const operation = operationsOf([[`p${process}`, f, [...args], undefined, at, null]])[0]!
         operations.push(operation as (typeof operations)[number])
-        open.set(process, { operation: operations.at(-1)!, answer: undefined, isDone: false })
+        open.set(process, { operation: operations.at(-1)!, response: undefined, isDone: false })
         return
       }
       if (isLost === 0) {
@@ -123,21 +123,21 @@ export function atomicOperations(
         return
       }
       if (call.isDone) {
-        call.operation.result = call.answer as Value | undefined
+        call.operation.result = call.response as Value | undefined
         call.operation.returnedAt = at
         open.delete(process)
         return
       }
       const before = state
       state = model.functions.get(call.operation.f)!.step(state, call.operation.args, undefined)!
-      call.answer = answerOf(call.operation, before, state)
+      call.response = responseOf(call.operation, before, state)
       call.isDone = true
     })
     return operations
   })
 }
 
-function answerOf({ f, args }: Operation, before: State, after: State): Value | undefined {
+function responseOf({ f, args }: Operation, before: State, after: State): Value | undefined {
   const text = (state: State) => (state === null ? null : String(state))
   if (f === 'read' || f === 'get') return text(before)
   if (f === 'cas') return String(before === args[0])
@@ -148,13 +148,13 @@ function answerOf({ f, args }: Operation, before: State, after: State): Value | 
 
 const small = fc.nat(2).map(String)
 
-export const registerAsk: fc.Arbitrary<Asked> = fc.oneof(
+export const registerRequest: fc.Arbitrary<Invocation> = fc.oneof(
   fc.constant({ f: 'read', args: [] }),
   small.map(value => ({ f: 'write', args: [value] })),
   fc.tuple(small, small).map(args => ({ f: 'cas', args })),
 )
 
-export const registerCall: fc.Arbitrary<Asked & { result: Value | undefined }> = fc.oneof(
+export const registerCall: fc.Arbitrary<Invocation & { result: Value | undefined }> = fc.oneof(
   fc.option(small).map(result => ({ f: 'read', args: [], result })),
   small.map(value => ({ f: 'write', args: [value], result: undefined })),
   fc
@@ -165,7 +165,7 @@ export const registerCall: fc.Arbitrary<Asked & { result: Value | undefined }> =
 /**
  * Counters and strings use separate keys, because incrementing a string is an error, which a history cannot express.
  */
-export const kvAsk: fc.Arbitrary<Asked> = fc.oneof(
+export const kvRequest: fc.Arbitrary<Invocation> = fc.oneof(
   fc.constant({ f: 'get', args: [] }),
   fc.constant({ f: 'incr', args: [] }),
   fc.constant({ f: 'del', args: [] }),
@@ -173,7 +173,7 @@ export const kvAsk: fc.Arbitrary<Asked> = fc.oneof(
   fc.tuple(fc.option(small), small).map(args => ({ f: 'cas', args })),
 )
 
-export const kvCall: fc.Arbitrary<Asked & { result: Value | undefined }> = fc.oneof(
+export const kvCall: fc.Arbitrary<Invocation & { result: Value | undefined }> = fc.oneof(
   fc.option(small).map(result => ({ f: 'get', args: [], result })),
   fc.constantFrom('1', '2', '3').map(result => ({ f: 'incr', args: [], result })),
   fc.constantFrom('0', '1', undefined).map(result => ({ f: 'del', args: [], result })),
@@ -185,7 +185,7 @@ export const kvCall: fc.Arbitrary<Asked & { result: Value | undefined }> = fc.on
 
 const letter = fc.constantFrom('a', 'b')
 
-export const appendCall: fc.Arbitrary<Asked & { result: Value | undefined }> = fc.oneof(
+export const appendCall: fc.Arbitrary<Invocation & { result: Value | undefined }> = fc.oneof(
   fc
     .array(letter, { maxLength: 3 })
     .map(letters => ({ f: 'get', args: [], result: letters.join('') || null })),

@@ -53,9 +53,9 @@ export function eventOf(
   // A failed compare-and-set that repeats its arguments got a negative response. One that gives a reason got none.
   if (type === 'fail' && !(kind === 'pair' && value.kind === 'pair')) return { type, process, timeMs }
   if (kind === 'none')
-    return { type: 'ok', process, value: f === 'del' ? undefined : answerOf(f, value), timeMs }
+    return { type: 'ok', process, value: f === 'del' ? undefined : responseOf(f, value), timeMs }
   const echoed = argumentsOf(f, kind, value)
-  if (call !== undefined && echoed.some((each, place) => each !== call.args[place])) {
+  if (call !== undefined && echoed.some((each, index) => each !== call.args[index])) {
     throw new HistoryError(`process ${process} completes :${f} with another value than it called it with`)
   }
   return { type: 'ok', process, value: kind === 'pair' ? String(type === 'ok') : undefined, timeMs }
@@ -69,7 +69,7 @@ function argumentsOf(f: string, kind: 'none' | 'one' | 'pair', value: JepsenValu
   throw new HistoryError(`the value of :${f} is wrong: accepted is ${accepted}`)
 }
 
-function answerOf(f: string, value: JepsenValue): Value {
+function responseOf(f: string, value: JepsenValue): Value {
   if (value.kind === 'value') return value.value
   throw new HistoryError(`the answer of :${f} is wrong: accepted is one value or nil`)
 }

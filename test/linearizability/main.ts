@@ -6,7 +6,12 @@
 import { createReadStream } from 'node:fs'
 import { getSystemErrorMap } from 'node:util'
 import yargs from 'yargs'
-import { type CheckStats, check, type Progress, type Verdict } from '../../src/bench/linearizability/check.ts'
+import {
+  type CheckProgress,
+  type CheckStats,
+  check,
+  type Verdict,
+} from '../../src/bench/linearizability/check.ts'
 import { HistoryError } from '../../src/bench/linearizability/event.ts'
 import type { Operation } from '../../src/bench/linearizability/operation.ts'
 import { type History, type ModelName, models } from '../../src/bench/linearizability/read-history.ts'
@@ -20,7 +25,7 @@ const columns = () => Math.min(process.stdout.columns ?? 110, 160)
 
 class UsageError extends Error {}
 
-interface Asked {
+interface CheckRequest {
   readonly file: string
   readonly format: string | null
   readonly model: ModelName | null
@@ -30,7 +35,7 @@ interface Asked {
 }
 
 /** Prints the help and returns null if only that was requested. */
-function askedOf(args: readonly string[]): Asked | null {
+function requestsOf(args: readonly string[]): CheckRequest | null {
   const parser = yargs()
     .scriptName('check-history')
     .usage(
@@ -116,7 +121,7 @@ function amountOf(name: string, text: string, units: Readonly<Record<string, num
   )
 }
 
-async function readFile({ file, format, model }: Asked): Promise<History> {
+async function readFile({ file, format, model }: CheckRequest): Promise<History> {
   try {
     return await readAnyHistory(file === '-' ? process.stdin : createReadStream(file), { format, model })
   } catch (error) {
@@ -133,7 +138,7 @@ async function readFile({ file, format, model }: Asked): Promise<History> {
 
 const quietMs = 1_000
 
-function showProgress({ phase, key, keysDone, keys, configurations, bytes, elapsedMs }: Progress): void {
+function showProgress({ phase, key, keysDone, keys, configurations, bytes, elapsedMs }: CheckProgress): void {
   if (elapsedMs < quietMs) return
   const where = keys === 1 ? '' : `, key ${JSON.stringify(key)}, ${keysDone} of ${keys} keys done`
   const text = `${phase}: ${seconds(elapsedMs)} s${where}, ${configurations} configurations, ${Math.round(bytes / 2 ** 20)} MiB`
@@ -148,7 +153,7 @@ function count(number: number, noun: string): string {
   return `${number} ${noun}${number === 1 ? '' : 's'}`
 }
 
-function figuresText({ operations, unknown, keys, configurations, elapsedMs }: CheckStats): string {
+function statsText({ operations, unknown, keys, configurations, elapsedMs }: CheckStats): string {
   return (
     `${count(operations, 'operation')} on ${count(keys, 'key')}, ${unknown} of unknown outcome; ` +
     `${count(configurations, 'configuration')}, ${seconds(elapsedMs)} s`
@@ -158,41 +163,37 @@ function figuresText({ operations, unknown, keys, configurations, elapsedMs }: C
 function textOf(verdict: Verdict): string[] {
   switch (verdict.kind) {
     case 'linearizable':
-      return [`linearizable: ${figuresText(verdict.figures)}`]
+      return [`linearizable: ${statsText(verdict.stats)}`]
     case 'unknown': {
-      const { why, undecided, figures } = verdict
+      const { reason, undecided, stats } = verdict
       const shown = undecided.slice(0, 5).map(each => JSON.stringify(each))
       return [
-        `unknown: ${why === 'time' ? 'time ended (--timeout)' : 'memory ended (--memory)'}: ${figuresText(figures)}`,
-        ...(figures.keys === 1
+        `unknown: ${reason === 'time' ? 'time ended (--timeout)' : 'memory ended (--memory)'}: ${statsText(stats)}`,
+        ...(stats.keys === 1
           ? []
           : [
-              `${figures.keys - undecided.length} keys are linearizable; not decided: ${shown.join(', ')}${undecided.length > 5 ? ', …' : ''}`,
+              `${stats.keys - undecided.length} keys are linearizable; not decided: ${shown.join(', ')}${undecided.length > 5 ? ', …' : ''}`,
             ]),
       ]
     }
     case 'not-linearizable':
-      return [
-        `NOT linearizable: ${figuresText(verdict.figures)}`,
-        '',
-        ...windowText(verdict.window, columns()),
-      ]
+      return [`NOT linearizable: ${statsText(verdict.stats)}`, '', ...windowText(verdict.window, columns())]
   }
 }
 
 function jsonOf(file: string, history: History, verdict: Verdict): object {
-  const { figures } = verdict
+  const { stats } = verdict
   return {
     verdict: verdict.kind,
     file,
     format: history.format,
     model: history.model.name,
-    operations: figures.operations,
-    unknown_outcomes: figures.unknown,
-    keys: figures.keys,
-    configurations: figures.configurations,
-    seconds: figures.elapsedMs / 1000,
-    ...(verdict.kind === 'unknown' ? { why: verdict.why, undecided_keys: verdict.undecided } : {}),
+    operations: stats.operations,
+    unknown_outcomes: stats.unknown,
+    keys: stats.keys,
+    configurations: stats.configurations,
+    seconds: stats.elapsedMs / 1000,
+    ...(verdict.kind === 'unknown' ? { why: verdict.reason, undecided_keys: verdict.undecided } : {}),
     ...(verdict.kind === 'not-linearizable'
       ? {
           window: {
@@ -223,18 +224,18 @@ function operationJson(operation: Operation): object {
 // --- Main -------------------------------------------------------------------------------------------------------------
 
 async function main(args: readonly string[]): Promise<number> {
-  const asked = askedOf(args)
-  if (asked === null) return 0
-  const history = await readFile(asked)
+  const requested = requestsOf(args)
+  if (requested === null) return 0
+  const history = await readFile(requested)
   const isWatched = process.stderr.isTTY === true
   const verdict = check(history.operations, history.model, {
-    timeoutMs: asked.timeoutMs,
-    bytesMax: asked.bytesMax,
+    timeoutMs: requested.timeoutMs,
+    bytesMax: requested.bytesMax,
     ...(isWatched ? { onProgress: showProgress } : {}),
   })
-  if (isWatched && verdict.figures.elapsedMs >= quietMs) process.stderr.write('\r\x1b[K')
-  const text = asked.isJson
-    ? JSON.stringify(jsonOf(asked.file, history, verdict))
+  if (isWatched && verdict.stats.elapsedMs >= quietMs) process.stderr.write('\r\x1b[K')
+  const text = requested.isJson
+    ? JSON.stringify(jsonOf(requested.file, history, verdict))
     : textOf(verdict).join('\n')
   process.stdout.write(`${text}\n`)
   return exitCodes[verdict.kind]

@@ -24,7 +24,7 @@ const short = ({ operations }: History) =>
     returnedAt,
   ])
 
-const refuses = (text: string, model: ModelName | null, message: RegExp) =>
+const rejects = (text: string, model: ModelName | null, message: RegExp) =>
   assert.rejects(read(text, model), (error: Error) => {
     assert.match(error.message, message)
     return true
@@ -69,39 +69,39 @@ describe('a Jepsen log', () => {
 
   it('is rejected with the line number and what was expected', async () => {
     const call = '0\t:invoke\t:write\t2'
-    await refuses(
+    await rejects(
       log(call, 'nonsense'),
       'register',
       /^line 2: not an operation: accepted is INFO {2}jepsen\.util - PROCESS :invoke/,
     )
-    await refuses(log(call) + 'nonsense\n', 'register', /^line 2: not a line of a Jepsen log: accepted is/)
-    await refuses(log(call, call), 'register', /^line 2: process 0 starts a call while its call at 1 is open/)
-    await refuses(
+    await rejects(log(call) + 'nonsense\n', 'register', /^line 2: not a line of a Jepsen log: accepted is/)
+    await rejects(log(call, call), 'register', /^line 2: process 0 starts a call while its call at 1 is open/)
+    await rejects(
       log('0\t:ok\t:write\t2'),
       'register',
       /^line 1: ok for process 0, which has no open call: expected invoke first/,
     )
-    await refuses(
+    await rejects(
       log(call, '0\t:ok\t:write\t3'),
       'register',
       /^line 2: process 0 completes :write with another value/,
     )
-    await refuses(
+    await rejects(
       log(call, '0\t:ok\t:read\t3'),
       'register',
       /^line 2: process 0 completes :read and has called :write/,
     )
-    await refuses(
+    await rejects(
       log('0\t:invoke\t:jump\tnil'),
       'register',
       /^line 1: function :jump: accepted are :read, :get/,
     )
-    await refuses(
+    await rejects(
       log('0\t:invoke\t:cas\t3'),
       'register',
       /^line 1: the value of :cas is wrong: accepted is a pair/,
     )
-    await refuses(log(call), 'kv', /^line 1: the kv model has no function "write": expected one of get, set/)
+    await rejects(log(call), 'kv', /^line 1: the kv model has no function "write": expected one of get, set/)
   })
 })
 
@@ -140,26 +140,26 @@ describe('an EDN history', () => {
 
   it('is rejected with the line number, the column and what was expected', async () => {
     const good = '{:process 0, :type :invoke, :f :get, :key "a", :value nil}\n'
-    await refuses(
+    await rejects(
       `${good}{:process 0, :type :ok, :f :get, :key "a`,
       'kv',
       /^line 2: column 39: .* where a string that ends should be: accepted is \{:process/,
     )
-    await refuses('{:process 0}\n', 'kv', /^line 1: :type is missing: accepted is/)
-    await refuses('{:process 0, :process 1}\n', 'kv', /^line 1: :process stands twice/)
-    await refuses(
+    await rejects('{:process 0}\n', 'kv', /^line 1: :type is missing: accepted is/)
+    await rejects('{:process 0, :process 1}\n', 'kv', /^line 1: :process stands twice/)
+    await rejects(
       '{:process 0 :type :gone :f :get}\n',
       'kv',
       /^line 1: type :gone: accepted are :invoke, :ok, :fail, :info/,
     )
-    await refuses(
+    await rejects(
       '{:process 0 :type :invoke :f :get} x\n',
       'kv',
       /^line 1: column 36: "x" where the end of the line should be/,
     )
-    await refuses('{:process 0 :value #{1}}\n', 'kv', /^line 1: column 20: "#/)
-    await refuses(good.replace('nil', '[1 2]'), 'kv', /^line 1: the value of :get is wrong: accepted is nil/)
-    await refuses(
+    await rejects('{:process 0 :value #{1}}\n', 'kv', /^line 1: column 20: "#/)
+    await rejects(good.replace('nil', '[1 2]'), 'kv', /^line 1: the value of :get is wrong: accepted is nil/)
+    await rejects(
       '{:process 0 :type :invoke :f :cas :value [1 2 3]}',
       'kv',
       /^line 1: :value is no vector of two values/,
@@ -229,57 +229,57 @@ describe('our own format', () => {
 
   it('ignores a last line that a crash truncated, but no other line', async () => {
     const text = recorded(recorder => recorder.invoke('c1', 'set', 'k', ['v']).ok())
-    for (let cut = 1; cut < 20; cut++) {
-      const { operations } = await read(text.slice(0, -1 - cut))
+    for (let splitAt = 1; splitAt < 20; splitAt++) {
+      const { operations } = await read(text.slice(0, -1 - splitAt))
       assert.deepEqual([operations.length, operations[0]!.returnedAt], [1, never])
     }
-    await refuses(`${text.slice(0, -5)}\n{}\n`, null, /^line 3: not JSON .*: expected one object per line/)
+    await rejects(`${text.slice(0, -5)}\n{}\n`, null, /^line 3: not JSON .*: expected one object per line/)
   })
 
   it('is rejected with the line number and what was expected', async () => {
     const header = '{"format":"roundhouse-history","version":1}\n'
     const invoke = '{"type":"invoke","process":1,"f":"get","time":5}\n'
-    await refuses(header, null, /^line 1: the history names no model: specify register or kv/)
-    await refuses('{"format":"x"}\n', 'kv', /^line 1: "format" is "x": expected "roundhouse-history"/)
-    await refuses(header.replace('1', '2'), 'kv', /^line 1: "version" is 2: expected 1/)
-    await refuses(
+    await rejects(header, null, /^line 1: the history names no model: specify register or kv/)
+    await rejects('{"format":"x"}\n', 'kv', /^line 1: "format" is "x": expected "roundhouse-history"/)
+    await rejects(header.replace('1', '2'), 'kv', /^line 1: "version" is 2: expected 1/)
+    await rejects(
       header.replace('}', ',"model":"queue"}'),
       null,
       /^line 1: model "queue": expected one of register, kv/,
     )
-    await refuses(`${header}[]\n`, 'kv', /^line 2: not an object/)
-    await refuses(`${header}{"type":"begin"}\n`, 'kv', /^line 2: "type" is "begin": expected "invoke"/)
-    await refuses(
+    await rejects(`${header}[]\n`, 'kv', /^line 2: not an object/)
+    await rejects(`${header}{"type":"begin"}\n`, 'kv', /^line 2: "type" is "begin": expected "invoke"/)
+    await rejects(
       `${header}${invoke.replace('time', 'tim')}`,
       'kv',
       /^line 2: field "tim": expected one of type, process, f/,
     )
-    await refuses(
+    await rejects(
       `${header}${invoke.replace('1', '{}')}`,
       'kv',
       /^line 2: "process" is \{\}: expected a string or an integer/,
     )
-    await refuses(
+    await rejects(
       `${header}${invoke.replace('"get"', '"cas"')}`,
       'kv',
       /^line 2: cas has 0 arguments: expected cas EXPECTED NEW/,
     )
-    await refuses(
+    await rejects(
       `${header}${invoke.replace('5', '"5"')}`,
       'kv',
       /^line 2: "time" is "5": expected a number of milliseconds/,
     )
-    await refuses(
+    await rejects(
       `${header}${invoke}{"type":"ok","process":1,"value":1.5}\n`,
       'kv',
       /^line 3: "value" has 1\.5: expected a string/,
     )
-    await refuses(
+    await rejects(
       `${header}${invoke}{"type":"ok","process":1,"value":null,"time":4}\n`,
       'kv',
       /^line 3: time decreases from 5 to 4/,
     )
-    await refuses(
+    await rejects(
       `${header}${invoke.replace('get', 'incr')}{"type":"ok","process":1,"value":"x"}\n`,
       'kv',
       /^line 3: incr must return an integer/,
@@ -289,9 +289,9 @@ describe('our own format', () => {
 
 describe('reading', () => {
   it('rejects an unknown format and empty input', async () => {
-    await refuses('once upon a time\n', 'kv', /^line 1: unknown format: expected a Jepsen log .*EDN.*JSON/)
-    await refuses('\n\n', 'kv', /^the history is empty/)
-    await refuses('INFO  jepsen.util - 0\t:invoke\t:read\tnil\n', null, /^line 1: the history names no model/)
+    await rejects('once upon a time\n', 'kv', /^line 1: unknown format: expected a Jepsen log .*EDN.*JSON/)
+    await rejects('\n\n', 'kv', /^the history is empty/)
+    await rejects('INFO  jepsen.util - 0\t:invoke\t:read\tnil\n', null, /^line 1: the history names no model/)
   })
 
   it('rejects an endless line', async () => {

@@ -10,12 +10,12 @@ export function commit(file: File, position: number, chunks: readonly Uint8Array
   return promise
 }
 
-/** The tests that every Disk must pass. Call it inside `describe`. `makeDisk` returns an empty disk. */
-export function diskContract(makeDisk: () => Disk): void {
+/** The tests that every Disk must pass. Call it inside `describe`. `createDisk` returns an empty disk. */
+export function diskContract(createDisk: () => Disk): void {
   const text = (file: File, position = 0, length = 1000) => toUtf8(file.read(position, length))
 
   it('reads back what was written, and fewer bytes only at the end', () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     file.write(0, fromUtf8('hello world'))
     assert.equal(text(file), 'hello world')
     assert.equal(text(file, 6, 3), 'wor')
@@ -28,7 +28,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('reads a gap as zeroes', () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     file.write(10_000, fromUtf8('x'))
     assert.equal(file.size(), 10_001)
     assert.ok(file.read(0, 10_000).every(byte => byte === 0))
@@ -36,7 +36,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('returns separate bytes for each read', () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     file.write(0, fromUtf8('abc'))
     const first = file.read(0, 3)
     file.write(0, fromUtf8('xyz'))
@@ -45,7 +45,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('shows one file through two handles', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const writer = disk.open('a', { create: true })
     const reader = disk.open('a')
     writer.write(0, fromUtf8('abc'))
@@ -55,7 +55,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('shrinks and grows with truncate, and fills new space with zeros', () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     file.write(0, fromUtf8('hello world'))
     file.truncate(5)
     assert.equal(text(file), 'hello')
@@ -65,7 +65,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('commits many chunks in order at a position', async () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     const chunks = Array.from({ length: 3000 }, (_, i) => fromUtf8(i % 7 === 0 ? '' : `${i},`))
     await commit(file, 3, chunks)
     assert.equal(text(file, 3, 100_000), chunks.map(toUtf8).join(''))
@@ -73,14 +73,14 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('accepts an empty commit', async () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     await commit(file, 0, [])
     assert.equal(file.size(), 0)
     file.close()
   })
 
   it('completes a commit asynchronously', async () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     let returned = false
     const { promise, resolve } = deferred<boolean>()
     file.commit(0, [fromUtf8('x')], () => resolve(returned))
@@ -90,7 +90,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('allows one commit at a time, and no close during it', async () => {
-    const file = makeDisk().open('a', { create: true })
+    const file = createDisk().open('a', { create: true })
     const first = commit(file, 0, [fromUtf8('x')])
     assert.throws(() => file.commit(0, [fromUtf8('y')], () => {}), /in progress/)
     assert.throws(() => file.close(), /in progress/)
@@ -100,7 +100,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('throws ENOENT for a missing file', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     assert.throws(() => disk.open('a'), { code: 'ENOENT' })
     assert.throws(() => disk.open('none/a', { create: true }), { code: 'ENOENT' })
     assert.throws(() => disk.unlink('a'), { code: 'ENOENT' })
@@ -109,7 +109,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('lists names in order, and a missing directory as empty', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     disk.makeDirectory('x/y')
     for (const name of ['c', 'a', 'b']) disk.open(`x/${name}`, { create: true }).close()
     assert.deepEqual(disk.list('x'), ['a', 'b', 'c', 'y'])
@@ -119,7 +119,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('renames over an existing file and unlinks', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     for (const name of ['a', 'b']) {
       const file = disk.open(name, { create: true })
       file.write(0, fromUtf8(name))
@@ -136,7 +136,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('removes a tree, even a missing one', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     disk.makeDirectory('x/y')
     disk.open('x/y/a', { create: true }).close()
     disk.removeTree('x')
@@ -145,7 +145,7 @@ export function diskContract(makeDisk: () => Disk): void {
   })
 
   it('syncs files and directories and reports its free space', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const file = disk.open('a', { create: true })
     file.write(0, fromUtf8('x'))
     file.sync()

@@ -23,7 +23,7 @@ describe('the real disk', () => {
   })
 })
 
-const makeSim = () => new SimDisk({ schedule: setImmediate })
+const createSim = () => new SimDisk({ schedule: setImmediate })
 
 /** All unsynced names and sizes survive. `sector` decides what happens to sectors. */
 const fate = (sector: SectorFate, changes: Partial<CrashFate> = {}): CrashFate => ({
@@ -35,12 +35,12 @@ const fate = (sector: SectorFate, changes: Partial<CrashFate> = {}): CrashFate =
 })
 
 describe('the simulated disk', () => {
-  diskContract(makeSim)
+  diskContract(createSim)
 })
 
 describe('a crash of the simulated disk', () => {
   const written = (unsynced: string) => {
-    const disk = makeSim()
+    const disk = createSim()
     const file = disk.open('a', { create: true })
     file.write(0, fromUtf8('synced!'))
     file.sync()
@@ -74,7 +74,7 @@ describe('a crash of the simulated disk', () => {
   })
 
   it('decides each sector on its own', () => {
-    const disk = makeSim()
+    const disk = createSim()
     const file = disk.open('a', { create: true })
     file.write(0, new Uint8Array(2048).fill(7))
     assert.deepEqual(
@@ -93,27 +93,27 @@ describe('a crash of the simulated disk', () => {
     const disk = written('longer than before')
     disk.crashWith(fate('kept', { size: (_, synced) => synced }))
     assert.equal(content(disk), 'longer ')
-    const cut = written('changed')
-    cut.open('a').sync()
-    cut.open('a').truncate(2)
-    cut.crashWith(fate('lost', { size: (_, synced) => synced }))
-    assert.equal(content(cut), 'changed')
+    const truncated = written('changed')
+    truncated.open('a').sync()
+    truncated.open('a').truncate(2)
+    truncated.crashWith(fate('lost', { size: (_, synced) => synced }))
+    assert.equal(content(truncated), 'changed')
   })
 
   it('keeps a prefix of the unsynced names of a directory', () => {
-    for (let kept = 0; kept <= 4; kept++) {
-      const disk = makeSim()
+    for (let retained = 0; retained <= 4; retained++) {
+      const disk = createSim()
       disk.open('a', { create: true })
       disk.open('b', { create: true })
       disk.rename('a', 'c')
       disk.unlink('b')
-      disk.crashWith(fate('kept', { names: () => kept }))
-      assert.deepEqual(disk.list(''), [[], ['a'], ['a', 'b'], ['b', 'c'], ['c']][kept])
+      disk.crashWith(fate('kept', { names: () => retained }))
+      assert.deepEqual(disk.list(''), [[], ['a'], ['a', 'b'], ['b', 'c'], ['c']][retained])
     }
   })
 
   it('keeps synced names', () => {
-    const disk = makeSim()
+    const disk = createSim()
     disk.makeDirectory('x')
     disk.syncDirectory('')
     disk.open('x/a', { create: true })
@@ -124,7 +124,7 @@ describe('a crash of the simulated disk', () => {
   })
 
   it('invalidates every open file, and a commit in flight never completes', async () => {
-    const disk = makeSim()
+    const disk = createSim()
     const file = disk.open('a', { create: true })
     let completed = false
     file.commit(0, [fromUtf8('x')], () => {
@@ -163,7 +163,7 @@ describe('a crash of the simulated disk', () => {
 
 describe('faults of the simulated disk', () => {
   it('fail the chosen operation once', async () => {
-    const disk = makeSim()
+    const disk = createSim()
     const file = disk.open('a', { create: true })
     disk.failOnce('write', 'b')
     disk.failOnce('write', 'a')
@@ -188,7 +188,7 @@ describe('faults of the simulated disk', () => {
   })
 
   it('include a device that hangs', async () => {
-    const disk = makeSim()
+    const disk = createSim()
     const file = disk.open('a', { create: true })
     disk.stall()
     let completed = false

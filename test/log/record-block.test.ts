@@ -19,7 +19,7 @@ describe('a block of records', () => {
           block.dataBytes,
           left.reduce((sum, each) => sum + each.length, 0),
         )
-        assert.equal(block.room, 0)
+        assert.equal(block.freeBytes, 0)
       }),
     ))
 

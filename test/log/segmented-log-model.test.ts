@@ -78,7 +78,7 @@ class Run {
     this.noting = { start: this.start, end: this.records.length }
   }
 
-  beginSync(): void {
+  startSync(): void {
     if (this.syncing !== null) return
     if (this.noting === null) this.note()
     const range = this.noting!
@@ -200,7 +200,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
       ),
   },
   { weight: 1, arbitrary: fc.constant(named('note', run => run.note())) },
-  { weight: 3, arbitrary: fc.constant(named('beginSync', run => run.beginSync())) },
+  { weight: 3, arbitrary: fc.constant(named('beginSync', run => run.startSync())) },
   { weight: 3, arbitrary: fc.constant(named('finishSync', run => run.finishSync())) },
   { weight: 2, arbitrary: share.map(part => named(`trim ${part}`, run => run.trim(part))) },
   { weight: 1, arbitrary: fc.constant(named('trim all', run => run.trim(1))) },
@@ -228,7 +228,7 @@ describe('any history of a segmented log', () => {
 function settled(seed: number): Run {
   const run = new Run(seed)
   while (run.disk.list(directory).length < 7) run.append(1 + run.random.below(8), run.segmentBytesMax / 8)
-  run.beginSync()
+  run.startSync()
   run.finishSync()
   return run
 }
@@ -236,9 +236,9 @@ function settled(seed: number): Run {
 /**
  * Reads the records singly and as a range. Each must be correct or rejected as corrupt. Returns the rejected offsets.
  */
-function refused(log: SegmentedLog, records: readonly Bytes[]): number[] {
+function rejection(log: SegmentedLog, records: readonly Bytes[]): number[] {
   const found: number[] = []
-  const orRefused = (offset: number, read: () => boolean) => {
+  const orRejected = (offset: number, read: () => boolean) => {
     try {
       assert.ok(read(), `record ${offset} is wrong`)
     } catch (error) {
@@ -247,13 +247,13 @@ function refused(log: SegmentedLog, records: readonly Bytes[]): number[] {
     }
   }
   for (const [offset, data] of records.entries()) {
-    orRefused(offset, () => {
+    orRejected(offset, () => {
       const result = log.read(offset)
       return result.kind === 'record' && equalBytes(result.data, data)
     })
   }
   const single = [...found]
-  orRefused(-1, () => {
+  orRejected(-1, () => {
     const result = log.range(0, records.length, Number.POSITIVE_INFINITY)
     return result.kind === 'records' && result.records.every((data, i) => equalBytes(data, records[i]!))
   })
@@ -266,11 +266,11 @@ function refused(log: SegmentedLog, records: readonly Bytes[]): number[] {
 }
 
 describe('a flipped bit', () => {
-  const rot = fc.tuple(fc.nat(), fc.nat(), fc.nat(7))
+  const corruption = fc.tuple(fc.nat(), fc.nat(), fc.nat(7))
 
   it('in any byte of an index costs nothing but a scan', () => {
     fc.assert(
-      fc.property(rot, fc.boolean(), ([seed, where, bit], isReopened) => {
+      fc.property(corruption, fc.boolean(), ([seed, where, bit], isReopened) => {
         const run = settled(seed)
         if (isReopened) run.log.close()
         const indexes = run.disk.list(directory).filter(name => name.endsWith('.index'))
@@ -278,7 +278,7 @@ describe('a flipped bit', () => {
         run.disk.flipBit(path, where % run.disk.open(path).size(), bit)
         const log = isReopened ? run.opened(run.noted) : run.log
         for (let i = 0; i < 20; i++) run.checkSeek(log)
-        assert.deepEqual(refused(log, run.records), [])
+        assert.deepEqual(rejection(log, run.records), [])
         for (let i = 0; i < 20; i++) run.checkSeek(log)
       }),
       { numRuns: 600 },
@@ -287,7 +287,7 @@ describe('a flipped bit', () => {
 
   it('is detected in any byte, and invalidates only its record, or its file if it is in the file header', () => {
     fc.assert(
-      fc.property(rot, fc.boolean(), ([seed, where, bit], isReopened) => {
+      fc.property(corruption, fc.boolean(), ([seed, where, bit], isReopened) => {
         const run = settled(seed)
         if (isReopened) run.log.close()
         const stores = run.disk.list(directory).filter(name => name.endsWith('.store'))
@@ -299,7 +299,7 @@ describe('a flipped bit', () => {
           assert.equal(opening.path, path)
           return
         }
-        const lost = refused(opening.log, run.records)
+        const lost = rejection(opening.log, run.records)
         if (position >= storeHeaderBytes) assert.equal(lost.length, 1)
         else {
           // The header is read when a file is opened. A warm segment has it in memory, and a cold one is rejected

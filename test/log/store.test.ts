@@ -7,19 +7,19 @@ import { RecordBlock, recordHeaderBytes } from '../../src/log/record-block.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from '../../src/log/store.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 
-const makeDisk = () => new SimDisk({ schedule: setImmediate })
+const createDisk = () => new SimDisk({ schedule: setImmediate })
 const salt = 0xdeadbeef
 
-function recovered(disk: SimDisk, durablePosition = 0): { store: Store; records: string[]; cut: number } {
+function recovered(disk: SimDisk, durablePosition = 0): { store: Store; records: string[]; splitAt: number } {
   const store = Store.open(disk, 's')
-  const places: StoreLocation[] = []
-  const cut = store.recover({ durablePosition, visit: place => places.push(place) })
-  return { store, records: places.map(at => toUtf8(store.read(at.position, at.offset))), cut }
+  const locations: StoreLocation[] = []
+  const splitAt = store.recover({ durablePosition, visit: location => locations.push(location) })
+  return { store, records: locations.map(at => toUtf8(store.read(at.position, at.offset))), splitAt }
 }
 
 describe('a store', () => {
   it('reads what was appended, one by one, batched and as a range', () => {
-    const store = Store.create(makeDisk(), 's', { salt, baseOffset: 7 })
+    const store = Store.create(createDisk(), 's', { salt, baseOffset: 7 })
     const first = store.append(fromUtf8('a'))
     const rest = appendAll(store, [fromUtf8(''), fromUtf8('c'.repeat(5000)), fromUtf8('d')])
     assert.equal(first, storeHeaderBytes)
@@ -32,31 +32,31 @@ describe('a store', () => {
   })
 
   it('recovers offset and end after a clean close', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const before = Store.create(disk, 's', { salt, baseOffset: 3 })
     appendAll(before, [fromUtf8('x'), fromUtf8('y'.repeat(3_000_000)), fromUtf8('z')])
     before.close()
-    const { store, records, cut } = recovered(disk)
-    assert.deepEqual([store.baseOffset, store.endLocation.offset, cut], [3, 6, 0])
+    const { store, records, splitAt } = recovered(disk)
+    assert.deepEqual([store.baseOffset, store.endLocation.offset, splitAt], [3, 6, 0])
     assert.deepEqual(records, ['x', 'y'.repeat(3_000_000), 'z'])
     store.append(fromUtf8('more'))
     assert.equal(recovered(disk).records[3], 'more')
   })
 
   it('resumes a scan from a known position', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     store.append(fromUtf8('a'))
     const from = store.endLocation
     store.append(fromUtf8('b'))
     const again = Store.open(disk, 's')
     const seen: StoreLocation[] = []
-    again.recover({ from, visit: place => seen.push(place) })
+    again.recover({ from, visit: location => seen.push(location) })
     assert.deepEqual(seen, [from])
   })
 
   it('needs recover or resume before an append', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const end = Store.create(disk, 's', { salt, baseOffset: 0 }).endLocation
     const store = Store.open(disk, 's')
     assert.throws(() => store.append(fromUtf8('a')), /neither recovered nor resumed/)
@@ -65,7 +65,7 @@ describe('a store', () => {
   })
 
   it('rejects a record with the wrong offset or position, or with a flipped bit', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     const [a, b] = appendAll(store, [fromUtf8('same'), fromUtf8('same')])
     assert.throws(() => store.read(a!, 1), { code: 'CORRUPT' })
@@ -81,7 +81,7 @@ describe('a store', () => {
   })
 
   it('rejects a file with a different header', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     Store.create(disk, 's', { salt, baseOffset: 0 })
     for (const position of [0, 8, 12, 16, 24, 28]) {
       const copy = disk.clone()
@@ -93,7 +93,7 @@ describe('a store', () => {
   })
 
   it('leaves no trace of a write that failed', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     disk.failOnce('write')
     assert.throws(() => store.append(fromUtf8('lost')), { code: 'EIO' })
@@ -102,7 +102,7 @@ describe('a store', () => {
   })
 
   it('reports the position of damage in synced data, and truncates nothing', () => {
-    const disk = makeDisk()
+    const disk = createDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     const positions = appendAll(store, ['a', 'b', 'c'].map(fromUtf8))
     store.sync()
@@ -112,7 +112,7 @@ describe('a store', () => {
       code: 'CORRUPT',
       facts: {
         where: `s at ${positions[1]}, record 1`,
-        what: `invalid record before the synced position ${store.endLocation.position}`,
+        description: `invalid record before the synced position ${store.endLocation.position}`,
       },
     })
     assert.equal(disk.open('s').size(), size)
@@ -123,7 +123,7 @@ for (const preallocateBytes of [0, 16 * 1024]) {
   const kind = preallocateBytes > 0 ? 'a preallocated store' : 'a growing store'
   describe(kind, () => {
     it('truncates durably, so truncated records never reappear after later appends', () => {
-      const disk = makeDisk()
+      const disk = createDisk()
       const store = Store.create(disk, 's', { salt, baseOffset: 0, preallocateBytes })
       disk.syncDirectory('')
       const positions = appendAll(store, ['a', 'b', 'c'].map(fromUtf8))
@@ -140,7 +140,7 @@ for (const preallocateBytes of [0, 16 * 1024]) {
     })
 
     it('keeps its size only when preallocated', () => {
-      const disk = makeDisk()
+      const disk = createDisk()
       const store = Store.create(disk, 's', { salt, baseOffset: 0, preallocateBytes })
       store.append(new Uint8Array(100))
       const grown = storeHeaderBytes + recordHeaderBytes + 100
@@ -156,7 +156,7 @@ for (const preallocateBytes of [0, 16 * 1024]) {
       )
       fc.assert(
         fc.property(fc.array(step, { maxLength: 30 }), fc.nat(), (steps, seed) => {
-          const disk = makeDisk()
+          const disk = createDisk()
           const random = new Prng(seed)
           let store = Store.create(disk, 's', { salt: random.uint32(), baseOffset: 5, preallocateBytes })
           store.sync()

@@ -4,9 +4,9 @@ import fc from 'fast-check'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { MetadataReader } from '../../src/metadata/commands.ts'
 import { groupNaming, isOut, metaGroup } from '../../src/metadata/metadata.ts'
-import { foundRequest, joinRequest, MetaShard, settings } from '../node/cluster-register.ts'
+import { bootstrapRequest, joinRequest, MetaShard, settings } from '../node/cluster-register.ts'
 
-const refusal = (code: string) => ({ name: 'RoundhouseError', code })
+const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 const fresh = (...nodes: readonly string[]) => nodes.map(node => ({ node, replica: null }))
 const alone = (replica: number) => ({
   birth: { replica, node: 'node1' },
@@ -44,7 +44,7 @@ describe('META.FOUND', () => {
   it('changes nothing if the cluster is already bootstrapped', () => {
     const meta = new MetaShard().found()
     const before = meta.metadata
-    meta.run('META.FOUND', foundRequest({ clusterId: 'c2', firstReplica: 500 }))
+    meta.run('META.FOUND', bootstrapRequest({ clusterId: 'c2', firstReplica: 500 }))
     assert.equal(meta.metadata, before)
   })
 
@@ -57,7 +57,7 @@ describe('META.FOUND', () => {
       ['META.CLOSE', { group: 0, operation: 1, voters: [], learners: [], index: 1 }],
       ['META.PAUSE', { isPaused: true }],
     ] as const)
-      assert.throws(() => meta.run(command, request), refusal('NOT_READY'))
+      assert.throws(() => meta.run(command, request), rejection('NOT_READY'))
     assert.equal(meta.known, null)
   })
 })
@@ -89,20 +89,20 @@ describe('META.JOIN', () => {
   it('rejects a known node with a different store, because its volume was lost', () => {
     const meta = new MetaShard().found().admit('node2')
     const before = meta.metadata
-    assert.throws(() => meta.join('node2', { storeId: 'another' }), refusal('STORE_MISMATCH'))
+    assert.throws(() => meta.join('node2', { storeId: 'another' }), rejection('STORE_MISMATCH'))
     assert.equal(meta.metadata, before)
   })
 
   it('also rejects that node while it is leaving', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.run('META.STATE', { nodeId: 'node2', state: 'leaving' })
-    assert.throws(() => meta.join('node2', { storeId: 'another' }), refusal('STORE_MISMATCH'))
+    assert.throws(() => meta.join('node2', { storeId: 'another' }), rejection('STORE_MISMATCH'))
   })
 
   it('does not readmit a removed store', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.run('META.STATE', { nodeId: 'node2', state: 'left' })
-    assert.throws(() => meta.join('node2'), refusal('NOT_MEMBER'))
+    assert.throws(() => meta.join('node2'), rejection('NOT_MEMBER'))
   })
 
   it('readmits the name of a removed node with a new store and a new replica', () => {
@@ -118,14 +118,14 @@ describe('META.STATE', () => {
   it('never takes a node back to an earlier state', () => {
     const order = ['joining', 'member', 'leaving', 'left'] as const
     fc.assert(
-      fc.property(fc.array(fc.constantFrom(...order), { maxLength: 8 }), asked => {
+      fc.property(fc.array(fc.constantFrom(...order), { maxLength: 8 }), requested => {
         const meta = new MetaShard().found()
         meta.join('node2')
         let highest = 0
-        for (const state of asked) {
+        for (const state of requested) {
           highest = Math.max(highest, order.indexOf(state))
-          const answer = meta.run<{ state: string }>('META.STATE', { nodeId: 'node2', state })
-          assert.equal(answer.state, order[highest])
+          const response = meta.run<{ state: string }>('META.STATE', { nodeId: 'node2', state })
+          assert.equal(response.state, order[highest])
           assert.equal(meta.metadata.nodes[1]!.state, order[highest])
         }
       }),
@@ -136,7 +136,7 @@ describe('META.STATE', () => {
     const meta = new MetaShard().found()
     assert.throws(
       () => meta.run('META.STATE', { nodeId: 'node9', state: 'leaving' }),
-      refusal('UNKNOWN_NODE'),
+      rejection('UNKNOWN_NODE'),
     )
   })
 })
@@ -305,14 +305,14 @@ describe('a replica', () => {
 describe('a replica ID', () => {
   it('is never issued twice, for any sequence of requests', () => {
     const node = fc.constantFrom('node1', 'node2', 'node3', 'node4')
-    const asked = fc.oneof(
+    const requested = fc.oneof(
       fc.record({ kind: fc.constant('join' as const), node, store: fc.nat(2) }),
       fc.record({ kind: fc.constant('left' as const), node }),
       fc.record({ kind: fc.constant('open' as const), group: fc.nat(2), nodes: fc.uniqueArray(node) }),
       fc.record({ kind: fc.constant('close' as const), group: fc.nat(2) }),
     )
     fc.assert(
-      fc.property(fc.array(asked, { maxLength: 30 }), requests => {
+      fc.property(fc.array(requested, { maxLength: 30 }), requests => {
         const meta = new MetaShard().found({ settings: { ...settings, shardCount: 4 } })
         const given = new Map<number, string>(
           [...meta.metadata.shards].flatMap(([group, { voters }]) =>
@@ -396,10 +396,10 @@ describe('META.UNFIT', () => {
   it('gives a node a new replica of the meta shard, and the same one on every retry', () => {
     const meta = new MetaShard().found().admit('node2')
     const { metaReplica: old } = meta.metadata.nodes[0]!
-    const answer = meta.run<{ metaReplica: number }>('META.UNFIT', { group: metaGroup, replica: old })
-    assert.notEqual(answer.metaReplica, old)
-    assert.deepEqual(meta.run('META.UNFIT', { group: metaGroup, replica: old }), answer)
-    assert.equal(meta.metadata.nodes[0]!.metaReplica, answer.metaReplica)
+    const response = meta.run<{ metaReplica: number }>('META.UNFIT', { group: metaGroup, replica: old })
+    assert.notEqual(response.metaReplica, old)
+    assert.deepEqual(meta.run('META.UNFIT', { group: metaGroup, replica: old }), response)
+    assert.equal(meta.metadata.nodes[0]!.metaReplica, response.metaReplica)
   })
 
   it('is cleared when the operation that removes the replica closes', () => {
@@ -433,11 +433,11 @@ describe('META.REPLACE', () => {
         unfit,
         voters.map(({ replica }) => replica),
       )
-    assert.throws(() => meta.join('node1'), refusal('STORE_MISMATCH'))
+    assert.throws(() => meta.join('node1'), rejection('STORE_MISMATCH'))
     const back = meta.join('node1', { storeId: 'another' })
     assert.deepEqual([back.state, back.storeId], ['member', 'another'])
     assert.notEqual(back.metaReplica, old.metaReplica)
-    assert.throws(() => meta.join('node1', { storeId: 'a third' }), refusal('STORE_MISMATCH'))
+    assert.throws(() => meta.join('node1', { storeId: 'a third' }), rejection('STORE_MISMATCH'))
   })
 
   it('changes nothing if it arrives after the node has returned with another store', () => {
@@ -456,7 +456,7 @@ describe('META.REPLACE', () => {
     const before = meta.metadata
     meta.run('META.REPLACE', { nodeId: 'node1' })
     assert.equal(meta.metadata, before)
-    assert.throws(() => meta.run('META.REPLACE', { nodeId: 'node9' }), refusal('UNKNOWN_NODE'))
+    assert.throws(() => meta.run('META.REPLACE', { nodeId: 'node9' }), rejection('UNKNOWN_NODE'))
   })
 })
 
@@ -485,7 +485,7 @@ describe('an invalid request', () => {
       fc.property(fc.constantFrom(...commands), garbage, (command, request) => {
         const applied = meta.apply(`META.${command}`, request)
         if (command === 'FOUND' && applied.kind === 'replies') return
-        if (applied.kind === 'refused')
+        if (applied.kind === 'rejected')
           assert.ok(['INVALID_ARGUMENT', 'UNKNOWN_NODE'].includes(applied.error.code), applied.error.code)
       }),
       { numRuns: 3_000 },

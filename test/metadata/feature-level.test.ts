@@ -3,12 +3,12 @@ import { describe, it } from 'node:test'
 import { commonLevel } from '../../src/metadata/feature-level.ts'
 import { joinRequest, MetaShard } from '../node/cluster-register.ts'
 
-const refusal = (code: string) => ({ name: 'RoundhouseError', code })
+const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 /** Builds a cluster whose members support these levels. */
 function clusterOf(...levels: readonly number[]): MetaShard {
   const [first, ...others] = levels
-  const founder = { ...joinRequest('node1', { level: first! }), metaReplica: 1 }
-  const meta = new MetaShard().found({ node: founder })
+  const firstNode = { ...joinRequest('node1', { level: first! }), metaReplica: 1 }
+  const meta = new MetaShard().found({ node: firstNode })
   for (const [i, level] of others.entries()) meta.join(`node${i + 2}`, { level })
   return meta
 }
@@ -48,7 +48,7 @@ describe('the feature level', () => {
       ['node2', {}],
       ['node3', { level: 1 }],
     ] as const)
-      assert.throws(() => meta.join(nodeId, level), refusal('RELEASE_TOO_OLD'))
+      assert.throws(() => meta.join(nodeId, level), rejection('RELEASE_TOO_OLD'))
     meta.run('META.LEVEL', {})
     assert.deepEqual([meta.metadata.level, meta.metadata.epoch], [2, epoch])
   })

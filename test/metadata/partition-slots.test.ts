@@ -9,7 +9,7 @@ import { chooseSlots, partitionKey } from '../../src/metadata/partition-slots.ts
 const shardCount = 64
 const leaders = ['node1', 'node2', 'node3']
 const leaderOf = (shard: number) => leaders[Math.floor(shard / 7) % 3]!
-const place = (name: string, partitions: number, streams: readonly StreamRecord[] = []) =>
+const locate = (name: string, partitions: number, streams: readonly StreamRecord[] = []) =>
   chooseSlots(name, partitions, { shardCount, leaderOf, streams, random: new Prng(1) })
 const shardsOf = (slots: readonly number[]) => slots.map(slot => shardOfSlot(slot, shardCount))
 const streamOf = (name: string, slots: readonly number[]): StreamRecord => ({
@@ -26,7 +26,7 @@ describe('partitions of a new stream', () => {
   for (const partitions of [2, 8, 64, 200])
     it(`are spread evenly over shards and leaders when there are ${partitions}`, () => {
       for (const name of ['orders', 'audit', 'größe']) {
-        const shards = shardsOf(place(name, partitions)!)
+        const shards = shardsOf(locate(name, partitions)!)
         assert.equal(new Set(shards).size, Math.min(partitions, shardCount))
         assert.ok(unevenness(shards, [...Array(shardCount).keys()]) <= 1)
         if (partitions < shardCount) assert.ok(unevenness(shards.map(leaderOf), leaders) <= 1)
@@ -34,20 +34,20 @@ describe('partitions of a new stream', () => {
     })
 
   it('use the default slots of their names if that is equally balanced', () => {
-    const slots = place('orders', 8)!
+    const slots = locate('orders', 8)!
     const natural = slots.filter((slot, i) => slot === slotOf(partitionKey({ name: 'orders' }, i)))
     assert.ok(natural.length >= 2, `${natural.length}`)
-    assert.deepEqual(place('one', 1), [slotOf(partitionKey({ name: 'one' }, 0))])
+    assert.deepEqual(locate('one', 1), [slotOf(partitionKey({ name: 'one' }, 0))])
   })
 
   it('avoid shards that already hold many partitions', () => {
-    const first = streamOf('first', place('first', 32)!)
-    const second = place('second', 32, [first])!
+    const first = streamOf('first', locate('first', 32)!)
+    const second = locate('second', 32, [first])!
     assert.ok(new Set([...shardsOf(first.slots!), ...shardsOf(second)]).size > 50)
   })
 
   it('share the slot of the hash tag in the stream name', () => {
-    assert.equal(place('orders{u1}', 8), null)
+    assert.equal(locate('orders{u1}', 8), null)
   })
 })
 

@@ -4,7 +4,7 @@ import type { StreamRecord } from '../../src/metadata/metadata.ts'
 import { type CreateStreamRequest, streamLimits } from '../../src/metadata/streams.ts'
 import { MetaShard } from '../node/cluster-register.ts'
 
-const refusal = (code: string) => ({ name: 'RoundhouseError', code })
+const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 
 let nonce = 0
 const request = (name: string, changed: Partial<CreateStreamRequest> = {}): CreateStreamRequest => ({
@@ -17,34 +17,34 @@ const request = (name: string, changed: Partial<CreateStreamRequest> = {}): Crea
   ...changed,
 })
 
-class Catalogue extends MetaShard {
+class Catalog extends MetaShard {
   create(name: string, changed: Partial<CreateStreamRequest> = {}): StreamRecord {
     return this.run('META.STREAM.CREATE', request(name, changed))
   }
 }
 
-const founded = () => {
-  const catalog = new Catalogue()
+const bootstrapped = () => {
+  const catalog = new Catalog()
   catalog.found()
   return catalog
 }
 
 describe('META.STREAM.PLACE', () => {
   it('registers a stream with one slot for each partition', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const orders = { ...request('orders', { partitions: 2 }), slots: [7, 16_383] }
-    const made = meta.run<StreamRecord>('META.STREAM.PLACE', orders)
-    assert.deepEqual([made.slots, meta.metadata.streams.get('orders')], [[7, 16_383], made])
+    const created = meta.run<StreamRecord>('META.STREAM.PLACE', orders)
+    assert.deepEqual([created.slots, meta.metadata.streams.get('orders')], [[7, 16_383], created])
     for (const slots of [[7], [7, 16_384], [7, -1], 'none']) {
-      const refused = { ...request('audit', { partitions: 2 }), slots }
-      assert.throws(() => meta.run('META.STREAM.PLACE', refused), refusal('INVALID_ARGUMENT'))
+      const rejected = { ...request('audit', { partitions: 2 }), slots }
+      assert.throws(() => meta.run('META.STREAM.PLACE', rejected), rejection('INVALID_ARGUMENT'))
     }
   })
 })
 
 describe('META.STREAM.CREATE', () => {
   it('registers a stream under its name with a unique ID', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const orders = meta.create('orders', { partitions: 8, retentionMs: 7 * 86_400_000 })
     const audit = meta.create('audit')
     assert.deepEqual(
@@ -59,41 +59,41 @@ describe('META.STREAM.CREATE', () => {
   })
 
   it('rejects a name that is taken', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     meta.create('orders')
-    assert.throws(() => meta.create('orders'), refusal('STREAM_EXISTS'))
+    assert.throws(() => meta.create('orders'), rejection('STREAM_EXISTS'))
   })
 
   it('returns the same stream when the request is retried', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const first = request('orders')
-    const made = meta.run('META.STREAM.CREATE', first)
-    assert.deepEqual(meta.run('META.STREAM.CREATE', first), made)
+    const created = meta.run('META.STREAM.CREATE', first)
+    assert.deepEqual(meta.run('META.STREAM.CREATE', first), created)
     assert.equal(meta.metadata.nextStream, 2)
   })
 
   it('returns the existing stream if the request only requires that one exists', () => {
-    const meta = founded()
-    const made = meta.create('default', { partitions: 3 })
-    assert.deepEqual(meta.create('default', { ifMissing: true }), made)
+    const meta = bootstrapped()
+    const created = meta.create('default', { partitions: 3 })
+    assert.deepEqual(meta.create('default', { ifMissing: true }), created)
   })
 
   it('never reuses an ID', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const { id } = meta.create('orders')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
     assert.equal(meta.create('orders').id, id + 1)
   })
 
   it('accepts names of 1 to 255 bytes without control characters', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     for (const name of ['a', 'ü'.repeat(127), 'a b/c{d}', '日本']) meta.create(name)
     for (const name of ['', 'ü'.repeat(128), 'a\nb', 'a\u0000', 'a\u0085', '\ud800'])
-      assert.throws(() => meta.create(name), refusal('INVALID_ARGUMENT'), JSON.stringify(name))
+      assert.throws(() => meta.create(name), rejection('INVALID_ARGUMENT'), JSON.stringify(name))
   })
 
   it('rejects invalid partition counts and retention', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     for (const wrong of [
       { partitions: 0 },
       { partitions: 1.5 },
@@ -103,63 +103,63 @@ describe('META.STREAM.CREATE', () => {
       { retentionBytes: streamLimits.retentionBytesMin - 1 },
       { retentionBytes: 2 ** 60 },
     ])
-      assert.throws(() => meta.create('orders', wrong), refusal('INVALID_ARGUMENT'), JSON.stringify(wrong))
+      assert.throws(() => meta.create('orders', wrong), rejection('INVALID_ARGUMENT'), JSON.stringify(wrong))
     assert.equal(meta.metadata.streams.size, 0)
   })
 
   it('rejects streams beyond the limits of the cluster', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const { partitionsMax, allPartitionsMax } = streamLimits
     for (let i = 0; i < Math.floor(allPartitionsMax / partitionsMax); i++)
       meta.create(`s${i}`, { partitions: partitionsMax })
-    assert.throws(() => meta.create('more', { partitions: partitionsMax }), refusal('OVERLOADED'))
+    assert.throws(() => meta.create('more', { partitions: partitionsMax }), rejection('OVERLOADED'))
     meta.create('fits', { partitions: allPartitionsMax % partitionsMax })
-    assert.throws(() => meta.create('one more'), refusal('OVERLOADED'))
+    assert.throws(() => meta.create('one more'), rejection('OVERLOADED'))
   })
 
   it('rejects a malformed request', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     for (const wrong of [null, 7, {}, { ...request('a'), name: 7 }, { ...request('a'), partitions: '1' }])
-      assert.throws(() => meta.run('META.STREAM.CREATE', wrong), refusal('INVALID_ARGUMENT'))
+      assert.throws(() => meta.run('META.STREAM.CREATE', wrong), rejection('INVALID_ARGUMENT'))
   })
 })
 
 describe('META.STREAM.FIND', () => {
   it('returns the stream with a name, or reports that there is none', () => {
-    const meta = founded()
-    const made = meta.create('orders')
-    assert.deepEqual(meta.run('META.STREAM.FIND', { name: 'orders' }), made)
-    assert.throws(() => meta.run('META.STREAM.FIND', { name: 'order' }), refusal('NO_SUCH_STREAM'))
-    assert.throws(() => meta.run('META.STREAM.FIND', { name: 7 }), refusal('INVALID_ARGUMENT'))
+    const meta = bootstrapped()
+    const created = meta.create('orders')
+    assert.deepEqual(meta.run('META.STREAM.FIND', { name: 'orders' }), created)
+    assert.throws(() => meta.run('META.STREAM.FIND', { name: 'order' }), rejection('NO_SUCH_STREAM'))
+    assert.throws(() => meta.run('META.STREAM.FIND', { name: 7 }), rejection('INVALID_ARGUMENT'))
   })
 })
 
 describe('META.STREAM.CHANGE', () => {
   it('changes only the given fields', () => {
-    const meta = founded()
-    const made = meta.create('orders', { retentionMs: 60_000, retentionBytes: 2 ** 30 })
-    meta.run('META.STREAM.CHANGE', { name: 'orders', id: made.id, retentionMs: null })
-    assert.deepEqual(meta.metadata.streams.get('orders'), { ...made, retentionMs: null })
+    const meta = bootstrapped()
+    const created = meta.create('orders', { retentionMs: 60_000, retentionBytes: 2 ** 30 })
+    meta.run('META.STREAM.CHANGE', { name: 'orders', id: created.id, retentionMs: null })
+    assert.deepEqual(meta.metadata.streams.get('orders'), { ...created, retentionMs: null })
     const before = meta.metadata
-    meta.run('META.STREAM.CHANGE', { name: 'orders', id: made.id })
+    meta.run('META.STREAM.CHANGE', { name: 'orders', id: created.id })
     assert.equal(meta.metadata, before)
   })
 
   it('rejects a deleted stream, even if its name was reused', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const { id } = meta.create('orders')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
     meta.create('orders')
     assert.throws(
       () => meta.run('META.STREAM.CHANGE', { name: 'orders', id, retentionMs: null }),
-      refusal('NO_SUCH_STREAM'),
+      rejection('NO_SUCH_STREAM'),
     )
   })
 })
 
 describe('META.STREAM.DELETE', () => {
   it('removes the stream once', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const { id } = meta.create('orders')
     const other = meta.create('audit')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
@@ -168,7 +168,7 @@ describe('META.STREAM.DELETE', () => {
   })
 
   it('does not delete a newer stream of the same name if it arrives late', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     const { id } = meta.create('orders')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
     const next = meta.create('orders')
@@ -179,7 +179,7 @@ describe('META.STREAM.DELETE', () => {
 
 describe('the cluster metadata', () => {
   it('reuses the cached catalog when other records change', () => {
-    const meta = founded()
+    const meta = bootstrapped()
     meta.create('orders')
     const { streams } = meta.metadata
     meta.join('node2')
@@ -187,7 +187,7 @@ describe('the cluster metadata', () => {
   })
 
   it('has no streams until one is created', () => {
-    const { streams, nextStream } = founded().metadata
+    const { streams, nextStream } = bootstrapped().metadata
     assert.deepEqual([streams.size, nextStream], [0, 1])
   })
 })

@@ -14,15 +14,15 @@ const esbuild = createRequire(import.meta.resolve('tsx'))('esbuild') as typeof E
 /** Below node_modules, so that packages are found from there. */
 const cache = join(root, 'node_modules', '.cache')
 mkdirSync(cache, { recursive: true })
-const home = mkdtempSync(join(cache, 'roundhouse-mutate-'))
-process.on('exit', () => rmSync(home, { recursive: true, force: true }))
+const directory = mkdtempSync(join(cache, 'roundhouse-mutate-'))
+process.on('exit', () => rmSync(directory, { recursive: true, force: true }))
 
 /** Each file as it was first read: edits during a long run do not count. */
 const sources = new Map<string, string>()
 
 /** Compiles search-child.ts and returns the path of the program. The next mutation overwrites that file. */
 export async function compileSimulator(mutation: Mutation | null): Promise<string> {
-  const outfile = join(home, mutation === null ? 'clean.mjs' : 'with-bug.mjs')
+  const outfile = join(directory, mutation === null ? 'clean.mjs' : 'with-bug.mjs')
   const load = ({ path }: Esbuild.OnLoadArgs): Esbuild.OnLoadResult => {
     const source = sources.get(path) ?? readFileSync(path, 'utf8')
     sources.set(path, source)

@@ -6,21 +6,21 @@ const folder = 'src/keyspace/groups/kafka'
 export const kafkaGroupMutations: readonly Mutation[] = [
   {
     name: 'kafka-old-generation-accepted',
-    why: 'A member that has missed a rebalance still commits, over the offsets of the new owner.',
+    reason: 'A member that has missed a rebalance still commits, over the offsets of the new owner.',
     file: `${folder}/groups.ts`,
     find: 'request.generation === row.generation ?',
     replace: 'request.generation <= row.generation ?',
   },
   {
     name: 'kafka-follower-assigns',
-    why: 'The SyncGroup of a follower ends the rebalance without the assignments of the leader.',
+    reason: 'The SyncGroup of a follower ends the rebalance without the assignments of the leader.',
     file: `${folder}/groups.ts`,
     find: "row.state === 'CompletingRebalance' && row.leader === member.id",
     replace: "row.state === 'CompletingRebalance'",
   },
   {
     name: 'kafka-commit-only-forward',
-    why: 'A commit of a lower offset is acknowledged and ignored.',
+    reason: 'A commit of a lower offset is acknowledged and ignored.',
     file: `${folder}/groups.ts`,
     find: 'of request.offsets) this.store.putOffset(shared, offset)',
     replace:
@@ -28,21 +28,22 @@ export const kafkaGroupMutations: readonly Mutation[] = [
   },
   {
     name: 'kafka-old-assignment-served',
-    why: 'A member gets its assignment of the previous generation, and shares partitions with their new owner.',
+    reason:
+      'A member gets its assignment of the previous generation, and shares partitions with their new owner.',
     file: `${folder}/group.ts`,
     find: 'row.isAssigned = false',
     replace: '',
   },
   {
     name: 'kafka-static-member-not-fenced',
-    why: 'The old process of a static member stays in the group beside its replacement.',
+    reason: 'The old process of a static member stays in the group beside its replacement.',
     file: `${folder}/join.ts`,
     find: 'group.remove(old.id)',
     replace: '',
   },
   {
     name: 'kafka-static-member-loses-assignment',
-    why: 'A static member restarts without its partitions, and no member reads them.',
+    reason: 'A static member restarts without its partitions, and no member reads them.',
     file: `${folder}/join.ts`,
     find: 'rows.assignments.put(assignment, member.id)',
     replace: 'void assignment',

@@ -7,7 +7,7 @@ const overlay = 'src/keyspace/rows/overlay.ts'
 export const rollbackMutations: readonly Mutation[] = [
   {
     name: 'failed-command-stays-in-exec',
-    why: 'A command that fails inside MULTI keeps what it wrote before it failed.',
+    reason: 'A command that fails inside MULTI keeps what it wrote before it failed.',
     file: machine,
     find: 'this.rows.rollBack(savepoint)',
     replace: '',
@@ -15,7 +15,7 @@ export const rollbackMutations: readonly Mutation[] = [
   },
   {
     name: 'failed-command-stays-in-piece',
-    why: 'A command that fails in a transaction across shards keeps what it wrote before it failed.',
+    reason: 'A command that fails in a transaction across shards keeps what it wrote before it failed.',
     file: 'src/commands/transactions/piece.ts',
     find: 'this.rows.rollBack(savepoint)',
     replace: '',
@@ -23,7 +23,7 @@ export const rollbackMutations: readonly Mutation[] = [
   },
   {
     name: 'failed-command-stays-in-script',
-    why: 'A command that fails under redis.pcall keeps what it wrote before it failed.',
+    reason: 'A command that fails under redis.pcall keeps what it wrote before it failed.',
     file: 'src/commands/machine/inner-calls.ts',
     find: 'if (savepoint !== null) rows.rollBack(savepoint)',
     replace: '',
@@ -31,7 +31,8 @@ export const rollbackMutations: readonly Mutation[] = [
   },
   {
     name: 'rollback-keeps-overwrites',
-    why: 'A rollback drops new rows, but keeps changes to the rows of earlier commands in the transaction.',
+    reason:
+      'A rollback drops new rows, but keeps changes to the rows of earlier commands in the transaction.',
     file: overlay,
     find: 'this.undo?.push({ at, value: this.values[at]! })',
     replace: '',
@@ -39,21 +40,21 @@ export const rollbackMutations: readonly Mutation[] = [
   },
   {
     name: 'install-keeps-next-expiry',
-    why: 'A replica plans its sweeps by the rows that a snapshot has replaced.',
+    reason: 'A replica plans its sweeps by the rows that a snapshot has replaced.',
     file: machine,
     find: 'this.knownExpiry = undefined\n    this.keyspace.geoObjects',
     replace: 'this.keyspace.geoObjects',
   },
   {
     name: 'install-keeps-gaps',
-    why: 'A sweep skips the rows that a snapshot has put into a range that was empty.',
+    reason: 'A sweep skips the rows that a snapshot has put into a range that was empty.',
     file: machine,
     find: 'this.rows.forgetGaps()',
     replace: '',
   },
   {
     name: 'second-database-unmarked',
-    why: 'Only the first database that a shard writes is swept.',
+    reason: 'Only the first database that a shard writes is swept.',
     file: machine,
     find: 'database !== this.usedDatabase',
     replace: 'this.usedDatabase === 0',

@@ -24,28 +24,28 @@ const watchdog = new Worker(
 watchdog.unref()
 
 /** Synchronous, so that the line is written before a mutation can crash the process. */
-const say = (line: object) => void writeSync(1, `${JSON.stringify(line)}\n`)
+const print = (line: object) => void writeSync(1, `${JSON.stringify(line)}\n`)
 
 /** The error's message and the source file that threw it. */
 function summarize(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
-  const place = error.stack
+  const location = error.stack
     ?.split('\n')
     .find(line => line.includes('/src/') && !line.includes('/src/lib/assert'))
-  const at = place?.replace(/^.*\/(src\/[^:)]*).*$/, ' ($1)') ?? ''
+  const at = location?.replace(/^.*\/(src\/[^:)]*).*$/, ' ($1)') ?? ''
   return `${error.name}: ${error.message.split('\n')[0]}${at}`
 }
 
 let seed = 0
 const fail = (error: unknown) => {
-  say({ seed, failure: summarize(error) })
+  print({ seed, failure: summarize(error) })
   process.exit(0)
 }
 process.on('uncaughtException', fail)
 process.on('unhandledRejection', fail)
 
 for (seed of seeds) {
-  say({ begin: seed })
+  print({ start: seed })
   watchdog.postMessage(seed)
   let failure: string | null = null
   try {
@@ -54,7 +54,7 @@ for (seed of seeds) {
   } catch (error) {
     failure = summarize(error)
   }
-  say({ seed, failure })
+  print({ seed, failure })
   if (failure !== null) break
 }
 process.exit(0)

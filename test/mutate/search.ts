@@ -24,12 +24,12 @@ export function firstFailure(program: string, seeds: readonly number[]): Promise
     stderr = (stderr + data.toString()).slice(-stderrCharsMax)
   })
   createInterface({ input: child.stdout }).on('line', line => {
-    const { begin, seed, failure } = JSON.parse(line) as {
-      begin?: number
+    const { start, seed, failure } = JSON.parse(line) as {
+      start?: number
       seed: number
       failure?: string | null
     }
-    running = begin ?? null
+    running = start ?? null
     if (typeof failure === 'string') found = { seed, message: failure.replace(/^\d+ ms: /, '') }
   })
   return new Promise((resolve, reject) => {

@@ -2,6 +2,6 @@
 import { mutations } from './mutations.ts'
 
 export function mutationsTable(): string {
-  const rows = mutations.map(({ name, why }) => `| ${name} | ${why.replaceAll('|', '\\|')} |`)
+  const rows = mutations.map(({ name, reason }) => `| ${name} | ${reason.replaceAll('|', '\\|')} |`)
   return ['| mutation | what it breaks |', '|---|---|', ...rows].join('\n')
 }

@@ -5,7 +5,7 @@ import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import {
-  type FoundRequest,
+  type BootstrapRequest,
   type JoinRequest,
   MetadataReader,
   metaCommands,
@@ -26,7 +26,7 @@ export const joinRequest = (nodeId: string, changed: Partial<JoinRequest> = {}):
   ...changed,
 })
 
-export const foundRequest = (changed: Partial<FoundRequest> = {}): FoundRequest => ({
+export const bootstrapRequest = (changed: Partial<BootstrapRequest> = {}): BootstrapRequest => ({
   clusterId: 'c1',
   settings,
   firstReplica: 2,
@@ -49,14 +49,14 @@ export class MetaShard {
   /** Returns the command's reply or throws its error. */
   run<Response>(command: string, request: unknown): Response {
     const applied = this.apply(command, request)
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     const reply = applied.replies[0]
     if (reply?.kind !== 'value') throw new Error(`${command} answers no JSON`)
     return JSON.parse(toUtf8(reply.value)) as Response
   }
 
-  found(changed: Partial<FoundRequest> = {}): this {
-    this.run('META.FOUND', foundRequest(changed))
+  found(changed: Partial<BootstrapRequest> = {}): this {
+    this.run('META.FOUND', bootstrapRequest(changed))
     return this
   }
 

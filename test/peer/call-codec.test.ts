@@ -88,7 +88,7 @@ describe('a long request', () => {
       try {
         return decode()
       } catch {
-        return 'refused'
+        return 'rejected'
       }
     }
     const middle = encoded({ args: [long] })
@@ -97,7 +97,7 @@ describe('a long request', () => {
         const request = Buffer.concat([before.whole, middle, after.whole])
         const read = outcome(() => decodeRequest(request))
         // The generated code treats a stray end-group tag as the end of the message.
-        if (read === 'refused' && (before.isDamaged || after.isDamaged)) return
+        if (read === 'rejected' && (before.isDamaged || after.isDamaged)) return
         assert.deepEqual(read, decodeMessage(CommandRequest, request))
       }),
       { numRuns: 1_000 },

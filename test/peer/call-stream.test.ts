@@ -8,7 +8,7 @@ import { deferred } from '../../src/lib/deferred.ts'
 import { type CallResult, plainCall } from '../../src/node/ports.ts'
 import { inFlightCallsMax, PackedWriter } from '../../src/peer/call-messages.ts'
 import { CallStream, callStreamLimits } from '../../src/peer/call-stream.ts'
-import { HandClock } from '../lib/hand-clock.ts'
+import { ManualClock } from '../lib/hand-clock.ts'
 import { startServer, until } from '../wire/grpc/harness.ts'
 
 const resultOf = (text: string): CallResult => ({
@@ -17,9 +17,9 @@ const resultOf = (text: string): CallResult => ({
   lagMs: 0,
 })
 
-/** `ask` returns the reply text, the error code, or `alone` if the call bypassed the stream. */
-function dialled(t: TestContext, address: string) {
-  const clock = new HandClock()
+/** `call` returns the reply text, the error code, or `alone` if the call bypassed the stream. */
+function dialed(t: TestContext, address: string) {
+  const clock = new ManualClock()
   const closed = deferred<void>()
   const stream = new CallStream({
     ...{ address, clock, credentials: credentials.createInsecure(), proof: null },
@@ -27,12 +27,12 @@ function dialled(t: TestContext, address: string) {
     onClosed: () => closed.resolve(),
   })
   t.after(() => stream.close('the test is over'))
-  const ask = (text: string, timeoutMs = 5_000) =>
+  const call = (text: string, timeoutMs = 5_000) =>
     stream.execute(plainCall('ECHO', [fromUtf8(text)], timeoutMs)).then(
       ({ reply }) => (reply.kind === 'value' ? toUtf8(reply.value) : reply.kind),
       (error: RoundhouseError) => error.code,
     )
-  return { clock, stream, ask, closed: closed.promise }
+  return { clock, stream, call, closed: closed.promise }
 }
 
 /** Opens a stream to a node that echoes calls and delays `slow` until `release`. */
@@ -45,11 +45,11 @@ async function opened(t: TestContext) {
     if (text === 'slow' && ++slow > 0) await released.promise
     return resultOf(text)
   }
-  const made = dialled(t, node.address)
+  const created = dialed(t, node.address)
   t.after(() => node.close())
-  await until('it is open', async () => (await made.ask('open')) === 'open')
+  await until('it is open', async () => (await created.call('open')) === 'open')
   const held = (count: number) => until('slow calls have come', () => slow === count)
-  return { ...made, node, held, release: () => released.resolve() }
+  return { ...created, node, held, release: () => released.resolve() }
 }
 
 describe('the stream of forwarded calls', () => {
@@ -75,30 +75,30 @@ describe('the stream of forwarded calls', () => {
   })
 
   it('reports an unknown outcome if the leader hits a bug, which the leader logs', async t => {
-    const { node, ask } = await opened(t)
+    const { node, call } = await opened(t)
     node.service.onExecute = () => Promise.reject(new TypeError('a bug'))
-    assert.equal(await ask('a'), 'OUTCOME_UNKNOWN')
+    assert.equal(await call('a'), 'OUTCOME_UNKNOWN')
     assert.equal(node.unexpected.length, 1)
   })
 
   it('completes thousands of concurrent calls and 8 MiB values past a slow call, and retains nothing', async t => {
-    const { node, ask, release } = await opened(t)
-    const slow = ask('slow')
+    const { node, call, release } = await opened(t)
+    const slow = call('slow')
     const texts = Array.from({ length: 2_500 }, (_, i) => (i < 3 ? `${i}`.repeat(8 * 2 ** 20) : `${i}`))
-    const answers = await Promise.all(texts.map(text => ask(text, 60_000)))
-    assert.ok(answers.every((answer, i) => answer === texts[i]))
+    const responses = await Promise.all(texts.map(text => call(text, 60_000)))
+    assert.ok(responses.every((response, i) => response === texts[i]))
     release()
     assert.equal(await slow, 'slow')
     await until('all is let go', async () => (await node.counters()).calls_bytes! < 32 * 1024)
   })
 
   it('ends only the call whose deadline expires, and rejects one that was never sent', async t => {
-    const { ask, clock, held, release } = await opened(t)
+    const { call, clock, held, release } = await opened(t)
     // Small responses let the node admit many calls at once.
-    await Promise.all(Array.from({ length: 20 }, () => ask('small')))
-    const short = ask('slow', 100)
-    const long = Array.from({ length: inFlightCallsMax - 1 }, () => ask('slow'))
-    const unsent = ask('slow', 100)
+    await Promise.all(Array.from({ length: 20 }, () => call('small')))
+    const short = call('slow', 100)
+    const long = Array.from({ length: inFlightCallsMax - 1 }, () => call('slow'))
+    const unsent = call('slow', 100)
     await held(inFlightCallsMax)
     await clock.pass(200)
     assert.deepEqual([await short, await unsent], ['DEADLINE', 'NOT_READY'])
@@ -107,33 +107,33 @@ describe('the stream of forwarded calls', () => {
   })
 
   it('accepts no more calls after a silence, but still waits for those that it has sent', async t => {
-    const { ask, clock, held, release, stream, closed } = await opened(t)
-    const slow = ask('slow')
+    const { call, clock, held, release, stream, closed } = await opened(t)
+    const slow = call('slow')
     await held(1)
     await clock.pass(callStreamLimits.silentMsMax)
-    assert.deepEqual([await ask('next'), stream.isSpent], ['alone', true])
+    assert.deepEqual([await call('next'), stream.isSpent], ['alone', true])
     release()
     assert.equal(await slow, 'slow')
     await closed
   })
 
   it('lets a stopping node respond to the calls that it received, and then disconnects', async t => {
-    const { node, ask, held, release } = await opened(t)
-    const slow = ask('slow')
+    const { node, call, held, release } = await opened(t)
+    const slow = call('slow')
     await held(1)
     const drained = node.server.drain(600_000)
-    await until('calls take the other way', async () => (await ask('next')) === 'alone')
+    await until('calls take the other way', async () => (await call('next')) === 'alone')
     release()
     assert.equal(await slow, 'slow')
     await drained
   })
 
   it('never resends a call when the connection breaks', async t => {
-    const { node, ask, held } = await opened(t)
-    const slow = ask('slow')
+    const { node, call, held } = await opened(t)
+    const slow = call('slow')
     await held(1)
     await node.server.close(0)
-    assert.deepEqual([await slow, await ask('next')], ['OUTCOME_UNKNOWN', 'alone'])
+    assert.deepEqual([await slow, await call('next')], ['OUTCOME_UNKNOWN', 'alone'])
   })
 
   it('closes when it is idle and leaves no timer', async t => {
@@ -149,9 +149,9 @@ describe('the stream of forwarded calls', () => {
     const port = await new Promise(resolve =>
       older.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (_, port) => resolve(port)),
     )
-    const { ask, closed } = dialled(t, `127.0.0.1:${port}`)
-    assert.equal(await ask('first'), 'alone')
+    const { call, closed } = dialed(t, `127.0.0.1:${port}`)
+    assert.equal(await call('first'), 'alone')
     await closed
-    assert.equal(await ask('later'), 'alone')
+    assert.equal(await call('later'), 'alone')
   })
 })

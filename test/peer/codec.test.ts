@@ -194,11 +194,11 @@ describe('a frame', () => {
   it('is either decoded or rejected if it is corrupted or truncated', () => {
     const flips = fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { maxLength: 3 })
     fc.assert(
-      fc.property(message, flips, fc.nat(), (whole, changes, cut) => {
+      fc.property(message, flips, fc.nat(), (whole, changes, splitAt) => {
         const frame = Buffer.from(frameOf([whole]))
         for (const [at, to] of changes) frame[at % frame.length] = to
         try {
-          decodeFrame(frame.subarray(0, frame.length - (cut % 3)))
+          decodeFrame(frame.subarray(0, frame.length - (splitAt % 3)))
         } catch (error) {
           assert.ok(isInvalid(error), String(error))
         }
@@ -207,7 +207,7 @@ describe('a frame', () => {
     )
   })
 
-  for (const [what, partial] of [
+  for (const [description, partial] of [
     ['a number beyond 2^53 - 1', { term: 2n ** 53n }],
     ['a number of 64 bits', { commit: 2n ** 64n - 1n }],
     ['a kind that does not travel', { kind: 2 }],
@@ -231,7 +231,7 @@ describe('a frame', () => {
     ['MsgSnap without a snapshot', { kind: 7 }],
     ['a snapshot without a configuration', { kind: 7, snapshot: { index: 1n } }],
   ] as const) {
-    it(`is rejected with ${what}`, () => {
+    it(`is rejected with ${description}`, () => {
       assert.throws(() => decodeFrame(foreign(partial as never)), isInvalid)
     })
   }
@@ -313,7 +313,10 @@ describe('a handshake', () => {
   const identity = { clusterId: 'c1', nodeId: 'n1', storeId: 's1' }
 
   it('identifies the sender and the lane', () => {
-    assert.deepEqual(readHandshake(encodeHandshake(identity, 'control')), { identity, lane: 'control' })
+    assert.deepEqual(readHandshake(encodeHandshake(identity, 'control')), {
+      identity,
+      trafficClass: 'control',
+    })
   })
 
   it('is rejected if it is a message frame, names an unknown lane or is empty', () => {

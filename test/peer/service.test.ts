@@ -50,22 +50,25 @@ class Stream extends EventEmitter {
 function setUp() {
   const clock = new Timers()
   const service = new FakePeerService()
-  const weights: { handedOver: number; answered: number }[] = []
+  const weights: { handedOver: number; responded: number }[] = []
   const memoryOf = () => {
-    const weight = { handedOver: 0, answered: 0 }
+    const weight = { handedOver: 0, responded: 0 }
     weights.push(weight)
     return {
       handOver: () => void weight.handedOver++,
       responded: (bytes: number) => {
-        weight.answered += bytes
+        weight.responded += bytes
       },
     }
   }
   const handlers = new PeerHandlers({ statusOf, clock }).handlers()
   const principal = { caller: null, peerService: service }
   type Frames = (stream: Stream, callback: (error: GrpcStatus | null) => void) => void
-  type Ask = (call: object, callback: (error: GrpcStatus | null, answer?: Buffer) => void) => void
-  const { frames, ask } = handlers as unknown as { frames: Frames; ask: Ask }
+  type RequestHandler = (
+    call: object,
+    callback: (error: GrpcStatus | null, response?: Buffer) => void,
+  ) => void
+  const { frames, ask: call } = handlers as unknown as { frames: Frames; ask: RequestHandler }
   const open = (): Stream => {
     const stream = Object.assign(new Stream(), { principal, memory: memoryOf() })
     frames(stream, error => {
@@ -74,14 +77,14 @@ function setUp() {
     })
     return stream
   }
-  const question = () => {
+  const query = () => {
     const from = { clusterId: 'c1', nodeId: 'n2', storeId: 's', lane: '' }
     const request = encodeMessage(AskRequest, { from, method: 'x', body: '{}' })
     return new Promise<GrpcStatus | 'answered'>(resolve =>
-      ask({ request, principal, memory: memoryOf() }, error => resolve(error ?? 'answered')),
+      call({ request, principal, memory: memoryOf() }, error => resolve(error ?? 'answered')),
     )
   }
-  return { clock, service, weights, open, question }
+  return { clock, service, weights, open, query }
 }
 
 const codeOf = ({ end }: Stream) => (end === null || end === 'OK' ? end : end.code)
@@ -112,10 +115,10 @@ describe('frame streams', () => {
 
   it('are evicted if they are unidentified, and a new one is rejected if all are identified', () => {
     const { open } = setUp()
-    const stranger = open()
+    const outsider = open()
     const nodes = Array.from({ length: peerLimits.streamsMax - 1 }, (_, i) => open().introduce(`n${i}`))
     const late = open().introduce('late')
-    assert.deepEqual([codeOf(stranger), late.end], [status.RESOURCE_EXHAUSTED, null])
+    assert.deepEqual([codeOf(outsider), late.end], [status.RESOURCE_EXHAUSTED, null])
     assert.equal(codeOf(open()), status.RESOURCE_EXHAUSTED)
     nodes[0]!.emit('cancelled')
     assert.equal(open().introduce('again').end, null)
@@ -125,27 +128,27 @@ describe('frame streams', () => {
   it('are charged for incomplete frames', () => {
     const { open, weights } = setUp()
     open().introduce('n2').emit('data', Buffer.alloc(0))
-    assert.deepEqual(weights, [{ handedOver: 2, answered: 0 }])
+    assert.deepEqual(weights, [{ handedOver: 2, responded: 0 }])
   })
 })
 
 describe('peer requests', () => {
   it('are rejected when too many are pending', async () => {
-    const { service, question } = setUp()
+    const { service, query } = setUp()
     const wait = deferred<string>()
-    service.onAsk = () => wait.promise
-    const asked = Array.from({ length: peerLimits.requestsMax }, question)
-    const refused = await question()
-    assert.equal(refused !== 'answered' && refused.code, status.RESOURCE_EXHAUSTED)
+    service.onRequest = () => wait.promise
+    const requested = Array.from({ length: peerLimits.requestsMax }, query)
+    const rejected = await query()
+    assert.equal(rejected !== 'answered' && rejected.code, status.RESOURCE_EXHAUSTED)
     wait.resolve('{}')
-    assert.ok((await Promise.all(asked)).every(each => each === 'answered'))
-    assert.equal(await question(), 'answered')
+    assert.ok((await Promise.all(requested)).every(each => each === 'answered'))
+    assert.equal(await query(), 'answered')
   })
 
   it('are charged for their responses', async () => {
-    const { service, question, weights } = setUp()
-    service.onAsk = async () => 'x'.repeat(1_000)
-    await question()
-    assert.ok(weights[0]!.answered >= 1_000)
+    const { service, query, weights } = setUp()
+    service.onRequest = async () => 'x'.repeat(1_000)
+    await query()
+    assert.ok(weights[0]!.responded >= 1_000)
   })
 })

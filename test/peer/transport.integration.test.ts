@@ -21,7 +21,7 @@ import { type Harness, startServer, until } from '../wire/grpc/harness.ts'
 
 const me = { clusterId: 'c1', nodeId: 'n2', storeId: 's2' }
 
-const makePeers = (addresses: Readonly<Record<string, string>>, clock: Clock = systemClock) =>
+const createPeers = (addresses: Readonly<Record<string, string>>, clock: Clock = systemClock) =>
   new GrpcPeers({
     identity: () => me,
     addressOf: node => addresses[node] ?? null,
@@ -86,7 +86,7 @@ describe('frames between nodes', () => {
   let peers: GrpcPeers
   beforeEach(async () => {
     h = await startServer()
-    peers = makePeers({ n1: h.address })
+    peers = createPeers({ n1: h.address })
   })
   afterEach(async () => {
     await peers.close()
@@ -131,14 +131,14 @@ describe('frames between nodes', () => {
 
   it('are never delivered from a rejected node, which retries and succeeds once it is admitted', async () => {
     let isMember = false
-    let refusals = 0
+    let rejections = 0
     h.peerService.onAdmit = ({ nodeId }) => {
       if (isMember) return
-      refusals++
+      rejections++
       throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
     }
     peers.send('n1', 'control', [heartbeat(1)])
-    await until('both lanes are refused again and again', () => refusals >= 6)
+    await until('both lanes are refused again and again', () => rejections >= 6)
     assert.deepEqual(received(), [])
     isMember = true
     await until('a frame goes through', () => {
@@ -163,14 +163,14 @@ describe('frames between nodes', () => {
   })
 
   it('resume after the peer restarts, and a refused connection is reported', async () => {
-    const refused: string[] = []
-    peers.onRefused(node => refused.push(node))
+    const rejected: string[] = []
+    peers.onRefused(node => rejected.push(node))
     peers.send('n1', 'control', [heartbeat(1)])
     await until('the first arrives', () => received().length === 1)
-    assert.deepEqual(refused, [])
+    assert.deepEqual(rejected, [])
     await h.close()
-    await until('a dial is refused', () => refused.length > 0)
-    assert.deepEqual([...new Set(refused)], ['n1'])
+    await until('a dial is refused', () => rejected.length > 0)
+    assert.deepEqual([...new Set(rejected)], ['n1'])
     const peerService = new FakePeerService()
     const again = createServer({
       service: new FakeService(),
@@ -199,25 +199,25 @@ describe('frames between nodes', () => {
     const port = await freePort()
     const proxy = network.add('n1', '127.0.1.1', port, Number(h.address.split(':')[1]))
     proxy.open()
-    const cut = makePeers({ n1: proxy.address })
+    const partitioned = createPeers({ n1: proxy.address })
     let term = 0
     const arrives = async () => {
-      cut.send('n1', 'control', [heartbeat(++term)])
-      const isThere = () => received().some(({ message }) => message.term === term)
-      await until('it arrives', isThere, 400).catch(() => {})
-      return isThere()
+      partitioned.send('n1', 'control', [heartbeat(++term)])
+      const exists = () => received().some(({ message }) => message.term === term)
+      await until('it arrives', exists, 400).catch(() => {})
+      return exists()
     }
     try {
       while (!(await arrives()));
-      await cut.ask(proxy.address, 'cluster', '{}', 2_000)
+      await partitioned.request(proxy.address, 'cluster', '{}', 2_000)
       // Data in flight never arrives, as behind a firewall that has forgotten the connection.
       network.hang('n1', 'outside')
       const silentFromMs = performance.now()
-      await assert.rejects(cut.ask(proxy.address, 'cluster', '{}', 1_200), { code: 'DEADLINE' })
-      await cut.ask(proxy.address, 'cluster', '{}', 2_000)
+      await assert.rejects(partitioned.request(proxy.address, 'cluster', '{}', 1_200), { code: 'DEADLINE' })
+      await partitioned.request(proxy.address, 'cluster', '{}', 2_000)
       while (!(await arrives())) assert.ok(performance.now() < silentFromMs + 12_000, 'no frame arrives')
     } finally {
-      await cut.close()
+      await partitioned.close()
       await network.close()
     }
   })
@@ -231,7 +231,7 @@ describe('frames between nodes', () => {
 
   it('queue up to a limit while a peer does not read, with capacity reserved for votes, and are then dropped', async () => {
     const silent = await startSilent()
-    const stuck = makePeers({ n9: silent.address })
+    const stuck = createPeers({ n9: silent.address })
     const frame = [append(1, frameLimits.frameBytesMax - 100)]
     for (let i = 0; i < 100; i++) stuck.send('n9', 'appends', frame)
     const { queuedBytes, messagesDropped } = stuck.stats()
@@ -267,7 +267,7 @@ describe('a peer', () => {
   let peers: GrpcPeers
   before(async () => {
     h = await startServer()
-    peers = makePeers({ n1: h.address })
+    peers = createPeers({ n1: h.address })
   })
   after(async () => {
     await peers.close()
@@ -282,36 +282,36 @@ describe('a peer', () => {
 
   describe('that receives a request', () => {
     it('learns who the caller is and responds', async () => {
-      h.peerService.onAsk = async (from, method, body) =>
+      h.peerService.onRequest = async (from, method, body) =>
         JSON.stringify({ from, method, body: JSON.parse(body) })
-      const answer = await peers.ask(h.address, 'join', '{"a":"ü"}', 2000)
-      assert.deepEqual(JSON.parse(answer), { from: me, method: 'join', body: { a: 'ü' } })
+      const response = await peers.request(h.address, 'join', '{"a":"ü"}', 2000)
+      assert.deepEqual(JSON.parse(response), { from: me, method: 'join', body: { a: 'ü' } })
     })
 
     it('rejects it with its own code, text and leader', async () => {
-      const refusal = new RoundhouseError('NOT_LEADER', { shard: 0, leader: 'n3', address: '10.0.0.3:1' })
-      h.peerService.onAsk = () => Promise.reject(refusal)
-      const error = await failing(peers.ask(h.address, 'join', '{}', 2000))
+      const rejection = new RoundhouseError('NOT_LEADER', { shard: 0, leader: 'n3', address: '10.0.0.3:1' })
+      h.peerService.onRequest = () => Promise.reject(rejection)
+      const error = await failing(peers.request(h.address, 'join', '{}', 2000))
       assert.ok(error instanceof RemoteError)
       assert.deepEqual(
         [error.code, error.message, error.leaderAddress],
-        ['NOT_LEADER', refusal.message, '10.0.0.3:1'],
+        ['NOT_LEADER', rejection.message, '10.0.0.3:1'],
       )
     })
 
     it('is UNREACHABLE if nothing is listening', async () => {
-      const error = await failing(peers.ask(`127.0.0.1:${await freePort()}`, 'join', '{}', 2000))
+      const error = await failing(peers.request(`127.0.0.1:${await freePort()}`, 'join', '{}', 2000))
       assert.equal(error.code, 'UNREACHABLE')
     })
 
     it('causes DEADLINE if it does not respond in time', async () => {
-      h.peerService.onAsk = () => new Promise(() => {})
-      assert.equal((await failing(peers.ask(h.address, 'join', '{}', 50))).code, 'DEADLINE')
+      h.peerService.onRequest = () => new Promise(() => {})
+      assert.equal((await failing(peers.request(h.address, 'join', '{}', 50))).code, 'DEADLINE')
     })
 
     it('is UNREACHABLE if the connection is not established in time', async () => {
       const silent = await startSilent()
-      assert.equal((await failing(peers.ask(silent.address, 'join', '{}', 100))).code, 'UNREACHABLE')
+      assert.equal((await failing(peers.request(silent.address, 'join', '{}', 100))).code, 'UNREACHABLE')
       silent.close()
     })
   })
@@ -331,7 +331,7 @@ describe('a peer', () => {
     }
     const theirs: MemberRecord = { ...record, nodeId: 'n1', storeId: 's1', state: 'leaving' }
     h.service.view = [theirs, record]
-    const answer = await peers.heartbeat(
+    const response = await peers.heartbeat(
       h.address,
       { clusterId: 'c1', view: [record, theirs], wallMs: 77, clusterMs: 78 },
       2000,
@@ -342,7 +342,7 @@ describe('a peer', () => {
       wallMs: 77,
       clusterMs: 78,
     })
-    assert.deepEqual(answer, {
+    assert.deepEqual(response, {
       clusterId: 'c1',
       view: [theirs, record],
       wallMs: 1_700_000_000_000,
@@ -415,13 +415,13 @@ describe('a peer', () => {
     }
 
     it('returns its error unchanged', async () => {
-      const refusal = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
-      h.service.onExecute = () => Promise.reject(refusal)
+      const rejection = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
+      h.service.onExecute = () => Promise.reject(rejection)
       const error = await failing(peers.execute(h.address, call()))
       assert.ok(error instanceof RemoteError)
       assert.deepEqual(
         [error.code, error.kind, error.message],
-        ['WRONG_TYPE', 'precondition', refusal.message],
+        ['WRONG_TYPE', 'precondition', rejection.message],
       )
     })
 
@@ -496,7 +496,7 @@ describe('a peer', () => {
     })
 
     it('is rejected if it sends a wrong checksum, more than was requested, or no chunk', async () => {
-      const answers = [
+      const responses = [
         { response: { $case: 'value' as const, value: Buffer.from('abc') }, id: 1n },
         { response: { $case: 'value' as const, value: Buffer.alloc(1001) }, id: 0n },
         { response: { $case: 'count' as const, value: 1n } },
@@ -504,7 +504,7 @@ describe('a peer', () => {
       const liar = new Server()
       liar.addService(ClusterNodeService, {
         streamCommand: (stream: ServerDuplexStream<unknown, CommandResponse>) =>
-          stream.on('data', () => stream.write(CommandResponse.fromPartial(answers.shift()!))),
+          stream.on('data', () => stream.write(CommandResponse.fromPartial(responses.shift()!))),
       })
       const port = await new Promise<number>((resolve, reject) =>
         liar.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, bound) =>
@@ -531,7 +531,7 @@ describe('a peer', () => {
         return () => {}
       },
     }
-    const own = makePeers({}, clock)
+    const own = createPeers({}, clock)
     h.service.onExecute = async () => value('v')
     h.service.onReadChunk = async () => fromUtf8('chunk')
     const transfer = { shard: 3, snapshot: 's1', part: 'rows', position: 0, length: 10 }

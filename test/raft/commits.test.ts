@@ -8,7 +8,7 @@ import { settle, type TestNode, take, testNode } from './test-node.ts'
 const voters = [1, 2, 3]
 const config: Partial<Config> = { checkQuorum: false, commitMessages: true }
 
-const answer = (from: number, index: number): Message => ({ ...draft('MsgAppResp', 1, from, 1), index })
+const respond = (from: number, index: number): Message => ({ ...draft('MsgAppResp', 1, from, 1), index })
 const commitsOf = (messages: readonly Message[]) =>
   messages.flatMap(({ kind, to, commit, leaderCommit }) =>
     kind === 'MsgCommit' ? [{ to, commit, leaderCommit }] : [],
@@ -21,7 +21,7 @@ function leader(more: Partial<Config> = {}): TestNode {
   settle(node)
   node.raft.step({ ...draft('MsgVoteResp', 1, 2, 1), context: voteContext(node) })
   settle(node)
-  for (const from of [2, 3]) node.raft.step(answer(from, 1))
+  for (const from of [2, 3]) node.raft.step(respond(from, 1))
   settle(node)
   assert.equal(node.raft.basicStatus().commit, 1)
   return node
@@ -39,11 +39,11 @@ describe('a commit', () => {
     const node = leader()
     assert.equal(node.raft.propose(fromUtf8('x')), 'ok')
     settle(node)
-    node.raft.step(answer(2, 2))
+    node.raft.step(respond(2, 2))
     assert.deepEqual(commitsOf(take(node)), [{ to: 2, commit: 2, leaderCommit: 2 }])
-    node.raft.step(answer(3, 2))
+    node.raft.step(respond(3, 2))
     assert.deepEqual(commitsOf(take(node)), [{ to: 3, commit: 2, leaderCommit: 2 }])
-    for (const from of [2, 3, 2, 3]) node.raft.step(answer(from, 2))
+    for (const from of [2, 3, 2, 3]) node.raft.step(respond(from, 2))
     assert.deepEqual(take(node), [])
   })
 
@@ -51,7 +51,7 @@ describe('a commit', () => {
     const node = leader({ maxInflightMsgs: 1 })
     for (const data of ['x', 'y']) assert.equal(node.raft.propose(fromUtf8(data)), 'ok')
     settle(node)
-    node.raft.step(answer(2, 2))
+    node.raft.step(respond(2, 2))
     const sent = settle(node).filter(({ to }) => to === 2)
     assert.deepEqual(
       sent.map(({ kind, entries, commit }) => [kind, entries.length, commit]),
@@ -64,7 +64,7 @@ describe('a commit', () => {
     node.raft.reportUnreachable(3)
     assert.equal(node.raft.propose(fromUtf8('x')), 'ok')
     settle(node)
-    node.raft.step(answer(2, 2))
+    node.raft.step(respond(2, 2))
     assert.deepEqual(
       take(node).map(({ kind, to }) => `${kind} to ${to}`),
       ['MsgCommit to 2'],

@@ -142,10 +142,11 @@ describe('a leadership transfer', () => {
     settle(node)
     node.raft.transferLeader(2)
     assert.equal(node.raft.propose(fromUtf8('b')), 'transferring')
-    const isTold = (): boolean => settle(node).some(({ kind, to }) => kind === 'MsgTimeoutNow' && to === 2)
-    assert.equal(isTold(), false)
+    const isReported = (): boolean =>
+      settle(node).some(({ kind, to }) => kind === 'MsgTimeoutNow' && to === 2)
+    assert.equal(isReported(), false)
     node.raft.step(from(2, 'MsgAppResp', { index: 2 }))
-    assert.equal(isTold(), true)
+    assert.equal(isReported(), true)
   })
 
   it('is aborted after an election timeout', () => {

@@ -33,15 +33,15 @@ describe('a follower whose log the leader contradicts', () => {
     'other data in the same term': { index: 1, logTerm: 1, entries: [entry(2, 2), entry(3, 2, 'other')] },
     'another fingerprint of the previous entry': { index: 4, logTerm: 2, rejectHint: fingerprint('other') },
   }
-  for (const [what, fields] of Object.entries(contradictions)) {
-    it(`reports ${what}`, () => {
+  for (const [description, fields] of Object.entries(contradictions)) {
+    it(`reports ${description}`, () => {
       const node = follower()
       assert.equal(node.raft.step(append(3, { ...fields, commit: 4 })), 'diverged')
       assert.deepEqual(settle(node), [])
       assert.deepEqual([node.raft.lastIndex, node.storage.term(2)], [4, 2])
     })
 
-    it(`neither reports nor acknowledges ${what} before the leader has committed it`, () => {
+    it(`neither reports nor acknowledges ${description} before the leader has committed it`, () => {
       const node = follower()
       assert.equal(node.raft.step(append(3, { ...fields, commit: 1 })), 'ok')
       assert.ok(settle(node).every(({ reject }) => reject))

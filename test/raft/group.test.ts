@@ -58,13 +58,13 @@ const acts = fc.oneof(
   act(1, fc.tuple(id, id), (group, a, b) => group.transfer(a, b)),
   act(2, fc.tuple(id, fc.constantFrom(0, 0, 1, 3)), (group, a, survivors) => group.crash(a, survivors)),
   act(2, fc.tuple(id, change), (group, a, wanted) => group.change(a, wanted)),
-  act(1, fc.tuple(fc.subarray(everybody)), (group, side) => group.cut(side)),
+  act(1, fc.tuple(fc.subarray(everybody)), (group, side) => group.partition(side)),
   act(1, fc.tuple(fc.integer({ min: 1, max: 12 })), (group, rounds) => group.heal(rounds)),
 )
 
 describe('a group with crashing replicas on a network that drops, duplicates and reorders', () => {
   it('keeps every safety property and converges once the faults stop', () => {
-    const asked = process.env.RAFT_RUNS
+    const requested = process.env.RAFT_RUNS
     const seen = { elections: 0, reads: 0, snapshots: 0 }
     fc.assert(
       fc.property(
@@ -94,12 +94,12 @@ describe('a group with crashing replicas on a network that drops, duplicates and
         },
       ),
       {
-        numRuns: Number(asked ?? 300),
+        numRuns: Number(requested ?? 300),
         includeErrorInReport: true,
         endOnFailure: true,
       },
     )
     // The test proves nothing about events that never occurred.
-    for (const [what, count] of Object.entries(seen)) assert.ok(count > 0, `no ${what}`)
+    for (const [description, count] of Object.entries(seen)) assert.ok(count > 0, `no ${description}`)
   })
 })

@@ -19,11 +19,11 @@ import {
   type Snapshot,
 } from '../../src/raft/types.ts'
 import { MemoryStorage } from './memory-storage.ts'
-import { ShownNode } from './shown-node.ts'
+import { InspectableNode } from './shown-node.ts'
 
 const electionTick = 6
 /** The number of applied entries that compaction retains. Followers often need just these. */
-const keptEntries = 2
+const retainedEntries = 2
 
 /** Serves snapshots of the applied state to the replicas in its configuration. */
 class MemberStorage extends MemoryStorage {
@@ -46,8 +46,8 @@ class MemberStorage extends MemoryStorage {
 class Member {
   readonly id: number
   readonly storage = new MemberStorage(this)
-  raw: ShownNode
-  life = 0
+  raw: InspectableNode
+  incarnation = 0
   /** The work from Ready that is not yet on disk or not yet applied. */
   appends: Message[] = []
   applies: Message[] = []
@@ -72,15 +72,15 @@ class Member {
     this.raw = this.start()
   }
 
-  start(): ShownNode {
-    this.life++
+  start(): InspectableNode {
+    this.incarnation++
     this.appends = []
     this.applies = []
     const { meta, data } = this.storage.saved
     this.applied = meta.index
     this.state = toUtf8(data)
     this.confState = meta.confState
-    return new ShownNode(
+    return new InspectableNode(
       {
         ...productionConfig,
         id: this.id,
@@ -88,7 +88,7 @@ class Member {
         checkQuorum: this.preVote,
         electionTick,
         heartbeatTick: 2,
-        random: new Prng(this.id * 1_000 + this.life),
+        random: new Prng(this.id * 1_000 + this.incarnation),
         // Storage keeps a few entries that the snapshot covers.
         applied: meta.index,
         maxSizePerMsg: 100,
@@ -239,7 +239,7 @@ export class Group {
   }
 
   /** Partitions the network into `side` and the rest. */
-  cut(side: readonly number[]): void {
+  partition(side: readonly number[]): void {
     this.side = new Set(side)
   }
 
@@ -264,7 +264,7 @@ export class Group {
 
   compact(id: number): void {
     const { storage, applied, state, confState } = this.member(id)
-    const to = applied - keptEntries
+    const to = applied - retainedEntries
     if (to < storage.firstIndex()) return
     const term = storage.term(applied)!
     storage.saveSnapshot({ meta: { index: applied, term, confState }, data: fromUtf8(state) })
@@ -275,7 +275,7 @@ export class Group {
 
   /** Runs `rounds` without faults: everything is delivered, written and applied, and time passes. */
   heal(rounds: number): void {
-    this.cut([])
+    this.partition([])
     for (let round = 0; round < rounds; round++) {
       for (const { id, raw } of this.members) {
         this.tick(id)
@@ -303,20 +303,20 @@ export class Group {
   // Invariants.
 
   private check(): void {
-    for (const { id, life, raw } of this.members) {
+    for (const { id, incarnation, raw } of this.members) {
       this.committed = Math.max(this.committed, raw.raft.log.committed)
       if (!raw.isLeader) continue
       const leader = this.leaders.get(raw.term)
       // Election safety (§5.2), strengthened: each term has one leader, in one incarnation.
       if (leader !== undefined)
-        assert.equal(leader, `${id} in life ${life}`, `term ${raw.term} has two leaders`)
-      else this.checkNewLeader(raw, `${id} in life ${life}`)
+        assert.equal(leader, `${id} in life ${incarnation}`, `term ${raw.term} has two leaders`)
+      else this.checkNewLeader(raw, `${id} in life ${incarnation}`)
       const { entries } = raw.raft.log.unstable
       for (const entry of entries) this.recordEntry(entry, raw.raft.log.term(entry.index - 1)!)
     }
   }
 
-  private checkNewLeader(raw: ShownNode, name: string): void {
+  private checkNewLeader(raw: InspectableNode, name: string): void {
     this.leaders.set(raw.term, name)
     this.elections++
     // Leader completeness (§5.4): nothing that was applied anywhere is missing.

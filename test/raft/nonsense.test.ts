@@ -57,13 +57,13 @@ const nonsense: readonly [string, Message, string][] = [
 ]
 
 describe('a replica that receives invalid messages', () => {
-  for (const [what, told, answer] of nonsense) {
-    it(`ignores ${what}`, () => {
+  for (const [description, reported, response] of nonsense) {
+    it(`ignores ${description}`, () => {
       for (const isLeading of [false, true]) {
         const node = testNode({ voters: [1, 2, 3] })
         if (isLeading) elect(node)
         const before = node.raft.status()
-        assert.equal(node.raft.step(told), answer)
+        assert.equal(node.raft.step(reported), response)
         assert.deepEqual(node.raft.status(), before)
         assert.equal(node.raft.hasReady(), false)
       }

@@ -144,11 +144,11 @@ class Cluster {
   }
 }
 
-const roles: readonly { role: string; make: () => TestNode }[] = [
-  { role: 'follower', make: () => withLog([1]) },
+const roles: readonly { role: string; create: () => TestNode }[] = [
+  { role: 'follower', create: () => withLog([1]) },
   {
     role: 'candidate',
-    make: () => {
+    create: () => {
       const node = withLog([1])
       node.raft.campaign()
       settle(node)
@@ -157,7 +157,7 @@ const roles: readonly { role: string; make: () => TestNode }[] = [
   },
   {
     role: 'leader',
-    make: () => {
+    create: () => {
       const node = withLog([1])
       win(node, [2])
       return node
@@ -166,9 +166,9 @@ const roles: readonly { role: string; make: () => TestNode }[] = [
 ]
 
 describe('terms', () => {
-  for (const { role, make } of roles)
+  for (const { role, create } of roles)
     it(`a ${role} that sees a higher term adopts it and becomes a follower (§5.1)`, () => {
-      const node = make()
+      const node = create()
       assert.equal(roleOf(node), role)
       node.raft.step(from(2, 'MsgApp', { term: 7, index: 1, logTerm: 1 }))
       assert.deepEqual([roleOf(node), node.raft.term, node.raft.lead], ['follower', 7, 2])
@@ -192,11 +192,11 @@ describe('terms', () => {
   it('a leader of an older term is sent the newer term so that it steps down (§5.1)', () => {
     const node = withLog([1], { term: 4, checkQuorum: true })
     node.raft.step(from(3, 'MsgHeartbeat', { term: 2 }))
-    const [answer] = settle(node)
-    assert.deepEqual([answer?.to, answer?.term], [3, 4])
+    const [response] = settle(node)
+    assert.deepEqual([response?.to, response?.term], [3, 4])
     const old = withLog([1])
     win(old, [2])
-    old.raft.step({ ...answer!, to: 1, from: 2 })
+    old.raft.step({ ...response!, to: 1, from: 2 })
     assert.deepEqual([roleOf(old), old.raft.term], ['follower', 4])
   })
 
@@ -251,26 +251,27 @@ describe('elections', () => {
 
   it('a candidate needs a majority of all voters, not just of those that respond (§5.2)', () => {
     const outcomes = [
-      { size: 1, granted: 0, refused: 0, role: 'leader' },
-      { size: 2, granted: 0, refused: 0, role: 'candidate' },
-      { size: 2, granted: 1, refused: 0, role: 'leader' },
-      { size: 3, granted: 1, refused: 0, role: 'leader' },
-      { size: 3, granted: 0, refused: 1, role: 'candidate' },
-      { size: 3, granted: 1, refused: 1, role: 'leader' },
-      { size: 3, granted: 0, refused: 2, role: 'follower' },
-      { size: 4, granted: 1, refused: 0, role: 'candidate' },
-      { size: 4, granted: 2, refused: 0, role: 'leader' },
-      { size: 5, granted: 1, refused: 1, role: 'candidate' },
-      { size: 5, granted: 2, refused: 2, role: 'leader' },
-      { size: 5, granted: 1, refused: 3, role: 'follower' },
+      { size: 1, granted: 0, rejected: 0, role: 'leader' },
+      { size: 2, granted: 0, rejected: 0, role: 'candidate' },
+      { size: 2, granted: 1, rejected: 0, role: 'leader' },
+      { size: 3, granted: 1, rejected: 0, role: 'leader' },
+      { size: 3, granted: 0, rejected: 1, role: 'candidate' },
+      { size: 3, granted: 1, rejected: 1, role: 'leader' },
+      { size: 3, granted: 0, rejected: 2, role: 'follower' },
+      { size: 4, granted: 1, rejected: 0, role: 'candidate' },
+      { size: 4, granted: 2, rejected: 0, role: 'leader' },
+      { size: 5, granted: 1, rejected: 1, role: 'candidate' },
+      { size: 5, granted: 2, rejected: 2, role: 'leader' },
+      { size: 5, granted: 1, rejected: 3, role: 'follower' },
     ]
-    for (const { size, granted, refused, role } of outcomes) {
+    for (const { size, granted, rejected, role } of outcomes) {
       const node = testNode({ voters: Array.from({ length: size }, (_, i) => i + 1) }, plain)
       node.raft.campaign()
       settle(node)
       for (let i = 0; i < granted; i++) node.raft.step(from(2 + i, 'MsgVoteResp', voteFor(node)))
-      for (let i = 0; i < refused; i++) node.raft.step(from(2 + granted + i, 'MsgVoteResp', { reject: true }))
-      assert.equal(roleOf(node), role, JSON.stringify({ size, granted, refused }))
+      for (let i = 0; i < rejected; i++)
+        node.raft.step(from(2 + granted + i, 'MsgVoteResp', { reject: true }))
+      assert.equal(roleOf(node), role, JSON.stringify({ size, granted, rejected }))
     }
   })
 
@@ -286,8 +287,8 @@ describe('elections', () => {
     const node = withLog([1])
     for (const candidate of [2, 3, 2])
       node.raft.step(from(candidate, 'MsgVote', { term: 2, index: 1, logTerm: 1 }))
-    const answers = settle(node).map(({ to, reject }) => [to, reject])
-    assert.deepEqual(answers, [
+    const responses = settle(node).map(({ to, reject }) => [to, reject])
+    assert.deepEqual(responses, [
       [2, false],
       [3, true],
       [2, false],
@@ -297,8 +298,8 @@ describe('elections', () => {
   it('a server remembers its vote across a restart (§5.2, figure 2)', () => {
     const node = testNode({ voters: three }, { ...plain, hardState: { term: 2, vote: 2, commit: 0 } })
     for (const candidate of [3, 2]) node.raft.step(from(candidate, 'MsgVote', { term: 2 }))
-    const answers = settle(node).map(({ to, reject }) => [to, reject])
-    assert.deepEqual(answers, [
+    const responses = settle(node).map(({ to, reject }) => [to, reject])
+    assert.deepEqual(responses, [
       [3, true],
       [2, false],
     ])
@@ -457,9 +458,9 @@ describe('log replication', () => {
     cluster.propose(1)
     assert.equal(commitOf(cluster.at(1)), 2)
     tick(cluster.at(1), 1)
-    const told = take(cluster.at(1)).filter(({ kind }) => kind === 'MsgHeartbeat')
+    const reported = take(cluster.at(1)).filter(({ kind }) => kind === 'MsgHeartbeat')
     assert.deepEqual(
-      told.map(({ to, commit }) => [to, commit]),
+      reported.map(({ to, commit }) => [to, commit]),
       [
         [2, 2],
         [3, 1],
@@ -478,8 +479,8 @@ describe('log replication', () => {
     ] as const) {
       const node = withLog([1, 2])
       node.raft.step(from(2, 'MsgApp', { term: 3, index, logTerm }))
-      const [answer] = settle(node)
-      assert.deepEqual([answer?.kind, answer?.index, answer?.reject], ['MsgAppResp', index, reject])
+      const [response] = settle(node)
+      assert.deepEqual([response?.kind, response?.index, response?.reject], ['MsgAppResp', index, reject])
       assert.deepEqual(termsOf(node), [1, 2])
     }
   })
@@ -534,7 +535,7 @@ describe('log replication', () => {
         const forFollower = inFlight.filter(({ to }) => to === 2)
         appends += forFollower.length
         for (const message of forFollower) follower.raft.step(message)
-        for (const answer of settle(follower)) leader.raft.step(answer)
+        for (const response of settle(follower)) leader.raft.step(response)
         inFlight = settle(leader)
       }
       assert.deepEqual(termsOf(leader), [...leaderLog, 8], 'it never overwrites or deletes its own entries')
@@ -589,8 +590,8 @@ describe('safety', () => {
     ] as const) {
       const node = withLog(own)
       node.raft.step(from(3, 'MsgVote', { term: 3, index, logTerm }))
-      const [answer] = settle(node)
-      assert.equal(answer?.reject, reject, JSON.stringify({ own, index, logTerm }))
+      const [response] = settle(node)
+      assert.equal(response?.reject, reject, JSON.stringify({ own, index, logTerm }))
     }
   })
 
@@ -660,7 +661,7 @@ describe('safety', () => {
   }
 
   /** Replica 1 is down. Replica 5 returns and campaigns until the others have seen its term. */
-  function fifthStands(cluster: Cluster): void {
+  function fifthCampaigns(cluster: Cluster): void {
     cluster.only(2, 3, 4, 5)
     comesBack(cluster, 5)
   }
@@ -672,7 +673,7 @@ describe('safety', () => {
       [2, 2],
     )
     assert.equal(commitOf(cluster.at(1)), 1)
-    fifthStands(cluster)
+    fifthCampaigns(cluster)
     assert.deepEqual(
       [2, 3, 4, 5].map(id => termsOf(cluster.at(id))),
       Array(4).fill([1, 2, 4]),
@@ -684,7 +685,7 @@ describe('safety', () => {
     cluster.only(1, 3, 4)
     cluster.heartbeat(1)
     assert.equal(commitOf(cluster.at(1)), 3)
-    fifthStands(cluster)
+    fifthCampaigns(cluster)
     assert.equal(cluster.at(5).raft.isLeader, false)
     cluster.campaign(3)
     assert.deepEqual(
@@ -897,8 +898,8 @@ describe('snapshots', () => {
     node.raft.step(from(2, 'MsgSnap', { term: 3, snapshot: snapshotAt(7, 3) }))
     settle(node)
     node.raft.step(from(2, 'MsgSnap', { term: 3, snapshot: snapshotAt(5, 3) }))
-    const [answer] = settle(node)
-    assert.deepEqual([answer?.index, node.raft.lastIndex, commitOf(node)], [7, 7, 7])
+    const [response] = settle(node)
+    assert.deepEqual([response?.index, node.raft.lastIndex, commitOf(node)], [7, 7, 7])
   })
 
   it('a snapshot’s last index and term are used in the consistency check of the next entry (§7)', () => {
@@ -938,25 +939,25 @@ describe('clients', () => {
     assert.deepEqual(termsOf(node), [1])
   })
 
-  /** Returns the read states of a leader of three after `answering` have acknowledged the heartbeat for the read. */
-  function read(node: TestNode, answering: readonly number[]): readonly number[] {
+  /** Returns the read states of a leader of three after `responding` have acknowledged the heartbeat for the read. */
+  function read(node: TestNode, responding: readonly number[]): readonly number[] {
     node.raft.readIndex(fromUtf8('r'))
     const heartbeats = node.raft.ready().messages.filter(({ kind }) => kind === 'MsgHeartbeat')
     for (const { to, context } of heartbeats)
-      if (answering.includes(to))
+      if (responding.includes(to))
         node.raft.step(from(to, 'MsgHeartbeatResp', { term: node.raft.term, context }))
     return node.raft.hasReady() ? node.raft.ready().readStates.map(({ index }) => index) : []
   }
 
   it('a read is served only after a majority has confirmed the leadership (§8, thesis §6.4)', () => {
-    for (const [answering, answers] of [
+    for (const [responding, responses] of [
       [[], []],
       [[3], [1]],
       [[2, 3], [1]],
     ] as const) {
       const node = testNode({ voters: three }, plain)
       elect(node)
-      assert.deepEqual(read(node, answering), answers)
+      assert.deepEqual(read(node, responding), responses)
     }
   })
 
@@ -977,16 +978,16 @@ describe('clients', () => {
     const follower = testNode({ voters: three }, plain)
     follower.raft.step(from(2, 'MsgHeartbeat'))
     follower.raft.readIndex(fromUtf8('r'))
-    const asked = settle(follower).find(({ kind }) => kind === 'MsgReadIndex')!
-    assert.equal(asked.to, 2)
+    const requested = settle(follower).find(({ kind }) => kind === 'MsgReadIndex')!
+    assert.equal(requested.to, 2)
     const leader = testNode({ voters: three }, plain)
     elect(leader)
-    leader.raft.step({ ...asked, to: 1, from: 3 })
+    leader.raft.step({ ...requested, to: 1, from: 3 })
     const heartbeat = take(leader).find(({ to }) => to === 2)!
     leader.raft.step(from(2, 'MsgHeartbeatResp', { context: heartbeat.context }))
-    const answer = take(leader).find(({ kind }) => kind === 'MsgReadIndexResp')!
-    assert.deepEqual([answer.to, answer.index], [3, 1])
-    follower.raft.step({ ...answer, to: 1, from: 2 })
+    const response = take(leader).find(({ kind }) => kind === 'MsgReadIndexResp')!
+    assert.deepEqual([response.to, response.index], [3, 1])
+    follower.raft.step({ ...response, to: 1, from: 2 })
     assert.deepEqual(follower.raft.ready().readStates, [{ index: 1, context: fromUtf8('r') }])
   })
 })
@@ -1042,7 +1043,7 @@ describe('a leadership transfer', () => {
 
 describe('a partitioned leader', () => {
   it('steps down after an election timeout without a response from a majority (thesis §6.2)', () => {
-    for (const [answering, isLeader] of [
+    for (const [responding, isLeader] of [
       [[], false],
       [[2], false],
       [[2, 3], true],
@@ -1051,18 +1052,18 @@ describe('a partitioned leader', () => {
       elect(node)
       for (let i = 0; i < 3 * electionTick; i++) {
         tick(node, 1)
-        for (const id of answering) node.raft.step(from(id, 'MsgHeartbeatResp'))
+        for (const id of responding) node.raft.step(from(id, 'MsgHeartbeatResp'))
       }
-      assert.equal(node.raft.isLeader, isLeader, `answered by ${answering.join()}`)
+      assert.equal(node.raft.isLeader, isLeader, `answered by ${responding.join()}`)
     }
   })
 })
 
 describe('a pre-vote', () => {
-  const asking = { preVote: true, checkQuorum: true }
+  const requesting = { preVote: true, checkQuorum: true }
 
   it('precedes a term increase, so only a server that could win changes other servers’ terms (thesis §9.6)', () => {
-    const node = testNode({ voters: three }, asking)
+    const node = testNode({ voters: three }, requesting)
     node.raft.campaign()
     assert.deepEqual(
       take(node).map(({ kind, term }) => [kind, term]),
@@ -1079,7 +1080,7 @@ describe('a pre-vote', () => {
   })
 
   it('is retried only after another election timeout (§5.2, thesis §9.6)', () => {
-    const node = testNode({ voters: three }, asking)
+    const node = testNode({ voters: three }, requesting)
     node.raft.campaign()
     settle(node)
     tick(node, electionTick - 1)
@@ -1089,7 +1090,7 @@ describe('a pre-vote', () => {
   })
 
   it('changes nothing if a majority rejects it (thesis §9.6)', () => {
-    const node = testNode({ voters: three }, asking)
+    const node = testNode({ voters: three }, requesting)
     node.raft.campaign()
     settle(node)
     for (const id of [2, 3]) node.raft.step(from(id, 'MsgPreVoteResp', { reject: true }))
@@ -1097,7 +1098,7 @@ describe('a pre-vote', () => {
   })
 
   it('is not binding: it can be granted to several candidates and changes neither term nor vote (thesis §9.6)', () => {
-    const node = withLog([1], asking)
+    const node = withLog([1], requesting)
     const before = node.raft.raft.hardState()
     for (const id of [2, 3]) node.raft.step(from(id, 'MsgPreVote', { term: 2, index: 1, logTerm: 1 }))
     assert.deepEqual(
@@ -1111,13 +1112,13 @@ describe('a pre-vote', () => {
   })
 
   it('is denied if the candidate’s log is behind or the voter has a live leader (thesis §9.6)', () => {
-    const behind = withLog([1, 1], asking)
+    const behind = withLog([1, 1], requesting)
     behind.raft.step(from(3, 'MsgPreVote', { term: 2, index: 1, logTerm: 1 }))
     assert.deepEqual(
       settle(behind).map(({ reject }) => reject),
       [true],
     )
-    const content = withLog([1], asking)
+    const content = withLog([1], requesting)
     content.raft.step(from(2, 'MsgHeartbeat'))
     settle(content)
     content.raft.step(from(3, 'MsgPreVote', { term: 2, index: 1, logTerm: 1 }))
@@ -1125,7 +1126,7 @@ describe('a pre-vote', () => {
   })
 
   it('prevents a partitioned server from deposing the leader when it reconnects (thesis §9.6)', () => {
-    const cluster = new Cluster({ voters: three }, asking)
+    const cluster = new Cluster({ voters: three }, requesting)
     cluster.campaign(1)
     cluster.only(1, 2)
     for (let i = 0; i < 5 * electionTick; i++) {

@@ -14,12 +14,12 @@ import {
   type MessageKind,
 } from '../../src/raft/types.ts'
 import { MemoryStorage } from './memory-storage.ts'
-import { ShownNode } from './shown-node.ts'
+import { InspectableNode } from './shown-node.ts'
 
 /** Replica 1 of a group bootstrapped at (term 1, index 1), with its disk. */
 class Bench {
   readonly storage = new MemoryStorage()
-  readonly node: ShownNode
+  readonly node: InspectableNode
   readonly sent: Message[] = []
   readonly writes: Message[] = []
   readonly applies: Message[] = []
@@ -30,7 +30,7 @@ class Bench {
       data: emptyBytes,
     })
     this.storage.hardState = { term: 1, vote: 0, commit: 1 }
-    this.node = new ShownNode(
+    this.node = new InspectableNode(
       { ...productionConfig, preVote, id: 1, applied: 1, random: new Prng(1) },
       this.storage,
     )
@@ -61,7 +61,7 @@ class Bench {
     for (this.take(); this.writes.length > 0; this.take()) this.sync()
   }
 
-  hear(kind: MessageKind, from: number, facts: Partial<Message> = {}) {
+  receive(kind: MessageKind, from: number, facts: Partial<Message> = {}) {
     return this.node.step({ ...draft(kind, 1, from, this.node.term), ...facts })
   }
 
@@ -75,7 +75,7 @@ class Bench {
   lead(): this {
     this.node.campaign()
     this.settle()
-    if (!this.node.isLeader) this.hear('MsgVoteResp', 2, this.vote())
+    if (!this.node.isLeader) this.receive('MsgVoteResp', 2, this.vote())
     this.settle()
     assert.ok(this.node.isLeader)
     this.sent.length = 0
@@ -98,8 +98,8 @@ describe('a candidate', () => {
     const bench = new Bench([1, 2, 3])
     bench.node.campaign()
     bench.take()
-    bench.hear('MsgVoteResp', 2, bench.vote())
-    bench.hear('MsgVoteResp', 3, bench.vote())
+    bench.receive('MsgVoteResp', 2, bench.vote())
+    bench.receive('MsgVoteResp', 3, bench.vote())
     assert.equal(bench.node.isLeader, false)
     bench.sync()
     assert.equal(bench.node.isLeader, true)
@@ -111,21 +111,21 @@ describe('a candidate that crashed', () => {
     const bench = new Bench([1, 2, 3])
     bench.node.campaign()
     bench.settle()
-    bench.hear('MsgVoteResp', 2, { context: encodePosition(5, 1) })
+    bench.receive('MsgVoteResp', 2, { context: encodePosition(5, 1) })
     assert.equal(bench.node.isLeader, false)
-    bench.hear('MsgVoteResp', 2, bench.vote())
+    bench.receive('MsgVoteResp', 2, bench.vote())
     assert.equal(bench.node.isLeader, true)
   })
 
   it('learns from a rejection how much of its log is committed', () => {
     const bench = new Bench([1, 2, 3])
     const entries = [2, 3].map(index => ({ term: 1, index, kind: 'normal' as const, data: emptyBytes }))
-    bench.hear('MsgApp', 2, { index: 1, logTerm: 1, entries })
+    bench.receive('MsgApp', 2, { index: 1, logTerm: 1, entries })
     bench.node.campaign()
     bench.settle()
-    bench.hear('MsgVoteResp', 2, { reject: true, context: encodePosition(3, 2) })
+    bench.receive('MsgVoteResp', 2, { reject: true, context: encodePosition(3, 2) })
     assert.equal(bench.node.basicStatus().commit, 1)
-    bench.hear('MsgVoteResp', 3, { reject: true, context: encodePosition(3, 1) })
+    bench.receive('MsgVoteResp', 3, { reject: true, context: encodePosition(3, 1) })
     assert.equal(bench.node.basicStatus().commit, 3)
   })
 })
@@ -133,7 +133,7 @@ describe('a candidate that crashed', () => {
 describe('a follower', () => {
   it('sends its vote only when the vote is on disk', () => {
     const bench = new Bench([1, 2, 3])
-    bench.hear('MsgVote', 2, { term: 2, index: 1, logTerm: 1 })
+    bench.receive('MsgVote', 2, { term: 2, index: 1, logTerm: 1 })
     bench.take()
     assert.deepEqual(bench.sentKinds(), [])
     bench.sync()
@@ -143,8 +143,8 @@ describe('a follower', () => {
 
   it('rejects a second candidate of the same term', () => {
     const bench = new Bench([1, 2, 3])
-    bench.hear('MsgVote', 2, { term: 2, index: 1, logTerm: 1 })
-    bench.hear('MsgVote', 3, { term: 2, index: 1, logTerm: 1 })
+    bench.receive('MsgVote', 2, { term: 2, index: 1, logTerm: 1 })
+    bench.receive('MsgVote', 3, { term: 2, index: 1, logTerm: 1 })
     bench.settle()
     assert.deepEqual(
       bench.sent.map(({ to, reject }) => ({ to, reject })),
@@ -157,7 +157,7 @@ describe('a follower', () => {
 
   it('rejects a candidate whose log ends earlier (Raft §5.4.1)', () => {
     const bench = new Bench([1, 2, 3])
-    bench.hear('MsgVote', 2, { term: 2, index: 0, logTerm: 0 })
+    bench.receive('MsgVote', 2, { term: 2, index: 0, logTerm: 0 })
     bench.settle()
     assert.equal(bench.sent[0]!.reject, true)
   })
@@ -165,7 +165,7 @@ describe('a follower', () => {
   it('reports that it lost entries when a leader proves it, and changes nothing', () => {
     const bench = new Bench([1, 2, 3])
     const before = bench.node.basicStatus()
-    assert.equal(bench.hear('MsgHeartbeat', 2, { term: 5, commit: 9 }), 'lostEntries')
+    assert.equal(bench.receive('MsgHeartbeat', 2, { term: 5, commit: 9 }), 'lostEntries')
     assert.deepEqual(bench.node.basicStatus(), before)
   })
 
@@ -173,7 +173,7 @@ describe('a follower', () => {
     const bench = new Bench([1, 2, 3])
     const entry = (term: number) => ({ term, index: 2, kind: 'normal' as const, data: emptyBytes })
     const append = (term: number, entryTerm: number) =>
-      bench.hear('MsgApp', 2, { term, index: 1, logTerm: 1, entries: [entry(entryTerm)] })
+      bench.receive('MsgApp', 2, { term, index: 1, logTerm: 1, entries: [entry(entryTerm)] })
     append(2, 2)
     bench.take()
     const first = bench.writes[0]!.responses.find(({ kind }) => kind === 'MsgStorageAppendResp')!
@@ -190,8 +190,8 @@ describe('a follower', () => {
   it('hints at the last entry whose term the leader may have', () => {
     const bench = new Bench([1, 2, 3])
     const entries = [2, 3, 4].map(index => ({ term: 3, index, kind: 'normal' as const, data: emptyBytes }))
-    bench.hear('MsgApp', 2, { term: 3, index: 1, logTerm: 1, entries })
-    bench.hear('MsgApp', 3, { term: 5, index: 4, logTerm: 2 })
+    bench.receive('MsgApp', 2, { term: 3, index: 1, logTerm: 1, entries })
+    bench.receive('MsgApp', 3, { term: 5, index: 4, logTerm: 2 })
     bench.settle()
     const { index, reject, rejectHint, logTerm } = bench.sent.at(-1)!
     assert.deepEqual(
@@ -204,11 +204,11 @@ describe('a follower', () => {
 describe('a leader', () => {
   it('counts itself only after its own write completes', () => {
     const bench = new Bench([1, 2, 3]).lead()
-    bench.hear('MsgAppResp', 2, { index: 2 })
+    bench.receive('MsgAppResp', 2, { index: 2 })
     bench.settle()
     bench.node.propose(fromUtf8('x'))
     bench.take()
-    bench.hear('MsgAppResp', 2, { index: 3 })
+    bench.receive('MsgAppResp', 2, { index: 3 })
     assert.equal(bench.node.basicStatus().commit, 2)
     bench.sync()
     assert.equal(bench.node.basicStatus().commit, 3)
@@ -217,27 +217,27 @@ describe('a leader', () => {
   it('commits entries of earlier terms only with one of its own (Raft §5.4.2)', () => {
     const bench = new Bench([1, 2, 3])
     const entries = [{ term: 2, index: 2, kind: 'normal' as const, data: emptyBytes }]
-    bench.hear('MsgApp', 2, { term: 2, index: 1, logTerm: 1, entries })
+    bench.receive('MsgApp', 2, { term: 2, index: 1, logTerm: 1, entries })
     bench.settle()
     bench.node.forgetLeader()
     bench.lead()
-    bench.hear('MsgAppResp', 2, { index: 2 })
+    bench.receive('MsgAppResp', 2, { index: 2 })
     assert.equal(bench.node.basicStatus().commit, 1)
-    bench.hear('MsgAppResp', 2, { index: 3 })
+    bench.receive('MsgAppResp', 2, { index: 3 })
     assert.equal(bench.node.basicStatus().commit, 3)
   })
 
   it('postpones reads until it has committed in its term, then confirms them by one round of heartbeats', () => {
     const bench = new Bench([1, 2, 3]).lead()
     assert.equal(bench.node.readIndex(fromUtf8('early')), 'postponed')
-    bench.hear('MsgAppResp', 2, { index: 2 })
+    bench.receive('MsgAppResp', 2, { index: 2 })
     assert.equal(bench.node.readIndex(fromUtf8('late')), 'ok')
     const heartbeats = bench.node.ready().messages.filter(({ kind }) => kind === 'MsgHeartbeat')
     assert.deepEqual(
       heartbeats.map(({ to }) => to),
       [2, 3],
     )
-    bench.hear('MsgHeartbeatResp', 3, { context: heartbeats[1]!.context })
+    bench.receive('MsgHeartbeatResp', 3, { context: heartbeats[1]!.context })
     assert.deepEqual(bench.node.ready().readStates, [
       { index: 2, context: fromUtf8('early') },
       { index: 2, context: fromUtf8('late') },
@@ -247,7 +247,7 @@ describe('a leader', () => {
   it('rejects what it cannot append, says why, and appends nothing', () => {
     const bench = new Bench([1, 2, 3]).lead()
     const add = changeTo({ kind: 'addNode', replica: 4 })
-    bench.hear('MsgAppResp', 2, { index: 2 })
+    bench.receive('MsgAppResp', 2, { index: 2 })
     bench.settle()
     for (const { responses } of bench.applies.splice(0)) bench.node.step(responses[0]!)
     assert.equal(bench.node.proposeConfChange(changeTo()), 'notJoint')

@@ -21,7 +21,7 @@ export interface Status extends BasicStatus {
   readonly progress: ReadonlyMap<number, Progress>
 }
 
-export class ShownNode extends RawNode {
+export class InspectableNode extends RawNode {
   basicStatus(): BasicStatus {
     const { id, term, vote, leader, role, leadTransferee, log } = this.raft
     const { committed: commit, applied } = log

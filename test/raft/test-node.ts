@@ -13,10 +13,10 @@ import {
   type Message,
 } from '../../src/raft/types.ts'
 import { MemoryStorage } from './memory-storage.ts'
-import { ShownNode } from './shown-node.ts'
+import { InspectableNode } from './shown-node.ts'
 
 export interface TestNode {
-  readonly raft: ShownNode
+  readonly raft: InspectableNode
   readonly storage: MemoryStorage
   /** Work from Ready that is not yet durable or applied. The test decides when it completes. */
   readonly appends: Message[]
@@ -31,7 +31,7 @@ export function testNode(
   const meta = { index: 0, term: 0, confState: { ...emptyConfState, ...confState } }
   storage.applySnapshot({ meta, data: emptyBytes })
   if (hardState !== undefined) storage.hardState = hardState
-  const raft = new ShownNode(
+  const raft = new InspectableNode(
     {
       id: 1,
       electionTick: 10,

@@ -3,9 +3,9 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { boundsFor } from '../../src/ring/bounds.ts'
 import {
+  computePlacement,
   type Placement,
   type PlacementMember,
-  place,
   type ShardPlacement,
   votersFor,
 } from '../../src/ring/place.ts'
@@ -19,8 +19,8 @@ interface Cluster {
   readonly replicationFactor: number
 }
 
-function placed(cluster: Cluster, today: readonly ShardPlacement[] = []): Placement {
-  return place({ ...cluster, today, hash64 })
+function checkedPlacement(cluster: Cluster, today: readonly ShardPlacement[] = []): Placement {
+  return computePlacement({ ...cluster, today, hash64 })
 }
 
 /** Checks the invariants of every placement. */
@@ -97,11 +97,11 @@ describe('place', () => {
     fc.assert(
       fc.property(shape, fc.array(event, { maxLength: 14 }), (sizes, events) => {
         const cluster: Cluster = { ...sizes, members: [member('node0')] }
-        let today = placed(cluster)
+        let today = checkedPlacement(cluster)
         checkPlacement(cluster, today)
         for (const [i, each] of events.entries()) {
           cluster.members = after(cluster.members, each, `node${i + 1}`)
-          today = placed(cluster, today.shards)
+          today = checkedPlacement(cluster, today.shards)
           checkPlacement(cluster, today)
         }
       }),
@@ -124,9 +124,9 @@ describe('place', () => {
             const replicas = [...new Set(each.map(i => `node${i}`))]
             return { replicas, leader: replicas[0] ?? null }
           })
-          const mended = placed(cluster, today)
-          checkPlacement(cluster, mended)
-          assert.deepEqual(placed(cluster, mended.shards), mended)
+          const repaired = checkedPlacement(cluster, today)
+          checkPlacement(cluster, repaired)
+          assert.deepEqual(checkedPlacement(cluster, repaired.shards), repaired)
         },
       ),
       { numRuns: 150 },
@@ -135,8 +135,8 @@ describe('place', () => {
 
   it('depends on nothing but its input, and not on the order of the members', () => {
     const shuffled = fc.shuffledSubarray(members(9, 3), { minLength: 9 })
-    const today = placed({ members: members(7, 2), shardCount: 64, replicationFactor: 3 })
-    const expected = place({
+    const today = checkedPlacement({ members: members(7, 2), shardCount: 64, replicationFactor: 3 })
+    const expected = computePlacement({
       members: members(9, 3),
       shardCount: 64,
       replicationFactor: 3,
@@ -146,7 +146,7 @@ describe('place', () => {
     fc.assert(
       fc.property(shuffled, order => {
         const cluster = { members: order, shardCount: 64, replicationFactor: 3 }
-        assert.deepEqual(placed(cluster, today.shards), expected)
+        assert.deepEqual(checkedPlacement(cluster, today.shards), expected)
       }),
       { numRuns: 20 },
     )
@@ -154,9 +154,12 @@ describe('place', () => {
 
   it('gives a joining node its share with the fewest copies, and moves nothing else', () => {
     for (const shardCount of [1, 16, 64, 1024]) {
-      let today = placed({ members: members(1), shardCount, replicationFactor: 3 })
+      let today = checkedPlacement({ members: members(1), shardCount, replicationFactor: 3 })
       for (let count = 2; count <= 20; count++) {
-        const target = placed({ members: members(count), shardCount, replicationFactor: 3 }, today.shards)
+        const target = checkedPlacement(
+          { members: members(count), shardCount, replicationFactor: 3 },
+          today.shards,
+        )
         const share = Math.floor((shardCount * Math.min(3, count)) / count)
         const { added } = difference(today.shards, target.shards)
         assert.equal(replicasOn(target.shards, `node${count}`), share)
@@ -170,8 +173,8 @@ describe('place', () => {
   it('gives a joining node the shards that reach it early on the ring', () => {
     const sizes = { shardCount: 1024, replicationFactor: 3 }
     const nodes = members(9)
-    const today = placed({ ...sizes, members: nodes.slice(0, 8) })
-    const target = placed({ ...sizes, members: nodes }, today.shards)
+    const today = checkedPlacement({ ...sizes, members: nodes.slice(0, 8) })
+    const target = checkedPlacement({ ...sizes, members: nodes }, today.shards)
     const ring = new Ring(nodes, vNodeCountDefault, hash64)
     const meanRank = (isTaken: boolean) => {
       const ranks = target.shards.flatMap(({ replicas }, shard) =>
@@ -188,7 +191,7 @@ describe('place', () => {
     let today: Placement | null = null
     for (const [i, each] of random.entries()) {
       nodes = [...nodes, member(`node${i}`, { weight: each })]
-      const target: Placement = placed(
+      const target: Placement = checkedPlacement(
         { members: nodes, shardCount: 256, replicationFactor: 3 },
         today?.shards ?? [],
       )
@@ -204,9 +207,9 @@ describe('place', () => {
   it('moves only what a leaving node held', () => {
     for (const shardCount of [64, 1024]) {
       for (let count = 4; count <= 20; count++) {
-        const today = placed({ members: members(count), shardCount, replicationFactor: 3 })
+        const today = checkedPlacement({ members: members(count), shardCount, replicationFactor: 3 })
         const nodes = members(count).with(1, member('node2', { isEligible: false }))
-        const target = placed({ members: nodes, shardCount, replicationFactor: 3 }, today.shards)
+        const target = checkedPlacement({ members: nodes, shardCount, replicationFactor: 3 }, today.shards)
         const { added, removed } = difference(today.shards, target.shards)
         assert.ok(removed.every(node => node === 'node2'))
         assert.equal(added.length, replicasOn(today.shards, 'node2'))
@@ -215,8 +218,11 @@ describe('place', () => {
   })
 
   it('keeps the leaders that are within their bound', () => {
-    const today = placed({ members: members(5), shardCount: 64, replicationFactor: 3 })
-    const target = placed({ members: members(6), shardCount: 64, replicationFactor: 3 }, today.shards)
+    const today = checkedPlacement({ members: members(5), shardCount: 64, replicationFactor: 3 })
+    const target = checkedPlacement(
+      { members: members(6), shardCount: 64, replicationFactor: 3 },
+      today.shards,
+    )
     // The new node's share takes ten transfers. Moving a leading replica is one of them or adds one.
     const transfers = target.shards.filter(({ leader }, i) => leader !== today.shards[i]!.leader)
     const displaced = today.shards.filter(
@@ -234,7 +240,7 @@ describe('place', () => {
       [5, 15],
     ] as const) {
       const cluster = { members: members(count, zones), shardCount: 256, replicationFactor: 3 }
-      for (const placement of [placed(cluster), grown(cluster)]) {
+      for (const placement of [checkedPlacement(cluster), grown(cluster)]) {
         checkPlacement(cluster, placement)
         for (const { replicas } of placement.shards) {
           const zonesOf = replicas.map(id => cluster.members.find(each => each.nodeId === id)!.zone)
@@ -250,7 +256,7 @@ describe('place', () => {
       shardCount: 64,
       replicationFactor: 3,
     }
-    for (const { shards } of [placed(cluster), grown(cluster)]) {
+    for (const { shards } of [checkedPlacement(cluster), grown(cluster)]) {
       assert.equal(replicasOn(shards, 'z'), 64)
       for (const { nodeId } of members(8, 2))
         assert.ok(Math.abs(replicasOn(shards, nodeId) - 16) <= 1, nodeId)
@@ -260,7 +266,7 @@ describe('place', () => {
   it('with two zones, puts two replicas in one zone rather than overload a node', () => {
     const nodes = [member('a', { zone: 'x' }), member('b', { zone: 'x' }), member('c', { zone: 'y' })]
     const cluster = { members: nodes, shardCount: 64, replicationFactor: 2 }
-    const placement = placed(cluster)
+    const placement = checkedPlacement(cluster)
     checkPlacement(cluster, placement)
     // c may hold ⌊1.1 × 42.67⌋ = 46 of the 64 shards.
     assert.ok(replicasOn(placement.shards, 'c') <= 46)
@@ -269,11 +275,11 @@ describe('place', () => {
   })
 
   it('keeps the sole voter in place until there are three nodes, and then spreads the leaders', () => {
-    const one = placed({ members: members(1), shardCount: 64, replicationFactor: 3 })
-    const two = placed({ members: members(2), shardCount: 64, replicationFactor: 3 }, one.shards)
+    const one = checkedPlacement({ members: members(1), shardCount: 64, replicationFactor: 3 })
+    const two = checkedPlacement({ members: members(2), shardCount: 64, replicationFactor: 3 }, one.shards)
     assert.equal(two.voterCount, 1)
     assert.ok(two.shards.every(each => each.replicas.join() === 'node1,node2' && each.leader === 'node1'))
-    const three = placed({ members: members(3), shardCount: 64, replicationFactor: 3 }, two.shards)
+    const three = checkedPlacement({ members: members(3), shardCount: 64, replicationFactor: 3 }, two.shards)
     assert.equal(three.voterCount, 3)
     // ⌊1.1 × 21.33⌋ may stay.
     assert.deepEqual(
@@ -285,24 +291,27 @@ describe('place', () => {
   it('prefers a voter that has the data to one that must copy it', () => {
     const today = { replicas: ['node1', 'node2', 'node3', 'node4'], leader: 'node1' }
     const nodes = [...members(5)].with(0, member('node1', { isEligible: false }))
-    const target = placed({ members: nodes, shardCount: 1, replicationFactor: 4 }, [today])
+    const target = checkedPlacement({ members: nodes, shardCount: 1, replicationFactor: 4 }, [today])
     assert.deepEqual(target.shards[0]!.replicas, ['node2', 'node3', 'node4', 'node5'])
     assert.equal(target.voterCount, 3)
   })
 
   it('changes nothing if no member is eligible', () => {
-    const today = placed({ members: members(3), shardCount: 4, replicationFactor: 3 })
+    const today = checkedPlacement({ members: members(3), shardCount: 4, replicationFactor: 3 })
     const gone = members(3).map(each => ({ ...each, isEligible: false }))
-    const target = placed({ members: gone, shardCount: 4, replicationFactor: 3 }, today.shards)
+    const target = checkedPlacement({ members: gone, shardCount: 4, replicationFactor: 3 }, today.shards)
     assert.deepEqual(target.shards, today.shards)
   })
 
   it('rejects invalid input', () => {
     const cluster = { members: members(3), shardCount: 64, replicationFactor: 3 }
-    assert.throws(() => placed({ ...cluster, shardCount: 60 }), /power of two/)
-    assert.throws(() => placed({ ...cluster, replicationFactor: 0 }), /replication factor/)
-    assert.throws(() => placed({ ...cluster, members: [member('a'), member('a')] }), /duplicate node id/)
-    assert.throws(() => placed({ ...cluster, members: [member('a', { weight: 0 })] }), /weight/)
+    assert.throws(() => checkedPlacement({ ...cluster, shardCount: 60 }), /power of two/)
+    assert.throws(() => checkedPlacement({ ...cluster, replicationFactor: 0 }), /replication factor/)
+    assert.throws(
+      () => checkedPlacement({ ...cluster, members: [member('a'), member('a')] }),
+      /duplicate node id/,
+    )
+    assert.throws(() => checkedPlacement({ ...cluster, members: [member('a', { weight: 0 })] }), /weight/)
   })
 })
 
@@ -311,7 +320,7 @@ function grown(cluster: Cluster): Placement {
   let today: Placement | null = null
   for (let count = 1; count <= cluster.members.length; count++) {
     const some: Cluster = { ...cluster, members: cluster.members.slice(0, count) }
-    today = placed(some, today?.shards ?? [])
+    today = checkedPlacement(some, today?.shards ?? [])
   }
   return today!
 }

@@ -7,9 +7,9 @@ const equal = (count: number) => Array.from({ length: count }, (_, i) => ({ node
 
 /** A ring with fixed positions. Anything that is not in the table is at 0. */
 const drawn =
-  (places: Record<string, bigint>): Hash64 =>
+  (positions: Record<string, bigint>): Hash64 =>
   text =>
-    places[text] ?? 0n
+    positions[text] ?? 0n
 
 describe('Ring', () => {
   it('walks clockwise from the shard’s point over distinct nodes, and wraps around', () => {

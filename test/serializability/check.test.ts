@@ -121,8 +121,8 @@ describe('the checker for strict serializability', () => {
     ['real-time cycle', 'a read from the future', sequential('x=1', 'x+1')],
     ['real-time cycle', 'half of an unknown outcome', [unknown('x+1 y+1'), later('x=1'), later('y=', 30)]],
   ]
-  for (const [kind, what, history] of anomalies)
-    it(`reports ${what} as: ${kind}`, () => assert.equal(findAnomaly(history)?.kind, kind))
+  for (const [kind, description, history] of anomalies)
+    it(`reports ${description} as: ${kind}`, () => assert.equal(findAnomaly(history)?.kind, kind))
 
   it('lets an unknown outcome commit late or never', () => {
     assert.equal(findAnomaly([unknown('x+1 y+1'), later('x= y=')]), null)

@@ -26,9 +26,9 @@ export type AnomalyKind =
 
 export interface Anomaly {
   readonly kind: AnomalyKind
-  /** The transactions that show it. `why` calls them T1, T2 and so on. */
+  /** The transactions that show it. `reason` calls them T1, T2 and so on. */
   readonly transactions: readonly Transaction[]
-  readonly why: string
+  readonly reason: string
 }
 
 interface Append {
@@ -71,13 +71,13 @@ export function findAnomaly(history: readonly Transaction[]): Anomaly | null {
   const cycle = findCycle(dependencies) ?? findCycle([...dependencies, ...realTimeEdges([...committed])])
   if (cycle === null) return null
   const name = (i: number) => `T${(i % cycle.length) + 1}`
-  const why = cycle.map((edge, i) => edgeText(edge, name(i), name(i + 1))).join('; ')
-  return { kind: kindOf(cycle), transactions: cycle.map(({ from }) => from), why }
+  const reason = cycle.map((edge, i) => edgeText(edge, name(i), name(i + 1))).join('; ')
+  return { kind: kindOf(cycle), transactions: cycle.map(({ from }) => from), reason }
 }
 
-export function anomalyText({ kind, transactions, why }: Anomaly): string {
+export function anomalyText({ kind, transactions, reason }: Anomaly): string {
   const lines = transactions.map((each, i) => `    T${i + 1} = ${transactionText(each)}`)
-  return [`${kind}: ${why}`, ...lines].join('\n')
+  return [`${kind}: ${reason}`, ...lines].join('\n')
 }
 
 const orderOf = ({ longest }: List) => longest?.elements ?? []
@@ -130,8 +130,8 @@ function checkElements(list: List): Anomaly | null {
   const [other] = divergent
   if (other === undefined) return null
   const at = other.elements.findIndex((element, i) => element !== order[i])
-  const why = `at index ${at} of ${key}, T1 read ${order[at]} and T2 read ${other.elements[at]}`
-  return anomaly('incompatible order', [longest.by, other.by], why)
+  const reason = `at index ${at} of ${key}, T1 read ${order[at]} and T2 read ${other.elements[at]}`
+  return anomaly('incompatible order', [longest.by, other.by], reason)
 }
 
 /** A read returns the appends of whole other transactions, followed by its own earlier ones. */
@@ -141,12 +141,12 @@ function checkReads({ key, appends, reads }: List): Anomaly | null {
     const last = others > 0 ? appends.get(elements[others - 1]!)! : null
     const seesOwn = own.every((element, i) => elements[others + i] === element)
     if (!seesOwn || last?.by === by) {
-      const why = `T1 had appended ${listText(own)} to ${key} when it read ${listText(elements)}`
-      return anomaly('internal inconsistency', [by], why)
+      const reason = `T1 had appended ${listText(own)} to ${key} when it read ${listText(elements)}`
+      return anomaly('internal inconsistency', [by], reason)
     }
     if (last?.isLast === false) {
-      const why = `T1 read ${last.element} in ${key}, but not the element that T2 appended next`
-      return anomaly('intermediate read', [by, last.by], why)
+      const reason = `T1 read ${last.element} in ${key}, but not the element that T2 appended next`
+      return anomaly('intermediate read', [by, last.by], reason)
     }
   }
   return null
@@ -164,17 +164,17 @@ function checkAppends(list: List): Anomaly | null {
   for (const { by, element, length, previous } of appends.values()) {
     const index = indexes.get(element)
     if (index !== undefined && previous !== null && order[index - 1] !== previous) {
-      const why = `T1 read ${element} in ${key}, but not directly after ${previous}, where T2 appended it`
-      return anomaly('torn append', [longest!.by, by], why)
+      const reason = `T1 read ${element} in ${key}, but not directly after ${previous}, where T2 appended it`
+      return anomaly('torn append', [longest!.by, by], reason)
     }
     if (by.outcome !== 'committed') continue
     if (index === undefined && latest !== null && latest.calledAt > by.returnedAt) {
-      const why = `T1 appended ${element} to ${key}, but no read has it, although T2 started after T1 returned`
-      return anomaly('lost append', [by, latest], why)
+      const reason = `T1 appended ${element} to ${key}, but no read has it, although T2 started after T1 returned`
+      return anomaly('lost append', [by, latest], reason)
     }
     if (length !== undefined && (index === undefined ? length <= order.length : length !== index + 1)) {
-      const why = `the reply to T1 put ${element} at index ${length - 1} of ${key}, but T2 did not read it there`
-      return anomaly('wrong length', [by, longest?.by ?? by], why)
+      const reason = `the reply to T1 put ${element} at index ${length - 1} of ${key}, but T2 did not read it there`
+      return anomaly('wrong length', [by, longest?.by ?? by], reason)
     }
   }
   return null
@@ -223,6 +223,6 @@ function edgeText(edge: Edge, from: string, to: string): string {
   }
 }
 
-function anomaly(kind: AnomalyKind, transactions: readonly Transaction[], why: string): Anomaly {
-  return { kind, transactions, why }
+function anomaly(kind: AnomalyKind, transactions: readonly Transaction[], reason: string): Anomaly {
+  return { kind, transactions, reason }
 }

@@ -10,7 +10,7 @@ import { memoryBytesMin, memoryLimitOf, planMemory } from '../../src/server/memo
 import { grpcLimits } from '../../src/wire/grpc/limits.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
 import { ScriptedNode } from '../commands/scripts/harness.ts'
-import { HandClock } from '../lib/hand-clock.ts'
+import { ManualClock } from '../lib/hand-clock.ts'
 
 const mebibyte = 1024 * 1024
 const none = Number.POSITIVE_INFINITY
@@ -51,10 +51,10 @@ class FakeMemory implements ProcessMemory {
   holdsFreedPages = false
   /** The collections that discard optimized code. */
   forced = 0
-  private readonly clock: HandClock
+  private readonly clock: ManualClock
   private cpu = 0
 
-  constructor(clock: HandClock) {
+  constructor(clock: ManualClock) {
     this.clock = clock
   }
 
@@ -96,7 +96,7 @@ class FakeMemory implements ProcessMemory {
 
 describe('the memory governor', () => {
   const start = (limitBytes: number) => {
-    const clock = new HandClock()
+    const clock = new ManualClock()
     const memory = new FakeMemory(clock)
     const warnings: string[] = []
     const log = { ...silentLogger, warn: (message: string) => void warnings.push(message) }

@@ -52,7 +52,7 @@ it('does not force a replica whose state was found damaged after a crash', async
   const survivors = await openSurvivors(path, new Set(['n1', 'n2']), false)
   await survivors.close()
   assert.deepEqual(
-    survivors.groups.map(group => (group.kind === 'unusable' ? group.why : group.kind)),
+    survivors.groups.map(group => (group.kind === 'unusable' ? group.reason : group.kind)),
     ['its state is damaged', 'forced'],
   )
 })

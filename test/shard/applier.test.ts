@@ -5,30 +5,30 @@ import { RoundhouseError } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { draft, type Entry, type Message, type MessageKind } from '../../src/raft/types.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
-import { LoneHost } from './lone-host.ts'
+import { SingleHost } from './lone-host.ts'
 
 const heartbeatMs = 250
 
 /** Returns replica 7, which follows replica 8. Group 3 is a user group. */
-async function follower(group = 3, raft: Partial<LoneHost['raft']> = {}) {
-  const lone = new LoneHost()
-  lone.raft = { ...lone.raft, ...raft }
-  lone.freeSpace = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
-  lone.open()
+async function follower(group = 3, raft: Partial<SingleHost['raft']> = {}) {
+  const host = new SingleHost()
+  host.raft = { ...host.raft, ...raft }
+  host.freeSpace = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
+  host.open()
   const configuration = encodeConfiguration({
     ...{ group, index: 1, operation: 0 },
     members: [7, 8, 9].map(replica => ({ replica, node: replica === 7 ? 'n1' : `n${replica}` })),
     confState: { ...noConfState, voters: [7, 8, 9] },
   })
   const reset = { index: 1, term: 1 }
-  await lone.write({ replica: 7, hardState: { term: 1, vote: 0, commit: 1 }, configuration, reset })
-  lone.kill()
+  await host.write({ replica: 7, hardState: { term: 1, vote: 0, commit: 1 }, configuration, reset })
+  host.kill()
   // There are no ticks except those of `heartbeat`.
-  const life = lone.open()
-  life.host.recover(life.recovered)
-  const tell = (kind: MessageKind, message: Partial<Message>) => {
-    lone.host.receive('n8', [{ group, message: { ...draft(kind, 7, 8, 1), ...message } }])
-    return lone.run(10)
+  const incarnation = host.open()
+  incarnation.host.recover(incarnation.recovered)
+  const send = (kind: MessageKind, message: Partial<Message>) => {
+    host.host.receive('n8', [{ group, message: { ...draft(kind, 7, 8, 1), ...message } }])
+    return host.run(10)
   }
   let last = 1
   /** Appends a SET of `k` for each value. */
@@ -39,19 +39,19 @@ async function follower(group = 3, raft: Partial<LoneHost['raft']> = {}) {
       const data = encodeEnvelope({ timestampMs: 1, session: null, operations })
       return { term: 1, index: ++last, kind: 'normal', data }
     })
-    return tell('MsgApp', { index, logTerm: 1, entries })
+    return send('MsgApp', { index, logTerm: 1, entries })
   }
   const commit = async (...values: readonly string[]) => {
     await append(...values)
-    await tell('MsgCommit', { commit: last, leaderCommit: last })
+    await send('MsgCommit', { commit: last, leaderCommit: last })
   }
   const heartbeat = async () => {
     for (let ms = 0; ms < heartbeatMs; ms += 50) {
-      lone.host.tick()
-      await lone.run(50)
+      host.host.tick()
+      await host.run(50)
     }
   }
-  return { lone, append, commit, heartbeat, value: () => lone.get(7, 'k') }
+  return { host, append, commit, heartbeat, value: () => host.get(7, 'k') }
 }
 
 describe('a follower without readers', () => {
@@ -79,35 +79,35 @@ describe('a follower without readers', () => {
   })
 
   it('shows a reader exactly what is committed, and stays current for a few seconds', async () => {
-    const { lone, append, commit, value } = await follower()
+    const { host, append, commit, value } = await follower()
     await commit('a')
     await append('b')
-    assert.equal(lone.host.readable(3)?.appliedIndex, 2)
+    assert.equal(host.host.readable(3)?.appliedIndex, 2)
     assert.equal(value(), 'a')
     await commit('c')
     assert.equal(value(), 'c')
-    await lone.run(5_000)
+    await host.run(5_000)
     await commit('d')
     assert.equal(value(), 'c')
   })
 
   it('exits the process if the disk fails while it catches up for a reader', async ({ mock }) => {
-    const { lone, commit } = await follower()
+    const { host, commit } = await follower()
     await commit('a')
     const error = new RoundhouseError('STORAGE_FAILED', { what: 'state', why: 'EIO' })
-    mock.method(lone.host.replica(7)!.state, 'put', () => {
+    mock.method(host.host.replica(7)!.state, 'put', () => {
       throw error
     })
-    assert.equal(lone.host.readable(3), null)
-    assert.deepEqual(lone.life.fatal, [error])
-    await lone.restart()
-    assert.equal(lone.host.quarantined.size, 0)
+    assert.equal(host.host.readable(3), null)
+    assert.deepEqual(host.incarnation.fatal, [error])
+    await host.restart()
+    assert.equal(host.host.quarantined.size, 0)
   })
 
   it('continues if a deferred entry is corrupt in the journal', async () => {
-    const { lone, commit, value } = await follower()
+    const { host, commit, value } = await follower()
     await commit('a')
-    lone.host.entryLost(7, 2, 'a wrong checksum')
+    host.host.entryLost(7, 2, 'a wrong checksum')
     assert.equal(value(), 'a')
   })
 
@@ -120,19 +120,19 @@ describe('a follower without readers', () => {
 
 describe('a commit index that arrives without entries', () => {
   it('is written with the next entries of its replica', async () => {
-    const { lone, append, commit } = await follower()
+    const { host, append, commit } = await follower()
     await commit('a')
     await append('b')
-    lone.kill()
-    assert.equal(lone.open().recovered[0]!.hardState.commit, 2)
+    host.kill()
+    assert.equal(host.open().recovered[0]!.hardState.commit, 2)
   })
 
   it('is written with the next write of any replica after a heartbeat', async () => {
-    const { lone, commit, heartbeat } = await follower()
+    const { host, commit, heartbeat } = await follower()
     await commit('a')
     await heartbeat()
-    await lone.waitFor(lone.host.found(5, 11))
-    lone.kill()
-    assert.equal(lone.open().recovered.find(({ replica }) => replica === 7)!.hardState.commit, 2)
+    await host.waitFor(host.host.found(5, 11))
+    host.kill()
+    assert.equal(host.open().recovered.find(({ replica }) => replica === 7)!.hardState.commit, 2)
   })
 })

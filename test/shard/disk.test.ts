@@ -9,7 +9,7 @@ import { encodeConfiguration, noConfState } from '../../src/shard/configuration.
 import type { Settled } from '../../src/shard/proposal.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { SimCluster, type SimMachine } from '../sim/sim-cluster.ts'
-import { LoneHost } from './lone-host.ts'
+import { SingleHost } from './lone-host.ts'
 
 /** The election timeout of the simulated cluster: 20 ticks of 50 ms. */
 const electionMs = 1_000
@@ -28,15 +28,15 @@ const others = ({ machines }: SimCluster, not: SimMachine) => machines.filter(ma
 
 /** Proposes SET key value. The returned list receives the outcome. */
 function put(machine: SimMachine, key: string): Settled[] {
-  const told: Settled[] = []
+  const reported: Settled[] = []
   replicaOf(machine).enqueueWrite({
     operations: [{ command: 'SET', args: [fromUtf8(key), fromUtf8('v')] }],
     session: null,
     deadline: machine.clock.now() + 60_000,
-    settle: result => void told.push(result),
+    settle: result => void reported.push(result),
   })
   machine.node!.host.touch(replicaOf(machine))
-  return told
+  return reported
 }
 
 function valueAt(machine: SimMachine, key: string): string | null {
@@ -47,11 +47,11 @@ function valueAt(machine: SimMachine, key: string): string | null {
 async function written(cluster: SimCluster, key: string): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     assert.ok(await run(cluster, 10_000, () => leaderOf(cluster) !== undefined))
-    const told = put(leaderOf(cluster)!, key)
-    assert.ok(await run(cluster, 10_000, () => told.length > 0), `SET ${key} is not answered`)
-    if (told[0]!.ok) return
+    const reported = put(leaderOf(cluster)!, key)
+    assert.ok(await run(cluster, 10_000, () => reported.length > 0), `SET ${key} is not answered`)
+    if (reported[0]!.ok) return
     // The previous leader may not know yet that it was deposed. It then rejects the write without appending it.
-    assert.ok(told[0]!.isDefinite && attempt < 10, JSON.stringify(told[0]))
+    assert.ok(reported[0]!.isDefinite && attempt < 10, JSON.stringify(reported[0]))
     await run(cluster, 50)
   }
 }
@@ -83,10 +83,10 @@ describe('a leader whose disk hangs', () => {
       const { term } = replicaOf(hung).raft
       hung.disk.stall()
       const waiting = put(hung, 'waiting')
-      const begun = cluster.world.nowMs
+      const started = cluster.world.nowMs
       const isMoved = () => others(cluster, hung).some(machine => replicaOf(machine).isLeader)
       assert.ok(await run(cluster, 10_000, isMoved), 'nobody else leads')
-      const tookMs = cluster.world.nowMs - begun
+      const tookMs = cluster.world.nowMs - started
       assert.ok(tookMs < electionMs, `it took ${tookMs} ms`)
       assert.equal(hung.node!.host.isDiskHung, true)
       await written(cluster, 'meanwhile')
@@ -123,29 +123,29 @@ describe('a leader whose disk hangs', () => {
   })
 
   it('leads again at once after a restart if it is the only voter', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    assert.equal((await lone.put(7, 'k', 'v')).ok, true)
-    await lone.restart()
-    assert.ok(await lone.run(electionMs / 4, () => lone.host.replica(7)!.isLeader))
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    assert.equal((await host.put(7, 'k', 'v')).ok, true)
+    await host.restart()
+    assert.ok(await host.run(electionMs / 4, () => host.host.replica(7)!.isLeader))
   })
 
   it('keeps leading if it is the only voter, so that committed data stays readable', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    assert.equal((await lone.put(7, 'k', 'v')).ok, true)
-    lone.disk.stall()
-    const told = lone.propose(7, 'SET', 'k', 'w')
-    await lone.run(10 * electionMs)
-    assert.equal(lone.host.isDiskHung, true)
-    assert.equal(lone.host.replica(7)?.isLeader, true)
-    assert.equal(lone.get(7, 'k'), 'v')
-    lone.disk.unstall()
-    assert.ok(await lone.run(1_000, () => lone.get(7, 'k') === 'w'))
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    assert.equal((await host.put(7, 'k', 'v')).ok, true)
+    host.disk.stall()
+    const reported = host.propose(7, 'SET', 'k', 'w')
+    await host.run(10 * electionMs)
+    assert.equal(host.host.isDiskHung, true)
+    assert.equal(host.host.replica(7)?.isLeader, true)
+    assert.equal(host.get(7, 'k'), 'v')
+    host.disk.unstall()
+    assert.ok(await host.run(1_000, () => host.get(7, 'k') === 'w'))
     assert.deepEqual(
-      told.map(({ ok }) => ok),
+      reported.map(({ ok }) => ok),
       [false],
     )
   })
@@ -153,43 +153,43 @@ describe('a leader whose disk hangs', () => {
 
 describe('writes on full disks', () => {
   /** Replica 7 alone. The test decides which nodes are nearly full and whether this one is full. */
-  const make = () => {
-    const lone = new LoneHost()
-    const says = { nearlyFull: new Set<string>(), isFull: false }
-    lone.freeSpace = {
-      isFull: () => says.isFull,
-      isNearlyFull: node => says.nearlyFull.has(node),
+  const create = () => {
+    const host = new SingleHost()
+    const reports = { nearlyFull: new Set<string>(), isFull: false }
+    host.freeSpace = {
+      isFull: () => reports.isFull,
+      isNearlyFull: node => reports.nearlyFull.has(node),
       isOfUsers: group => group === 3,
     }
-    return { lone, says }
+    return { host, reports }
   }
-  const outcome = (told: Settled) =>
-    told.ok ? 'done' : told.isDefinite ? (told.error as { code?: string }).code : 'unknown'
+  const outcome = (reported: Settled) =>
+    reported.ok ? 'done' : reported.isDefinite ? (reported.error as { code?: string }).code : 'unknown'
 
   it('are definitely rejected while no quorum has space, except deletions, and reads continue', async () => {
-    const { lone, says } = make()
-    lone.start()
-    await lone.found(3, 7)
-    assert.equal(outcome(await lone.put(7, 'k', 'v')), 'done')
-    says.nearlyFull.add('n1')
-    const before = lone.host.replica(7)!.raft.lastIndex
-    assert.equal(outcome(await lone.put(7, 'k', 'w')), 'DISK_FULL')
-    assert.equal(lone.host.replica(7)!.raft.lastIndex, before, 'no entry was made')
-    assert.equal(lone.get(7, 'k'), 'v')
-    const deleted = lone.propose(7, 'DEL', 'k')
-    assert.ok(await lone.run(1_000, () => deleted.length > 0))
+    const { host, reports } = create()
+    host.start()
+    await host.found(3, 7)
+    assert.equal(outcome(await host.put(7, 'k', 'v')), 'done')
+    reports.nearlyFull.add('n1')
+    const before = host.host.replica(7)!.raft.lastIndex
+    assert.equal(outcome(await host.put(7, 'k', 'w')), 'DISK_FULL')
+    assert.equal(host.host.replica(7)!.raft.lastIndex, before, 'no entry was made')
+    assert.equal(host.get(7, 'k'), 'v')
+    const deleted = host.propose(7, 'DEL', 'k')
+    assert.ok(await host.run(1_000, () => deleted.length > 0))
     assert.equal(outcome(deleted[0]!), 'done')
-    says.nearlyFull.clear()
-    assert.equal(outcome(await lone.put(7, 'k', 'x')), 'done')
+    reports.nearlyFull.clear()
+    assert.equal(outcome(await host.put(7, 'k', 'x')), 'done')
   })
 
   it('continue in system groups', async () => {
-    const { lone, says } = make()
-    lone.start()
-    says.nearlyFull.add('n1')
-    says.isFull = true
-    await lone.found(4, 9)
-    assert.equal(outcome(await lone.put(9, 'k', 'v')), 'done')
+    const { host, reports } = create()
+    host.start()
+    reports.nearlyFull.add('n1')
+    reports.isFull = true
+    await host.found(4, 9)
+    assert.equal(outcome(await host.put(9, 'k', 'v')), 'done')
   })
 
   it('continue while the voters with space form a quorum in both halves of a joint configuration', async () => {
@@ -202,19 +202,19 @@ describe('writes on full disks', () => {
       [['n10'], [7, 8, 9], [7, 8, 10], true],
     ]
     for (const [nearlyFull, voters, votersOutgoing, hasCapacity] of cases) {
-      const { lone, says } = make()
-      lone.start()
-      await lone.found(3, 7)
-      const replica = lone.host.replica(7)!
+      const { host, reports } = create()
+      host.start()
+      await host.found(3, 7)
+      const replica = host.host.replica(7)!
       const members = [...new Set([...voters, ...votersOutgoing])]
       replica.configuration = {
         ...replica.configuration,
         members: members.map(id => ({ replica: id, node: id === 7 ? 'n1' : `n${id}` })),
         confState: { ...replica.configuration.confState, voters, votersOutgoing },
       }
-      for (const node of nearlyFull) says.nearlyFull.add(node)
+      for (const node of nearlyFull) reports.nearlyFull.add(node)
       assert.equal(
-        outcome(await lone.put(7, 'k', 'v')),
+        outcome(await host.put(7, 'k', 'v')),
         hasCapacity ? 'done' : 'DISK_FULL',
         nearlyFull.join(),
       )
@@ -222,8 +222,8 @@ describe('writes on full disks', () => {
   })
 
   it('are not appended by a full follower, which still votes and follows its leader', async () => {
-    const { lone, says } = make()
-    lone.open()
+    const { host: singleHost, reports } = create()
+    singleHost.open()
     const configuration = encodeConfiguration({
       group: 3,
       index: 1,
@@ -232,31 +232,31 @@ describe('writes on full disks', () => {
       confState: { ...noConfState, voters: [7, 8, 9] },
     })
     const born = { index: 1, term: 1 }
-    await lone.write({
+    await singleHost.write({
       replica: 7,
       hardState: { term: 1, vote: 0, commit: 1 },
       entries: [],
       configuration,
       reset: born,
     })
-    await lone.restart()
-    const { host, sent } = lone.life
+    await singleHost.restart()
+    const { host, sent } = singleHost.incarnation
     const step = (message: Partial<Message>, kind: MessageKind) => {
       sent.length = 0
       host.receive('n8', [{ group: 3, message: { ...draft(kind, 7, 8, 2), ...message } }])
-      return lone.run(100)
+      return singleHost.run(100)
     }
-    const answers = () => sent.flatMap(({ frame }) => frame.map(({ message }) => message.kind))
+    const responses = () => sent.flatMap(({ frame }) => frame.map(({ message }) => message.kind))
     const entries: Entry[] = [{ term: 2, index: 2, kind: 'normal', data: new Uint8Array(10) }]
-    says.isFull = true
+    reports.isFull = true
     await step({ index: 1, logTerm: 1 }, 'MsgVote')
-    assert.deepEqual(answers(), ['MsgVoteResp'])
+    assert.deepEqual(responses(), ['MsgVoteResp'])
     await step({}, 'MsgHeartbeat')
-    assert.deepEqual(answers(), ['MsgHeartbeatResp'])
+    assert.deepEqual(responses(), ['MsgHeartbeatResp'])
     await step({ index: 1, logTerm: 1, entries }, 'MsgApp')
-    assert.deepEqual(answers(), [])
+    assert.deepEqual(responses(), [])
     assert.equal(host.replica(7)!.raft.lastIndex, 1)
-    assert.equal(host.counters.messagesWithoutRoom, 1)
+    assert.equal(host.counters.messagesWithoutSpace, 1)
     const entryOf = (index: number, ...names: string[]): Entry => {
       const operations = names.map(command => ({ command, args: ['s/0', '1', '0', '9'].map(fromUtf8) }))
       return {
@@ -267,95 +267,95 @@ describe('writes on full disks', () => {
       }
     }
     await step({ index: 1, logTerm: 1, entries: [entryOf(2, 'STREAM.TRIM', 'SET')] }, 'MsgApp')
-    assert.deepEqual(answers(), [], 'one of them adds')
+    assert.deepEqual(responses(), [], 'one of them adds')
     await step({ index: 1, logTerm: 1, entries: [entryOf(2, 'STREAM.TRIM', 'DEL')] }, 'MsgApp')
-    assert.deepEqual(answers(), ['MsgAppResp'], 'what only takes away is the way out')
+    assert.deepEqual(responses(), ['MsgAppResp'], 'what only takes away is the way out')
     assert.equal(host.replica(7)!.raft.lastIndex, 2)
-    says.isFull = false
+    reports.isFull = false
     await step({ index: 2, logTerm: 2, entries: [{ ...entries[0]!, index: 3 }] }, 'MsgApp')
-    assert.deepEqual(answers(), ['MsgAppResp'])
+    assert.deepEqual(responses(), ['MsgAppResp'])
     assert.equal(host.replica(7)!.raft.lastIndex, 3)
   })
 })
 
 describe('an unreadable journal entry', () => {
   const lived = async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    for (let i = 0; i < 20; i++) assert.equal((await lone.put(7, `k${i}`, 'v')).ok, true)
-    return lone
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    for (let i = 0; i < 20; i++) assert.equal((await host.put(7, `k${i}`, 'v')).ok, true)
+    return host
   }
 
   it('is superseded by a checkpoint if it was applied, without data loss or quarantine', async () => {
-    const lone = await lived()
-    const { journal } = lone.life
-    const { appliedIndex } = lone.host.replica(7)!
+    const host = await lived()
+    const { journal } = host.incarnation
+    const { appliedIndex } = host.host.replica(7)!
     assert.ok(journal.firstIndex(7) < 5)
-    lone.host.entryLost(7, 5, 'a wrong checksum')
-    assert.ok(await lone.run(5_000, () => journal.firstIndex(7) > 5), 'the journal lets go of it')
-    assert.ok(lone.host.replica(7)!.state.checkpointed!.index >= appliedIndex)
-    assert.equal(lone.host.replica(7)!.halted, null)
-    await lone.restart()
-    await lone.led(7)
-    assert.ok(await lone.run(1_000, () => lone.get(7, 'k19') === 'v'))
+    host.host.entryLost(7, 5, 'a wrong checksum')
+    assert.ok(await host.run(5_000, () => journal.firstIndex(7) > 5), 'the journal lets go of it')
+    assert.ok(host.host.replica(7)!.state.checkpointed!.index >= appliedIndex)
+    assert.equal(host.host.replica(7)!.halted, null)
+    await host.restart()
+    await host.led(7)
+    assert.ok(await host.run(1_000, () => host.get(7, 'k19') === 'v'))
   })
 
   it('stops its replica if it was not applied', async () => {
-    const lone = await lived()
-    lone.host.entryLost(7, lone.host.replica(7)!.appliedIndex + 1, 'a wrong checksum')
-    assert.equal(lone.host.replica(7)!.halted, 'a wrong checksum')
-    assert.equal(lone.host.quarantined.get(7)?.why, 'a wrong checksum')
+    const host = await lived()
+    host.host.entryLost(7, host.host.replica(7)!.appliedIndex + 1, 'a wrong checksum')
+    assert.equal(host.host.replica(7)!.halted, 'a wrong checksum')
+    assert.equal(host.host.quarantined.get(7)?.reason, 'a wrong checksum')
   })
 })
 
 describe('a replica that a scrub found corrupt', () => {
   it('goes silent at once and permanently', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    lone.host.declareLost(7, 'rows are missing')
-    assert.equal((await lone.put(7, 'k', 'v')).ok, false)
-    await lone.run(1_000)
-    await lone.restart()
-    assert.equal(lone.host.quarantined.get(7)?.why, 'rows are missing')
-    lone.host.declareLost(8, 'nobody has it')
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    host.host.declareLost(7, 'rows are missing')
+    assert.equal((await host.put(7, 'k', 'v')).ok, false)
+    await host.run(1_000)
+    await host.restart()
+    assert.equal(host.host.quarantined.get(7)?.reason, 'rows are missing')
+    host.host.declareLost(8, 'nobody has it')
   })
 })
 
 describe('a record log that is unreadable at startup', () => {
   it('is retried while its replica stays silent and the node runs the others', async () => {
-    const lone = new LoneHost()
-    lone.start()
+    const host = new SingleHost()
+    host.start()
     for (const [group, replica] of [
       [3, 7],
       [4, 8],
     ] as const) {
-      await lone.found(group, replica)
+      await host.found(group, replica)
       const record = encodeRecord({ value: fromUtf8('r'), key: null, headers: [], type: 0 })
-      const told: Settled[] = []
-      lone.host.replica(replica)!.enqueueWrite({
+      const reported: Settled[] = []
+      host.host.replica(replica)!.enqueueWrite({
         operations: [{ command: 'STREAM.APPEND', args: [...['s/0', '1', '0'].map(fromUtf8), record] }],
         session: null,
-        deadline: lone.life.clock.now() + 5_000,
-        settle: result => void told.push(result),
+        deadline: host.incarnation.clock.now() + 5_000,
+        settle: result => void reported.push(result),
       })
-      lone.host.touch(lone.host.replica(replica)!)
-      assert.ok(await lone.run(5_000, () => told[0]?.ok === true))
-      await lone.waitFor(lone.host.checkpointer.checkpoint(lone.host.replica(replica)!))
+      host.host.touch(host.host.replica(replica)!)
+      assert.ok(await host.run(5_000, () => reported[0]?.ok === true))
+      await host.waitFor(host.host.checkpointer.checkpoint(host.host.replica(replica)!))
     }
-    lone.kill()
-    const [log] = lone.disk.list('streams/7/1/1')
-    lone.disk.failOnce('open', `streams/7/1/1/${log}/${'0'.repeat(20)}.store`)
-    lone.start()
-    await lone.led(8)
-    assert.equal(lone.host.replica(8)!.isLeader, true)
+    host.kill()
+    const [log] = host.disk.list('streams/7/1/1')
+    host.disk.failOnce('open', `streams/7/1/1/${log}/${'0'.repeat(20)}.store`)
+    host.start()
+    await host.led(8)
+    assert.equal(host.host.replica(8)!.isLeader, true)
     assert.deepEqual(
-      [lone.host.replica(7), lone.host.knows(7), lone.host.quarantined.size],
+      [host.host.replica(7), host.host.knows(7), host.host.quarantined.size],
       [undefined, true, 0],
     )
-    await lone.led(7)
-    const { records } = lone.host.replica(7)!.state
+    await host.led(7)
+    const { records } = host.host.replica(7)!.state
     assert.equal(records.read(`1/${log}`, 0, 1, 1).length, 1)
   })
 })

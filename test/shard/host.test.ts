@@ -5,7 +5,7 @@ import { commands } from '../../src/commands/table.ts'
 import { encodePosition } from '../../src/raft/position.ts'
 import { draft, type Entry, type Message } from '../../src/raft/types.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
-import { firstSegment, LoneHost } from './lone-host.ts'
+import { firstSegment, SingleHost } from './lone-host.ts'
 
 const data = new Uint8Array(300)
 const entries = (term: number, from: number, to: number): Entry[] =>
@@ -23,26 +23,26 @@ const hardState = (term: number, commit: number, vote = 7) => ({ term, vote, com
 const born = { index: 1, term: 1 }
 
 /** Replica 7 with the entries 2 to 10 of term 1, all committed but the last five. */
-async function lived(): Promise<LoneHost> {
-  const lone = new LoneHost()
-  lone.open()
-  await lone.write({
+async function lived(): Promise<SingleHost> {
+  const host = new SingleHost()
+  host.open()
+  await host.write({
     replica: 7,
     hardState: hardState(1, 5),
     entries: entries(1, 2, 11),
     configuration: configuration(),
     reset: born,
   })
-  return lone
+  return host
 }
 
-const whyUnfit = (lone: LoneHost) => lone.host.quarantined.get(7)?.why ?? null
+const quarantineReason = (host: SingleHost) => host.host.quarantined.get(7)?.reason ?? null
 
 /** Runs `write` and returns the position of its frame in the first segment. */
-async function frameOf(lone: LoneHost, write: () => Promise<void>): Promise<number> {
-  const before = lone.journalBytes()
+async function frameOf(host: SingleHost, write: () => Promise<void>): Promise<number> {
+  const before = host.journalBytes()
   await write()
-  const after = lone.journalBytes()
+  const after = host.journalBytes()
   const at = after.findIndex((byte, i) => byte !== before[i])
   assert.ok(at >= 0, 'nothing was written')
   return at
@@ -50,210 +50,210 @@ async function frameOf(lone: LoneHost, write: () => Promise<void>): Promise<numb
 
 describe('a restarted replica', () => {
   it('has all acknowledged writes, and leads as the only voter', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    assert.equal((await lone.put(7, 'k', 'v')).ok, true)
-    await lone.restart()
-    assert.equal(whyUnfit(lone), null)
-    await lone.led(7)
-    assert.ok(await lone.run(1_000, () => lone.get(7, 'k') === 'v'))
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    assert.equal((await host.put(7, 'k', 'v')).ok, true)
+    await host.restart()
+    assert.equal(quarantineReason(host), null)
+    await host.led(7)
+    assert.ok(await host.run(1_000, () => host.get(7, 'k') === 'v'))
   })
 
   it('has all acknowledged writes if a checkpoint covers some of them', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    await lone.put(7, 'a', '1')
-    await lone.run(60_000, () => lone.host.checkpointer.count > 0)
-    await lone.put(7, 'b', '2')
-    await lone.restart()
-    const { checkpointed } = lone.life.state.open(7)
-    assert.ok(checkpointed !== null && checkpointed.index < lone.life.journal.lastIndex(7))
-    await lone.led(7)
-    await lone.run(1_000)
-    assert.deepEqual([lone.get(7, 'a'), lone.get(7, 'b')], ['1', '2'])
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    await host.put(7, 'a', '1')
+    await host.run(60_000, () => host.host.checkpointer.count > 0)
+    await host.put(7, 'b', '2')
+    await host.restart()
+    const { checkpointed } = host.incarnation.state.open(7)
+    assert.ok(checkpointed !== null && checkpointed.index < host.incarnation.journal.lastIndex(7))
+    await host.led(7)
+    await host.run(1_000)
+    assert.deepEqual([host.get(7, 'a'), host.get(7, 'b')], ['1', '2'])
   })
 
   it('does not exist if its creation never reached the disk', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    void lone.host.found(3, 7)
-    await lone.restart()
-    assert.equal(lone.host.knows(7), false)
+    const host = new SingleHost()
+    host.start()
+    void host.host.found(3, 7)
+    await host.restart()
+    assert.equal(host.host.knows(7), false)
   })
 
   it('is quarantined if its commit index is past its last entry, because it has lost acknowledged entries', async () => {
-    const lone = await lived()
-    await lone.write({ replica: 7, hardState: hardState(1, 20) })
-    await lone.restart()
-    assert.equal(whyUnfit(lone), 'commit 20 is past its last entry 10')
-    assert.equal(lone.host.replica(7), undefined)
+    const host = await lived()
+    await host.write({ replica: 7, hardState: hardState(1, 20) })
+    await host.restart()
+    assert.equal(quarantineReason(host), 'commit 20 is past its last entry 10')
+    assert.equal(host.host.replica(7), undefined)
   })
 
   it('is not quarantined if a checkpoint covers the missing entries', async () => {
-    const lone = await lived()
-    await lone.write({ replica: 7, hardState: hardState(1, 20) })
+    const host = await lived()
+    await host.write({ replica: 7, hardState: hardState(1, 20) })
     const meta = { index: 20, term: 1, configuration: configuration() }
-    await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
-    await lone.restart()
+    await host.waitFor(host.incarnation.state.open(7).checkpoint(meta))
+    await host.restart()
     // It leads at once, with an entry after those that the checkpoint covers.
-    await lone.led(7)
-    assert.deepEqual([whyUnfit(lone), lone.host.replica(7)?.appliedIndex], [null, 21])
+    await host.led(7)
+    assert.deepEqual([quarantineReason(host), host.host.replica(7)?.appliedIndex], [null, 21])
   })
 
   it('is quarantined if its log starts after the end of its checkpoint', async () => {
-    const lone = await lived()
-    await lone.write({ replica: 7, hardState: hardState(2, 30), reset: { index: 30, term: 2 } })
+    const host = await lived()
+    await host.write({ replica: 7, hardState: hardState(2, 30), reset: { index: 30, term: 2 } })
     const meta = { index: 12, term: 1, configuration: configuration() }
-    await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
-    await lone.restart()
-    assert.equal(whyUnfit(lone), 'its log starts after 30, but its checkpoint ends at 12')
+    await host.waitFor(host.incarnation.state.open(7).checkpoint(meta))
+    await host.restart()
+    assert.equal(quarantineReason(host), 'its log starts after 30, but its checkpoint ends at 12')
   })
 
   it('is quarantined when its configuration is lost', async () => {
-    const lone = new LoneHost()
-    lone.open()
-    await lone.write({ replica: 7, hardState: hardState(1, 0), entries: entries(1, 1, 3) })
-    await lone.restart()
-    assert.equal(whyUnfit(lone), 'its configuration is lost')
+    const host = new SingleHost()
+    host.open()
+    await host.write({ replica: 7, hardState: hardState(1, 0), entries: entries(1, 1, 3) })
+    await host.restart()
+    assert.equal(quarantineReason(host), 'its configuration is lost')
   })
 
   it('is quarantined if its configuration is unreadable', async () => {
-    const lone = await lived()
-    await lone.write({ replica: 7, configuration: Uint8Array.of(1, 2, 3) })
-    await lone.restart()
-    assert.match(whyUnfit(lone) ?? '', /^corrupt data in configuration/)
+    const host = await lived()
+    await host.write({ replica: 7, configuration: Uint8Array.of(1, 2, 3) })
+    await host.restart()
+    assert.match(quarantineReason(host) ?? '', /^corrupt data in configuration/)
   })
 
   it('is quarantined if a committed entry differs from the one in its checkpoint', async () => {
-    const lone = await lived()
+    const host = await lived()
     const meta = { index: 4, term: 9, configuration: configuration() }
-    await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
-    await lone.restart()
-    assert.equal(whyUnfit(lone), 'its log and its checkpoint disagree at entry 4')
+    await host.waitFor(host.incarnation.state.open(7).checkpoint(meta))
+    await host.restart()
+    assert.equal(quarantineReason(host), 'its log and its checkpoint disagree at entry 4')
   })
 })
 
 describe('a replica whose process died between the two steps of a snapshot', () => {
   /** The state flip is durable, but the journal reset is not, so the log still extends to 10. */
-  async function flipped(index: number, term: number): Promise<LoneHost> {
-    const lone = await lived()
+  async function flipped(index: number, term: number): Promise<SingleHost> {
+    const host = await lived()
     const meta = { index, term, configuration: configuration(8) }
-    await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
-    await lone.restart()
-    return lone
+    await host.waitFor(host.incarnation.state.open(7).checkpoint(meta))
+    await host.restart()
+    return host
   }
 
   it('continues after the snapshot if its log is shorter', async () => {
-    const lone = await flipped(30, 3)
-    assert.equal(whyUnfit(lone), null)
-    const replica = lone.host.replica(7)!
+    const host = await flipped(30, 3)
+    assert.equal(quarantineReason(host), null)
+    const replica = host.host.replica(7)!
     assert.deepEqual([replica.appliedIndex, replica.appliedTerm], [30, 3])
     assert.deepEqual(replica.configuration.confState.voters, [7, 8])
-    const { journal } = lone.life
+    const { journal } = host.incarnation
     assert.deepEqual([journal.firstIndex(7), journal.lastIndex(7), journal.term(7, 30)], [31, 30, 3])
   })
 
   it('continues after the snapshot if its log has a different, uncommitted entry at that index', async () => {
-    const lone = await flipped(8, 3)
-    assert.equal(whyUnfit(lone), null)
-    assert.deepEqual([lone.life.journal.firstIndex(7), lone.life.journal.lastIndex(7)], [9, 8])
+    const host = await flipped(8, 3)
+    assert.equal(quarantineReason(host), null)
+    assert.deepEqual([host.incarnation.journal.firstIndex(7), host.incarnation.journal.lastIndex(7)], [9, 8])
   })
 
   it('finds the reset done at the next start', async () => {
-    const lone = await flipped(30, 3)
-    await lone.restart()
-    assert.deepEqual([whyUnfit(lone), lone.host.replica(7)?.appliedIndex], [null, 30])
+    const host = await flipped(30, 3)
+    await host.restart()
+    assert.deepEqual([quarantineReason(host), host.host.replica(7)?.appliedIndex], [null, 30])
   })
 
   it('keeps its vote', async () => {
-    const lone = await flipped(30, 1)
-    const { hardState: kept } = lone.open().recovered.find(({ replica }) => replica === 7)!
-    assert.deepEqual(kept, { term: 1, vote: 7, commit: 30 })
+    const host = await flipped(30, 1)
+    const { hardState: retained } = host.open().recovered.find(({ replica }) => replica === 7)!
+    assert.deepEqual(retained, { term: 1, vote: 7, commit: 30 })
   })
 })
 
 describe('a replica with a corrupt log', () => {
   /** Corrupts the frame with replica 7's vote and entries 2 to 10. Frames of replica 8 come before and after it. */
-  async function rotten(): Promise<LoneHost> {
-    const lone = new LoneHost()
-    lone.open()
+  async function corrupted(): Promise<SingleHost> {
+    const host = new SingleHost()
+    host.open()
     const record = { configuration: configuration(9), reset: born }
-    await lone.write({ replica: 8, hardState: hardState(1, 1, 8), ...record })
-    await lone.write({ replica: 7, hardState: hardState(1, 1), ...record })
-    const at = await frameOf(lone, () =>
-      lone.write({ replica: 7, hardState: hardState(5, 5, 9), entries: entries(1, 2, 11) }),
+    await host.write({ replica: 8, hardState: hardState(1, 1, 8), ...record })
+    await host.write({ replica: 7, hardState: hardState(1, 1), ...record })
+    const at = await frameOf(host, () =>
+      host.write({ replica: 7, hardState: hardState(5, 5, 9), entries: entries(1, 2, 11) }),
     )
-    await lone.write({ replica: 8, hardState: hardState(1, 1, 8), entries: entries(1, 2, 4) })
-    lone.kill()
-    lone.disk.flipBit(firstSegment, at + 40)
-    return lone
+    await host.write({ replica: 8, hardState: hardState(1, 1, 8), entries: entries(1, 2, 4) })
+    host.kill()
+    host.disk.flipBit(firstSegment, at + 40)
+    return host
   }
 
   it('is quarantined, while the other replicas of its node are not', async () => {
-    const lone = await rotten()
-    lone.start()
-    await lone.run(100)
-    assert.match(whyUnfit(lone) ?? '', /its log is damaged from entry 2 on$/)
-    assert.notEqual(lone.host.replica(8), undefined)
+    const host = await corrupted()
+    host.start()
+    await host.run(100)
+    assert.match(quarantineReason(host) ?? '', /its log is damaged from entry 2 on$/)
+    assert.notEqual(host.host.replica(8), undefined)
   })
 
   /** The same, but the record that identifies replica 7 is also corrupt. Its checkpoint has that information. */
-  async function nameless(): Promise<LoneHost> {
-    const lone = new LoneHost()
-    lone.open()
-    await lone.write({
+  async function nameless(): Promise<SingleHost> {
+    const host = new SingleHost()
+    host.open()
+    await host.write({
       ...{ replica: 8, hardState: hardState(1, 1, 8), configuration: configuration(9), reset: born },
     })
     const record = { configuration: configuration(), reset: born, entries: entries(1, 2, 11) }
-    const at = await frameOf(lone, () => lone.write({ replica: 7, hardState: hardState(5, 5, 9), ...record }))
-    await lone.write({ replica: 8, hardState: hardState(1, 1, 8), entries: entries(1, 2, 4) })
-    await lone.write({ replica: 7, hardState: hardState(5, 6, 9), entries: entries(5, 11, 12) })
+    const at = await frameOf(host, () => host.write({ replica: 7, hardState: hardState(5, 5, 9), ...record }))
+    await host.write({ replica: 8, hardState: hardState(1, 1, 8), entries: entries(1, 2, 4) })
+    await host.write({ replica: 7, hardState: hardState(5, 6, 9), entries: entries(5, 11, 12) })
     const meta = { index: 5, term: 1, configuration: configuration() }
-    await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
-    lone.kill()
-    lone.disk.flipBit(firstSegment, at + 40)
-    return lone
+    await host.waitFor(host.incarnation.state.open(7).checkpoint(meta))
+    host.kill()
+    host.disk.flipBit(firstSegment, at + 40)
+    return host
   }
 
   it('is identified by its checkpoint if its identity record is also corrupt', async () => {
-    const lone = await nameless()
-    lone.start()
-    await lone.run(100)
-    assert.equal(lone.host.quarantined.get(7)?.group, 3)
-    await staysOut(lone)
+    const host = await nameless()
+    host.start()
+    await host.run(100)
+    assert.equal(host.host.quarantined.get(7)?.group, 3)
+    await staysOut(host)
   })
 
   it('stays quarantined after the journal has recycled the damaged segments', async () => {
-    const lone = await rotten()
-    lone.start()
-    await lone.run(100)
-    await staysOut(lone)
-    const found = lone.life.recovered.find(({ replica }) => replica === 7)
+    const host = await corrupted()
+    host.start()
+    await host.run(100)
+    await staysOut(host)
+    const found = host.incarnation.recovered.find(({ replica }) => replica === 7)
     assert.equal(found?.damaged, null, 'the journal itself still knows')
   })
 
-  async function staysOut(lone: LoneHost): Promise<void> {
-    const why = whyUnfit(lone)
-    assert.notEqual(why, null)
+  async function staysOut(host: SingleHost): Promise<void> {
+    const reason = quarantineReason(host)
+    assert.notEqual(reason, null)
     for (let i = 0, from = 4; i < 4; i++, from += 150) {
-      await lone.write({ replica: 8, entries: entries(1, from, from + 150) })
-      lone.life.journal.compact(8, from + 100, 1)
+      await host.write({ replica: 8, entries: entries(1, from, from + 150) })
+      host.incarnation.journal.compact(8, from + 100, 1)
     }
-    await lone.run(1_000)
+    await host.run(1_000)
     for (const _ of [1, 2, 3]) {
-      await lone.restart()
-      assert.equal(whyUnfit(lone), why)
+      await host.restart()
+      assert.equal(quarantineReason(host), reason)
     }
   }
 
   it('sends no vote, heartbeat response or acknowledgment', async () => {
-    const lone = await rotten()
-    const { host, sent } = lone.start()
+    const singleHost = await corrupted()
+    const { host, sent } = singleHost.start()
     for (const kind of ['MsgVote', 'MsgPreVote', 'MsgHeartbeat', 'MsgApp'] as const)
       host.receive('n9', [{ group: 3, message: { ...draft(kind, 9, 9, 7), index: 50, logTerm: 8 } }])
-    await lone.run(5_000)
+    await singleHost.run(5_000)
     assert.deepEqual(
       sent.flatMap(({ frame }) => frame).filter(({ message }) => message.from === 7),
       [],
@@ -261,41 +261,41 @@ describe('a replica with a corrupt log', () => {
   })
 
   it('is not recreated under the same ID', async () => {
-    const lone = await rotten()
-    const { host } = lone.start()
-    await lone.waitFor(host.create(3, 7))
+    const singleHost = await corrupted()
+    const { host } = singleHost.start()
+    await singleHost.waitFor(host.create(3, 7))
     assert.equal(host.replica(7), undefined)
     assert.equal(host.knows(7), true)
   })
 
   it('is gone permanently once it is destroyed', async () => {
-    const lone = await rotten()
-    const { host } = lone.start()
-    await lone.run(100)
-    await lone.waitFor(host.destroy(7))
+    const singleHost = await corrupted()
+    const { host } = singleHost.start()
+    await singleHost.run(100)
+    await singleHost.waitFor(host.destroy(7))
     assert.equal(host.knows(7), false)
-    await lone.restart()
-    assert.equal(lone.host.knows(7), false)
+    await singleHost.restart()
+    assert.equal(singleHost.host.knows(7), false)
   })
 
   /** Writes entries 2 to 12 and a checkpoint up to `index`, and corrupts entry 10 or its whole record (2 to 10). */
-  async function rottenAt10(index: number, { commit = 12, isRecord = false } = {}): Promise<LoneHost> {
-    const lone = new LoneHost()
-    lone.open()
+  async function corruptAt10(index: number, { commit = 12, isRecord = false } = {}): Promise<SingleHost> {
+    const host = new SingleHost()
+    host.open()
     const record = { replica: 7, configuration: configuration(9), reset: born }
-    await lone.write({ ...record, hardState: hardState(1, 1) })
-    const at = await frameOf(lone, () => lone.write({ replica: 7, entries: entries(1, 2, 11) }))
-    await lone.write({ replica: 7, hardState: hardState(1, commit), entries: entries(1, 11, 13) })
+    await host.write({ ...record, hardState: hardState(1, 1) })
+    const at = await frameOf(host, () => host.write({ replica: 7, entries: entries(1, 2, 11) }))
+    await host.write({ replica: 7, hardState: hardState(1, commit), entries: entries(1, 11, 13) })
     const meta = { index, term: 1, configuration: configuration(9) }
-    await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
-    lone.kill()
+    await host.waitFor(host.incarnation.state.open(7).checkpoint(meta))
+    host.kill()
     // Damage to the last bytes leaves the frame's list of contents readable.
-    lone.disk.flipBit(firstSegment, at + (isRecord ? 160 : 2_800))
-    lone.start()
-    await lone.run(100)
-    const found = lone.life.recovered.find(({ replica }) => replica === 7)
+    host.disk.flipBit(firstSegment, at + (isRecord ? 160 : 2_800))
+    host.start()
+    await host.run(100)
+    const found = host.incarnation.recovered.find(({ replica }) => replica === 7)
     assert.deepEqual(found?.damaged, { from: isRecord ? 2 : 10, to: 11 })
-    return lone
+    return host
   }
 
   it('continues if a checkpoint covers the damage', async () => {
@@ -305,10 +305,10 @@ describe('a replica with a corrupt log', () => {
       [11, false],
       [12, true],
     ] as const) {
-      const lone = await rottenAt10(index, { isRecord })
-      assert.deepEqual([whyUnfit(lone), lone.host.replica(7)?.appliedIndex], [null, index])
+      const host = await corruptAt10(index, { isRecord })
+      assert.deepEqual([quarantineReason(host), host.host.replica(7)?.appliedIndex], [null, index])
       assert.equal(
-        lone.life.journal.term(7, index),
+        host.incarnation.journal.term(7, index),
         1,
         'followers are asked for the entry before the next one',
       )
@@ -316,259 +316,259 @@ describe('a replica with a corrupt log', () => {
   })
 
   it('is quarantined if the entries after the damage cannot be matched to its checkpoint', async () => {
-    const why = 'entry 10 of its log, where its checkpoint ends, is damaged'
-    assert.equal(whyUnfit(await rottenAt10(10, { commit: 9, isRecord: true })), why)
+    const reason = 'entry 10 of its log, where its checkpoint ends, is damaged'
+    assert.equal(quarantineReason(await corruptAt10(10, { commit: 9, isRecord: true })), reason)
   })
 
   it('is quarantined if its checkpoint ends one entry before the damage', async () => {
-    assert.equal(whyUnfit(await rottenAt10(9)), 'entries 10 to 10 of its log are damaged')
+    assert.equal(quarantineReason(await corruptAt10(9)), 'entries 10 to 10 of its log are damaged')
   })
 })
 
 describe('a replica with an entry that it cannot apply', () => {
-  const unheardOf: Command = { ...commands.get('SET')!, name: 'UNHEARD-OF' }
+  const unknown: Command = { ...commands.get('SET')!, name: 'UNHEARD-OF' }
 
-  async function met(): Promise<LoneHost> {
-    const lone = new LoneHost()
-    const table = new Map([...commands, [unheardOf.name, unheardOf]])
-    lone.table = table
-    lone.start()
-    await lone.found(3, 7)
-    await lone.put(7, 'k', 'v')
+  async function met(): Promise<SingleHost> {
+    const host = new SingleHost()
+    const table = new Map([...commands, [unknown.name, unknown]])
+    host.table = table
+    host.start()
+    await host.found(3, 7)
+    await host.put(7, 'k', 'v')
     // The entry is proposed as if by a newer release. This release does not recognize it when it commits.
-    lone.disk.stall()
-    const told = lone.propose(7, unheardOf.name, 'k', 'new')
-    await lone.run(10)
-    table.delete(unheardOf.name)
-    lone.disk.unstall()
-    await lone.run(1_000)
+    host.disk.stall()
+    const reported = host.propose(7, unknown.name, 'k', 'new')
+    await host.run(10)
+    table.delete(unknown.name)
+    host.disk.unstall()
+    await host.run(1_000)
     assert.deepEqual(
-      told.map(each => each.ok || [each.isDefinite, (each.error as { code?: string }).code]),
+      reported.map(each => each.ok || [each.isDefinite, (each.error as { code?: string }).code]),
       [[false, 'OUTCOME_UNKNOWN']],
     )
-    return lone
+    return host
   }
 
   it('goes silent, rejects callers and serves no data', async () => {
-    const lone = await met()
-    const replica = lone.host.replica(7)!
+    const host = await met()
+    const replica = host.host.replica(7)!
     assert.match(replica.halted ?? '', /^unsupported log entry/)
     assert.equal(replica.isLeader, false)
-    const [refused] = lone.propose(7, 'SET', 'k', 'w')
-    assert.ok(refused !== undefined && !refused.ok && refused.isDefinite)
-    assert.equal(lone.get(7, 'k'), null)
+    const [rejected] = host.propose(7, 'SET', 'k', 'w')
+    assert.ok(rejected !== undefined && !rejected.ok && rejected.isDefinite)
+    assert.equal(host.get(7, 'k'), null)
   })
 
   it('continues after an upgrade without losing acknowledged entries', async () => {
-    const lone = await met()
-    lone.table = new Map([...commands, [unheardOf.name, unheardOf]])
-    await lone.restart()
-    assert.equal(whyUnfit(lone), null)
-    await lone.led(7)
-    assert.ok(await lone.run(1_000, () => lone.get(7, 'k') === 'new'))
+    const host = await met()
+    host.table = new Map([...commands, [unknown.name, unknown]])
+    await host.restart()
+    assert.equal(quarantineReason(host), null)
+    await host.led(7)
+    assert.ok(await host.run(1_000, () => host.get(7, 'k') === 'new'))
   })
 })
 
 describe('a host', () => {
   it('writes nothing more for a replica that it destroys', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    await lone.put(7, 'k', 'v')
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    await host.put(7, 'k', 'v')
     // One batch hangs on the disk. The next one fills meanwhile and must be dropped.
-    lone.disk.stall()
-    const first = lone.propose(7, 'SET', 'k', 'w')
-    await lone.run(10)
-    const second = lone.propose(7, 'SET', 'k', 'x')
-    await lone.run(10)
-    const destroyed = lone.host.destroy(7)
-    await lone.run(10)
-    lone.disk.unstall()
-    await lone.waitFor(destroyed)
+    host.disk.stall()
+    const first = host.propose(7, 'SET', 'k', 'w')
+    await host.run(10)
+    const second = host.propose(7, 'SET', 'k', 'x')
+    await host.run(10)
+    const destroyed = host.host.destroy(7)
+    await host.run(10)
+    host.disk.unstall()
+    await host.waitFor(destroyed)
     assert.deepEqual(
       [...first, ...second].map(each => each.ok || each.isDefinite),
       [false, false],
     )
-    await lone.run(1_000)
-    assert.deepEqual([...lone.stateDisk.tables.keys()], [])
-    await lone.restart()
-    assert.equal(lone.host.knows(7), false)
+    await host.run(1_000)
+    assert.deepEqual([...host.stateDisk.tables.keys()], [])
+    await host.restart()
+    assert.equal(host.host.knows(7), false)
   })
 
   it('creates a replica once despite concurrent requests', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.waitFor(Promise.all([lone.host.create(3, 7), lone.host.create(3, 7)]))
-    assert.equal([...lone.host.all()].length, 1)
+    const host = new SingleHost()
+    host.start()
+    await host.waitFor(Promise.all([host.host.create(3, 7), host.host.create(3, 7)]))
+    assert.equal([...host.host.all()].length, 1)
   })
 
   it('does not create a replica in response to a message', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    lone.host.receive('n2', [{ group: 3, message: draft('MsgHeartbeat', 1, 9, 7) }])
-    await lone.run(1_000)
-    assert.deepEqual([lone.host.knows(7), lone.life.sent], [false, []])
+    const host = new SingleHost()
+    host.start()
+    host.host.receive('n2', [{ group: 3, message: draft('MsgHeartbeat', 1, 9, 7) }])
+    await host.run(1_000)
+    assert.deepEqual([host.host.knows(7), host.incarnation.sent], [false, []])
   })
 
   it('acknowledges nothing before the disk has it', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    await lone.put(7, 'k', 'v')
-    lone.disk.stall()
-    const told = lone.propose(7, 'SET', 'k', 'w')
-    await lone.run(2_000)
-    assert.deepEqual([told, lone.get(7, 'k')], [[], 'v'])
-    lone.disk.unstall()
-    await lone.run(100)
-    assert.deepEqual([told.length, lone.get(7, 'k')], [1, 'w'])
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    await host.put(7, 'k', 'v')
+    host.disk.stall()
+    const reported = host.propose(7, 'SET', 'k', 'w')
+    await host.run(2_000)
+    assert.deepEqual([reported, host.get(7, 'k')], [[], 'v'])
+    host.disk.unstall()
+    await host.run(100)
+    assert.deepEqual([reported.length, host.get(7, 'k')], [1, 'w'])
   })
 
   it('batches the writes that arrive during a write into the next one', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    await lone.put(7, 'k', 'v')
-    await lone.run(1_000)
-    const before = lone.disk.counts.commits
-    const told = Array.from({ length: 500 }, (_, i) => lone.propose(7, 'SET', `k${i}`, 'v'))
-    await lone.run(40, () => told.every(each => each.length > 0))
-    assert.ok(told.every(each => each[0]?.ok))
-    assert.ok(lone.disk.counts.commits - before <= 4, `${lone.disk.counts.commits - before} syncs`)
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    await host.put(7, 'k', 'v')
+    await host.run(1_000)
+    const before = host.disk.counts.commits
+    const reported = Array.from({ length: 500 }, (_, i) => host.propose(7, 'SET', `k${i}`, 'v'))
+    await host.run(40, () => reported.every(each => each.length > 0))
+    assert.ok(reported.every(each => each[0]?.ok))
+    assert.ok(host.disk.counts.commits - before <= 4, `${host.disk.counts.commits - before} syncs`)
   })
 
   it('stops the node after a single failed sync, and acknowledges nothing from it', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    await lone.put(7, 'k', 'v')
-    lone.disk.failOnce('sync')
-    const told = lone.propose(7, 'SET', 'k', 'w')
-    await lone.run(1_000)
-    assert.equal(lone.life.fatal.length > 0, true)
-    assert.deepEqual(told, [])
-    assert.equal(lone.get(7, 'k'), 'v')
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    await host.put(7, 'k', 'v')
+    host.disk.failOnce('sync')
+    const reported = host.propose(7, 'SET', 'k', 'w')
+    await host.run(1_000)
+    assert.equal(host.incarnation.fatal.length > 0, true)
+    assert.deepEqual(reported, [])
+    assert.equal(host.get(7, 'k'), 'v')
   })
 
   it('starts no write after it is stopped, and waits for the one in flight', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
-    await lone.put(7, 'k', 'v')
-    lone.disk.stall()
-    const first = lone.propose(7, 'SET', 'k', 'w')
-    await lone.run(10)
-    const second = lone.propose(7, 'SET', 'k', 'x')
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
+    await host.put(7, 'k', 'v')
+    host.disk.stall()
+    const first = host.propose(7, 'SET', 'k', 'w')
+    await host.run(10)
+    const second = host.propose(7, 'SET', 'k', 'x')
     let isStopped = false
-    const stopped = lone.host.stop().then(() => {
+    const stopped = host.host.stop().then(() => {
       isStopped = true
     })
-    const outcome = (told: typeof first) =>
-      told.map(each => each.ok || [each.isDefinite, (each.error as { code?: string }).code])
+    const outcome = (reported: typeof first) =>
+      reported.map(each => each.ok || [each.isDefinite, (each.error as { code?: string }).code])
     assert.deepEqual(outcome(first), [[false, 'OUTCOME_UNKNOWN']])
     assert.deepEqual(outcome(second), [[true, 'SHUTTING_DOWN']])
-    assert.deepEqual(outcome(lone.propose(7, 'SET', 'k', 'y')), [[true, 'SHUTTING_DOWN']])
-    await lone.run(100)
+    assert.deepEqual(outcome(host.propose(7, 'SET', 'k', 'y')), [[true, 'SHUTTING_DOWN']])
+    await host.run(100)
     assert.equal(isStopped, false)
-    const lastIndex = lone.life.journal.lastIndex(7)
-    lone.disk.unstall()
-    await lone.waitFor(stopped)
-    await lone.run(1_000)
-    assert.equal(lone.life.journal.lastIndex(7), lastIndex)
+    const lastIndex = host.incarnation.journal.lastIndex(7)
+    host.disk.unstall()
+    await host.waitFor(stopped)
+    await host.run(1_000)
+    assert.equal(host.incarnation.journal.lastIndex(7), lastIndex)
     assert.deepEqual([first.length, second.length], [1, 1], 'settled once')
   })
 })
 
 describe('a node', () => {
   it('bounds the uncommitted data of all groups together, and accepts more once it commits', async () => {
-    const lone = new LoneHost()
-    lone.uncommittedBytesMax = 1_000
-    lone.start()
-    await lone.found(3, 7)
-    await lone.found(4, 8)
+    const host = new SingleHost()
+    host.uncommittedBytesMax = 1_000
+    host.start()
+    await host.found(3, 7)
+    await host.found(4, 8)
     const value = 'v'.repeat(600)
-    const told = await Promise.all([
-      lone.put(7, 'a', value),
-      lone.put(7, 'b', value),
-      lone.put(8, 'c', value),
+    const reported = await Promise.all([
+      host.put(7, 'a', value),
+      host.put(7, 'b', value),
+      host.put(8, 'c', value),
     ])
-    const codes = told.map(settled => (settled.ok ? 'done' : (settled.error as { code?: string }).code))
+    const codes = reported.map(settled => (settled.ok ? 'done' : (settled.error as { code?: string }).code))
     assert.deepEqual(codes, ['done', 'done', 'OVERLOADED'])
-    assert.equal((await lone.put(8, 'c', value)).ok, true)
+    assert.equal((await host.put(8, 'c', value)).ok, true)
   })
 })
 
 describe('a sweep', () => {
   it('continues at once while more has expired than one entry may delete', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(3, 7)
+    const host = new SingleHost()
+    host.start()
+    await host.found(3, 7)
     const fields = Array.from({ length: 2_500 }, (_, i) => [`f${i}`, 'v']).flat()
     for (let at = 0; at < fields.length; at += 1_000) {
-      const told = lone.propose(7, 'HSET', 'h', ...fields.slice(at, at + 1_000))
-      await lone.run(1_000, () => told.length > 0)
-      assert.equal(told[0]?.ok, true)
+      const reported = host.propose(7, 'HSET', 'h', ...fields.slice(at, at + 1_000))
+      await host.run(1_000, () => reported.length > 0)
+      assert.equal(reported[0]?.ok, true)
     }
-    const rows = () => [...lone.host.replica(7)!.state.range('', '\u00ff'.repeat(8))].length
+    const rows = () => [...host.host.replica(7)!.state.range('', '\u00ff'.repeat(8))].length
     assert.ok(rows() > 2_500, `${rows()} rows`)
-    lone.propose(7, 'DEL', 'h')
+    host.propose(7, 'DEL', 'h')
     // This stands in for the call that is made once per cleanup_interval.
-    await lone.run(100)
-    lone.host.sweep()
-    assert.ok(await lone.run(2_000, () => rows() < 20), `${rows()} rows are left`)
+    await host.run(100)
+    host.host.sweep()
+    assert.ok(await host.run(2_000, () => rows() < 20), `${rows()} rows are left`)
   })
 })
 
 describe('a committed entry that is corrupted between startup and apply', () => {
   it('quarantines its replica while the node keeps running', async () => {
-    const lone = await lived()
+    const host = await lived()
     const marked = Buffer.from('the entry that rots')
-    await lone.write({
+    await host.write({
       replica: 7,
       hardState: hardState(1, 11),
       entries: [{ term: 1, index: 11, kind: 'normal', data: marked }],
     })
-    await lone.write({ replica: 7, configuration: configuration(8, 9) })
-    lone.kill()
-    lone.start()
-    lone.disk.flipBit(firstSegment, Buffer.from(lone.journalBytes()).indexOf(marked))
-    await lone.found(4, 17)
-    assert.match(whyUnfit(lone) ?? '', /index 11: checksum mismatch/)
-    assert.equal((await lone.put(17, 'k', 'v')).ok, true)
-    assert.deepEqual([lone.life.fatal, lone.life.sent], [[], []])
+    await host.write({ replica: 7, configuration: configuration(8, 9) })
+    host.kill()
+    host.start()
+    host.disk.flipBit(firstSegment, Buffer.from(host.journalBytes()).indexOf(marked))
+    await host.found(4, 17)
+    assert.match(quarantineReason(host) ?? '', /index 11: checksum mismatch/)
+    assert.equal((await host.put(17, 'k', 'v')).ok, true)
+    assert.deepEqual([host.incarnation.fatal, host.incarnation.sent], [[], []])
   })
 })
 
 describe('a leader that is deposed before its writes are replicated', () => {
   it('definitely rejects them all once the next leader has committed, however short its log is', async () => {
-    const lone = new LoneHost()
-    lone.open()
+    const host = new SingleHost()
+    host.open()
     const empty = entries(1, 2, 11).map(entry => ({ ...entry, data: new Uint8Array() }))
-    await lone.write({
+    await host.write({
       replica: 7,
       hardState: hardState(1, 10),
       entries: empty,
       configuration: configuration(8, 9),
       reset: born,
     })
-    await lone.restart()
-    const replica = lone.host.replica(7)!
-    const receive = (message: Message) => lone.host.receive('n8', [{ group: 3, message }])
+    await host.restart()
+    const replica = host.host.replica(7)!
+    const receive = (message: Message) => host.host.receive('n8', [{ group: 3, message }])
     replica.raft.campaign()
-    lone.host.touch(replica)
+    host.host.touch(replica)
     for (const kind of ['MsgPreVoteResp', 'MsgVoteResp'] as const) {
-      await lone.run(10)
+      await host.run(10)
       receive({ ...draft(kind, 7, 8, 2), context: encodePosition(10, 1) })
     }
-    await lone.led(7)
-    const told = ['a', 'b', 'c'].map(value => lone.propose(7, 'SET', 'k', value))
-    await lone.run(10)
-    assert.deepEqual(told.flat(), [])
+    await host.led(7)
+    const reported = ['a', 'b', 'c'].map(value => host.propose(7, 'SET', 'k', value))
+    await host.run(10)
+    assert.deepEqual(reported.flat(), [])
     const first: Entry = { term: 3, index: 11, kind: 'normal', data: new Uint8Array() }
     receive({ ...draft('MsgApp', 7, 8, 3), index: 10, logTerm: 1, entries: [first], commit: 11 })
-    await lone.run(10)
+    await host.run(10)
     assert.deepEqual(
-      told.flat().map(each => !each.ok && each.isDefinite),
+      reported.flat().map(each => !each.ok && each.isDefinite),
       [true, true, true],
     )
   })
@@ -576,26 +576,26 @@ describe('a leader that is deposed before its writes are replicated', () => {
 
 describe('a follower that has just started', () => {
   it('is not made fresh by a heartbeat from before its start, because it may have exposed its whole log', async () => {
-    const lone = new LoneHost()
-    lone.open()
+    const host = new SingleHost()
+    host.open()
     const empty = entries(1, 2, 11).map(entry => ({ ...entry, data: new Uint8Array() }))
-    await lone.write({
+    await host.write({
       replica: 7,
       hardState: hardState(1, 5),
       entries: empty,
       configuration: configuration(8, 9),
       reset: born,
     })
-    await lone.restart()
+    await host.restart()
     for (const [commit, isFresh] of [
       [6, false],
       [10, true],
     ] as const) {
-      lone.host.receive('n8', [
+      host.host.receive('n8', [
         { group: 3, message: { ...draft('MsgHeartbeat', 7, 8, 1), commit, leaderCommit: commit } },
       ])
-      await lone.run(10)
-      assert.equal(lone.host.replica(7)!.isFresh, isFresh)
+      await host.run(10)
+      assert.equal(host.host.replica(7)!.isFresh, isFresh)
     }
   })
 })

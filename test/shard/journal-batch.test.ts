@@ -128,8 +128,8 @@ describe('a journal batch', () => {
           const emptied = reset === undefined ? from : { first: reset.index + 1, terms: [] }
           const [head] = written
           if (head === undefined) return emptied
-          const kept = emptied.terms.slice(0, head.index - emptied.first)
-          return { first: emptied.first, terms: [...kept, ...written.map(entry => entry.term)] }
+          const retained = emptied.terms.slice(0, head.index - emptied.first)
+          return { first: emptied.first, terms: [...retained, ...written.map(entry => entry.term)] }
         }
         for (const [i, step] of steps.entries()) {
           const term = i + 1

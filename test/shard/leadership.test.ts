@@ -32,31 +32,31 @@ async function newLeader(cluster: SimCluster, not: SimMachine): Promise<SimMachi
 }
 
 const outcome = (settled: Settled) =>
-  settled.ok ? 'done' : settled.isDefinite ? 'refused' : (settled.error as { code?: string }).code
+  settled.ok ? 'done' : settled.isDefinite ? 'rejected' : (settled.error as { code?: string }).code
 
 /** Proposes SET key value. The returned list receives every outcome that the caller gets. */
 function put(machine: SimMachine, key: string, value = 'v'): Settled[] {
-  const told: Settled[] = []
+  const reported: Settled[] = []
   replicaOf(machine).enqueueWrite({
     operations: [{ command: 'SET', args: [fromUtf8(key), fromUtf8(value)] }],
     session: null,
     deadline: machine.clock.now() + 5_000,
-    settle: result => void told.push(result),
+    settle: result => void reported.push(result),
   })
   machine.node!.host.touch(replicaOf(machine))
-  return told
+  return reported
 }
 
 function get(machine: SimMachine, key: string): Settled[] {
-  const told: Settled[] = []
+  const reported: Settled[] = []
   replicaOf(machine).enqueueRead({
     command: commands.get('GET')!,
     args: [fromUtf8(key)],
     deadline: machine.clock.now() + 5_000,
-    settle: result => void told.push(result),
+    settle: result => void reported.push(result),
   })
   machine.node!.host.touch(replicaOf(machine))
-  return told
+  return reported
 }
 
 const textOf = (settled: Settled | undefined) => {
@@ -69,12 +69,12 @@ describe('a partitioned leader', () => {
     const cluster = await three(3)
     const old = leaderOf(cluster)!
     cluster.network.isolate(old.address)
-    const told = Array.from({ length: 6 }, (_, i) => put(old, `k${i}`))
+    const reported = Array.from({ length: 6 }, (_, i) => put(old, `k${i}`))
     const next = await newLeader(cluster, old)
     assert.equal(outcome((await settledBy(cluster, put(next, 'other')))!), 'done')
     cluster.network.heal()
     await run(cluster, 10_000)
-    for (const each of told) {
+    for (const each of reported) {
       assert.equal(each.length, 1)
       assert.notEqual(outcome(each[0]!), 'done')
     }
@@ -119,7 +119,7 @@ describe('a partitioned leader', () => {
     const next = await newLeader(cluster, old)
     await settledBy(cluster, put(next, 'k', 'new'))
     await run(cluster, 6_000)
-    assert.deepEqual(read.map(outcome), ['refused'])
+    assert.deepEqual(read.map(outcome), ['rejected'])
   })
 
   it('rejects waiting reads on the tick at which it steps down', async () => {
@@ -130,22 +130,22 @@ describe('a partitioned leader', () => {
     const read = get(old, 'k')
     assert.ok(await run(cluster, 5_000, () => !replicaOf(old).isLeader))
     await run(cluster, 10)
-    assert.deepEqual(read.map(outcome), ['refused'])
+    assert.deepEqual(read.map(outcome), ['rejected'])
   })
 
   it('reports an unknown outcome for a write whose fate can no longer be determined', async () => {
     const cluster = await three(7)
     const old = leaderOf(cluster)!
     cluster.network.isolate(old.address)
-    const told = put(old, 'k')
+    const reported = put(old, 'k')
     await run(cluster, 6_000)
-    assert.deepEqual(told.map(outcome), ['OUTCOME_UNKNOWN'])
+    assert.deepEqual(reported.map(outcome), ['OUTCOME_UNKNOWN'])
   })
 })
 
-async function settledBy(cluster: SimCluster, told: Settled[]): Promise<Settled | undefined> {
-  await run(cluster, 10_000, () => told.length > 0)
-  return told[0]
+async function settledBy(cluster: SimCluster, reported: Settled[]): Promise<Settled | undefined> {
+  await run(cluster, 10_000, () => reported.length > 0)
+  return reported[0]
 }
 
 describe('a leader that no other replica knows yet', () => {
@@ -184,13 +184,13 @@ describe('a stopping node', () => {
       const cluster = await three(seed)
       const old = leaderOf(cluster)!
       const id = replicaOf(old).id
-      const told = Array.from({ length: 4 }, (_, i) => put(old, `before${i}`))
+      const reported = Array.from({ length: 4 }, (_, i) => put(old, `before${i}`))
       let isGone = false
       void old.stop().then(() => (isGone = true))
       let offered = 0
       for (let ms = 0; !isGone; ms += 10) {
         assert.ok(ms < 10_000, 'it does not stop')
-        if (old.node !== null) told.push(put(old, `k${ms}`))
+        if (old.node !== null) reported.push(put(old, `k${ms}`))
         const next = cluster.machines.find(machine => machine !== old && replicaOf(machine).isLeader)
         if (next !== undefined && offered++ % 5 === 0) {
           assert.ok(!replicaOf(old).isLeader || replicaOf(old).raft.term < replicaOf(next).raft.term)
@@ -201,9 +201,9 @@ describe('a stopping node', () => {
       }
       assert.ok(offered > 0, 'nobody took over')
       await run(cluster, 100)
-      for (const each of told) {
+      for (const each of reported) {
         assert.equal(each.length, 1)
-        assert.match(outcome(each[0]!) ?? '', /^(done|refused)$/)
+        assert.match(outcome(each[0]!) ?? '', /^(done|rejected)$/)
       }
       const others = cluster.machines.filter(machine => machine !== old)
       assert.ok(others.some(machine => replicaOf(machine).isLeader))
@@ -372,7 +372,7 @@ describe('a restarted replica', () => {
     await settledBy(cluster, put(leader, 'k', 'v'))
     await run(cluster, 2_000)
     // The leader receives nothing more from the follower, and so does not know which entries it has.
-    cluster.network.cut(follower.address, leader.address)
+    cluster.network.disconnect(follower.address, leader.address)
     await settledBy(cluster, put(leader, 'k', 'w'))
     // The next entry carries the commit index of those before it. Heartbeats commit only what was acknowledged.
     await settledBy(cluster, put(leader, 'other', 'x'))
@@ -389,9 +389,9 @@ describe('a restarted replica', () => {
 
   it('has all acknowledged writes after all three nodes lose power at once', async () => {
     const cluster = await three(9)
-    const told = Array.from({ length: 20 }, (_, i) => put(leaderOf(cluster)!, `k${i}`))
-    await run(cluster, 2_000, () => told.filter(each => each.length > 0).length >= 10)
-    const acknowledged = told.flatMap((each, i) => (each[0]?.ok ? [`k${i}`] : []))
+    const reported = Array.from({ length: 20 }, (_, i) => put(leaderOf(cluster)!, `k${i}`))
+    await run(cluster, 2_000, () => reported.filter(each => each.length > 0).length >= 10)
+    const acknowledged = reported.flatMap((each, i) => (each[0]?.ok ? [`k${i}`] : []))
     assert.ok(acknowledged.length > 0)
     for (const machine of cluster.machines) machine.crash()
     for (const machine of cluster.machines) void machine.start().catch(() => {})

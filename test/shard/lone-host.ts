@@ -20,7 +20,7 @@ const segmentBytes = 64 * 1024
 export const firstSegment = 'journal/segment-000001'
 
 /** One run of the process: everything that a start opens. */
-export interface Life {
+export interface ProcessRun {
   readonly clock: ProcessClock
   readonly journal: Journal
   readonly recovered: readonly ReplicaRecovery[]
@@ -31,7 +31,7 @@ export interface Life {
 }
 
 /** A node's host with its disk, on simulated time: the real journal, an in-memory state store, and no peers. */
-export class LoneHost {
+export class SingleHost {
   readonly world: World
   readonly disk: SimDisk
   readonly stateDisk = new MemoryDisk()
@@ -43,9 +43,9 @@ export class LoneHost {
   /** What the next run knows about free disk space. Null means that there is always enough. */
   freeSpace: FreeSpace | null = null
   /** The number of runs started, including this one. */
-  private lives = 0
+  private incarnations = 0
   private clock: ProcessClock
-  private current: Life | null = null
+  private current: ProcessRun | null = null
 
   constructor(seed = 1) {
     this.world = new World(seed)
@@ -53,20 +53,20 @@ export class LoneHost {
     this.disk = new SimDisk({ schedule: run => this.clock.soon(0.2, run) })
   }
 
-  get life(): Life {
+  get incarnation(): ProcessRun {
     if (this.current === null) throw new Error('no process runs')
     return this.current
   }
 
   get host(): Host {
-    return this.life.host
+    return this.incarnation.host
   }
 
   /** Opens what is on disk without recovering any replica yet. */
-  open(): Life {
+  open(): ProcessRun {
     const clock = new ProcessClock(this.world)
     this.clock = clock
-    const random = new Prng(++this.lives)
+    const random = new Prng(++this.incarnations)
     const { journal, recovered } = Journal.open({
       disk: this.disk,
       directory: 'journal',
@@ -79,12 +79,12 @@ export class LoneHost {
       stateDisk: this.stateDisk,
       schedule: run => clock.soon(1, run),
       random: random.fork(),
-      recordHome: {
+      recordContext: {
         ...{ disk: this.disk, map: heapMapper(this.disk), random: random.fork(), warm: new WarmSegments() },
         segmentBytesMax: 1024,
       },
     })
-    const sent: Life['sent'] = []
+    const sent: ProcessRun['sent'] = []
     const fatal: Error[] = []
     const host = new Host({
       nodeId: 'n1',
@@ -114,15 +114,15 @@ export class LoneHost {
   }
 
   /** Starts a process that recovers the previous state and ticks. */
-  start(): Life {
-    const life = this.open()
-    life.host.recover(life.recovered)
+  start(): ProcessRun {
+    const incarnation = this.open()
+    incarnation.host.recover(incarnation.recovered)
     const tick = () => {
-      life.host.tick()
-      life.clock.after(50, tick)
+      incarnation.host.tick()
+      incarnation.clock.after(50, tick)
     }
-    life.clock.after(50, tick)
-    return life
+    incarnation.clock.after(50, tick)
+    return incarnation
   }
 
   /** Simulates kill -9. Synced data survives. */
@@ -138,11 +138,11 @@ export class LoneHost {
     this.current = null
   }
 
-  async restart(): Promise<Life> {
+  async restart(): Promise<ProcessRun> {
     this.kill()
-    const life = this.start()
+    const incarnation = this.start()
     await this.run(100)
-    return life
+    return incarnation
   }
 
   run(ms: number, isDone?: () => boolean): Promise<boolean> {
@@ -184,30 +184,30 @@ export class LoneHost {
     const batch = records.map(record => ({ hardState: null, entries: [], ...record }))
     await this.waitFor(
       new Promise<void>((resolve, reject) => {
-        this.life.journal.write(batch, error => (error === null ? resolve() : reject(error)))
+        this.incarnation.journal.write(batch, error => (error === null ? resolve() : reject(error)))
       }),
     )
   }
 
   /** Proposes an operation on a replica. The returned list receives every outcome that the caller gets. */
   propose(replica: number, command: string, ...args: readonly string[]): Settled[] {
-    const told: Settled[] = []
+    const reported: Settled[] = []
     const found = this.host.replica(replica)
     if (found === undefined) throw new Error(`no replica ${replica}`)
     found.enqueueWrite({
       operations: [{ command, args: args.map(fromUtf8) }],
       session: null,
       deadline: this.clock.now() + 5_000,
-      settle: result => void told.push(result),
+      settle: result => void reported.push(result),
     })
     this.host.touch(found)
-    return told
+    return reported
   }
 
   async put(replica: number, key: string, value: string): Promise<Settled> {
-    const told = this.propose(replica, 'SET', key, value)
-    if (!(await this.run(10_000, () => told.length > 0))) throw new Error(`SET ${key} is never answered`)
-    return told[0]!
+    const reported = this.propose(replica, 'SET', key, value)
+    if (!(await this.run(10_000, () => reported.length > 0))) throw new Error(`SET ${key} is never answered`)
+    return reported[0]!
   }
 
   /** Reads a key from a replica's local state. */

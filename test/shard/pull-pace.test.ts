@@ -7,7 +7,7 @@ const mebibyte = 1024 * 1024
 /** Pulls chunks in sequence, each taking `chunkMs`, and records when each was requested. */
 class Puller {
   nowMs = 0
-  readonly askedMs: number[] = []
+  readonly sentMs: number[] = []
   private readonly pace: PullPace
   private readonly due: { readonly atMs: number; readonly run: () => void }[] = []
 
@@ -27,7 +27,7 @@ class Puller {
         run()
       }
       await turn
-      this.askedMs.push(this.nowMs)
+      this.sentMs.push(this.nowMs)
       this.nowMs += chunkMs
       this.pace.note(chunkMs)
     }
@@ -35,7 +35,7 @@ class Puller {
 
   /** The time between the last two requests. */
   get gapMs(): number {
-    return this.askedMs.at(-1)! - this.askedMs.at(-2)!
+    return this.sentMs.at(-1)! - this.sentMs.at(-2)!
   }
 }
 
@@ -43,7 +43,7 @@ describe('the pace of pulls', () => {
   it('matches the setting if chunks take no time', async () => {
     const puller = new Puller(64 * mebibyte)
     await puller.pull(65, 0)
-    assert.equal(puller.askedMs.at(-1), 1_000)
+    assert.equal(puller.sentMs.at(-1), 1_000)
   })
 
   it('pauses for a multiple of the time that a chunk took', async () => {
@@ -74,7 +74,7 @@ describe('the pace of pulls', () => {
   it('applies to all pulls together', async () => {
     const puller = new Puller(mebibyte)
     await Promise.all([puller.pull(2, 0), puller.pull(2, 0)])
-    assert.equal(puller.askedMs.length, 4)
+    assert.equal(puller.sentMs.length, 4)
     assert.equal(puller.nowMs, 3_000)
   })
 })

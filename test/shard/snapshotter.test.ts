@@ -49,14 +49,14 @@ class Bench {
   }
 
   private copy(): Promise<Snapshot> {
-    const made = deferred<Snapshot>()
+    const created = deferred<Snapshot>()
     const { index, term, configuration } = this.checkpointed
     const manifest = { id: `${this.copies.length}`, index, term, configuration, parts: [] }
     const copy = {
       index,
       isReleased: false,
       finish: () =>
-        made.resolve({
+        created.resolve({
           manifest,
           read: () => new Uint8Array(0),
           release: () => {
@@ -65,10 +65,10 @@ class Bench {
         }),
     }
     this.copies.push(copy)
-    return made.promise
+    return created.promise
   }
 
-  ask(): boolean {
+  call(): boolean {
     return this.snapshotter.offer(this.replica, receiver) !== null
   }
 
@@ -96,12 +96,12 @@ const soon = () => new Promise(resolve => setImmediate(resolve))
 describe('the journal after a snapshot that is being created', () => {
   it('is retained, also while the receiver pulls the snapshot', async () => {
     const bench = new Bench()
-    assert.equal(bench.ask(), false)
+    assert.equal(bench.call(), false)
     bench.tick()
     assert.equal(bench.pinned, 10)
     bench.copies[0]!.finish()
     await soon()
-    assert.deepEqual([bench.retried, bench.ask(), bench.pinned], [[receiver], true, 10])
+    assert.deepEqual([bench.retried, bench.call(), bench.pinned], [[receiver], true, 10])
   })
 
   const bounds: [string, (bench: Bench) => void][] = [
@@ -119,10 +119,10 @@ describe('the journal after a snapshot that is being created', () => {
       },
     ],
   ]
-  for (const [what, pass] of bounds)
-    it(`is retained ${what} and no longer`, () => {
+  for (const [description, pass] of bounds)
+    it(`is retained ${description} and no longer`, () => {
       const bench = new Bench()
-      bench.ask()
+      bench.call()
       pass(bench)
       bench.tick()
       assert.equal(bench.pinned, null)
@@ -130,10 +130,10 @@ describe('the journal after a snapshot that is being created', () => {
 
   it('is retained as long as a slow pull makes progress', async () => {
     const bench = new Bench()
-    bench.ask()
+    bench.call()
     bench.copies[0]!.finish()
     await soon()
-    assert.equal(bench.ask(), true)
+    assert.equal(bench.call(), true)
     for (let ms = 0; ms < 30 * minutes; ms += 3_000) {
       bench.tick(3_000)
       bench.snapshotter.read('0', 'rows', 0, 1)
@@ -145,7 +145,7 @@ describe('the journal after a snapshot that is being created', () => {
 
   it('may be gone when the snapshot is ready, in which case a new snapshot replaces it', async () => {
     const bench = new Bench()
-    bench.ask()
+    bench.call()
     bench.tick(11 * minutes)
     bench.raft.firstIndex = 500
     bench.checkpointed = { ...bench.checkpointed, index: 600 }
@@ -161,15 +161,15 @@ describe('the journal after a snapshot that is being created', () => {
     assert.equal(bench.pinned, 600)
     bench.copies[1]!.finish()
     await soon()
-    assert.equal(bench.ask(), true)
+    assert.equal(bench.call(), true)
   })
 
   it('is still used after its retention has ended, as long as it exists', async () => {
     const bench = new Bench()
-    bench.ask()
+    bench.call()
     bench.tick(11 * minutes)
     bench.copies[0]!.finish()
     await soon()
-    assert.deepEqual([bench.ask(), bench.pinned], [true, null])
+    assert.deepEqual([bench.call(), bench.pinned], [true, null])
   })
 })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { paidSweepRows, SweepDebt } from '../../src/shard/sweep-debt.ts'
-import { LoneHost } from './lone-host.ts'
+import { SingleHost } from './lone-host.ts'
 
 const names = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix}.${i}`)
 
@@ -29,14 +29,14 @@ const workloads: Record<string, (id: string) => string[][]> = {
 describe('writes that pay for sweeping', () => {
   for (const [name, writesOf] of Object.entries(workloads))
     it(`keep a shard from growing without any periodic sweep: ${name}`, async () => {
-      const lone = new LoneHost()
-      lone.start()
-      await lone.found(1, 1)
-      const { state } = lone.host.replica(1)!
+      const host = new SingleHost()
+      host.start()
+      await host.found(1, 1)
+      const { state } = host.host.replica(1)!
       const rowCounts: number[] = []
       for (let round = 1; round <= 90; round++) {
-        const results = writesOf(`k${round}`).map(([command, ...args]) => lone.propose(1, command!, ...args))
-        await lone.run(100)
+        const results = writesOf(`k${round}`).map(([command, ...args]) => host.propose(1, command!, ...args))
+        await host.run(100)
         assert.ok(results.every(result => result[0]?.ok))
         if (round % 10 === 0) rowCounts.push([...state.range('', '\xff')].length)
       }
@@ -45,17 +45,17 @@ describe('writes that pay for sweeping', () => {
     })
 
   it('report the age of the backlog until it is swept', async () => {
-    const lone = new LoneHost()
-    lone.start()
-    await lone.found(1, 1)
-    lone.propose(1, 'SET', 'k', 'v', 'PX', '1000')
-    await lone.run(500)
-    assert.equal(lone.host.sweepBacklogMs(), 0)
-    await lone.run(5_500)
-    assert.equal(Math.round(lone.host.sweepBacklogMs() / 1_000), 5)
-    lone.host.sweep()
-    await lone.run(100)
-    assert.equal(lone.host.sweepBacklogMs(), 0)
+    const host = new SingleHost()
+    host.start()
+    await host.found(1, 1)
+    host.propose(1, 'SET', 'k', 'v', 'PX', '1000')
+    await host.run(500)
+    assert.equal(host.host.sweepBacklogMs(), 0)
+    await host.run(5_500)
+    assert.equal(Math.round(host.host.sweepBacklogMs() / 1_000), 5)
+    host.host.sweep()
+    await host.run(100)
+    assert.equal(host.host.sweepBacklogMs(), 0)
   })
 
   it('owe nothing while the backlog is young, and keep owing while the log is full', () => {

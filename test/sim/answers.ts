@@ -12,17 +12,17 @@ import type { StateMachine } from '../../src/commands/machine/machine.ts'
 import { toLatin1 } from '../../src/lib/bytes.ts'
 import type { Node } from '../../src/node/node.ts'
 import type { ConfState, Message } from '../../src/raft/types.ts'
-import { grantCells, questionCells, type RoundFrame } from '../../src/shard/ports.ts'
+import { confirmationCells, queryCells, type RoundFrame } from '../../src/shard/ports.ts'
 import type { Read, Write } from '../../src/shard/proposal.ts'
 import type { Replica } from '../../src/shard/replica.ts'
-import type { Books } from './books.ts'
+import type { Ledgers } from './books.ts'
 import { isQuorum } from './ledger.ts'
 
 /** What a replica has received that can confirm its reads. Times are positions in the order of events. */
 class Evidence {
   private term = 0
   /** When the first heartbeat with each context was sent. */
-  private readonly begun = new Map<string, number>()
+  private readonly started = new Map<string, number>()
   /** For each voter, the start of the latest heartbeat that it has responded to. */
   readonly byHeartbeat = new Map<number, number>()
   /** For each voter, when it last agreed to a question of a round. */
@@ -32,19 +32,19 @@ class Evidence {
   /** The leader's clock at each grant. */
   readonly clocks: { readonly order: number; readonly ms: number }[] = []
 
-  begin({ term, context }: Message, order: number): void {
+  start({ term, context }: Message, order: number): void {
     if (term !== this.term) {
-      this.begun.clear()
+      this.started.clear()
       this.byHeartbeat.clear()
     }
     this.term = term
     const round = toLatin1(context)
-    if (!this.begun.has(round)) this.begun.set(round, order)
+    if (!this.started.has(round)) this.started.set(round, order)
   }
 
-  answer({ from, term, context }: Message): void {
-    const begun = this.begun.get(toLatin1(context))
-    if (term === this.term && begun !== undefined) raise(this.byHeartbeat, from, begun)
+  respond({ from, term, context }: Message): void {
+    const started = this.started.get(toLatin1(context))
+    if (term === this.term && started !== undefined) raise(this.byHeartbeat, from, started)
   }
 }
 
@@ -53,7 +53,7 @@ function raise<Key>(times: Map<Key, number>, key: Key, order: number): void {
 }
 
 interface ReadsInside {
-  readonly asked: readonly { readonly number: number; readonly reads: readonly Read[] }[]
+  readonly requested: readonly { readonly number: number; readonly reads: readonly Read[] }[]
 }
 
 /** The private fields of a replica's writes. */
@@ -61,20 +61,20 @@ interface WritesInside {
   noteProposed: (index: number, writes: Write[]) => void
 }
 
-export class Answers {
-  private readonly books: Books
+export class ResultChecks {
+  private readonly ledgers: Ledgers
   /** The evidence of each replica in its current process. */
   private readonly evidence = new Map<number, Evidence>()
   private order = 0
   private readonly arrivals = new WeakMap<Read, number>()
   private readonly nodes = new WeakSet<Node>()
   /** The questions of each request that was received, by route and round. */
-  private readonly questions = new Map<string, readonly number[]>()
+  private readonly queries = new Map<string, readonly number[]>()
   /** What each response proves to its receiver. */
   private readonly proofs = new WeakMap<RoundFrame, (() => void)[]>()
 
-  constructor(books: Books) {
-    this.books = books
+  constructor(ledgers: Ledgers) {
+    this.ledgers = ledgers
   }
 
   /** Intercepts the calls to a replica. Called once per replica. */
@@ -86,7 +86,7 @@ export class Answers {
 
   /** Called when a leader sends a heartbeat. */
   beating(message: Message): void {
-    if (message.context.byteLength > 0) this.evidence.get(message.from)?.begin(message, ++this.order)
+    if (message.context.byteLength > 0) this.evidence.get(message.from)?.start(message, ++this.order)
   }
 
   /** Intercepts the rounds that a node receives. */
@@ -97,9 +97,9 @@ export class Answers {
     node.receiveRound = (from, frame) => {
       const route = `${from}>${node.nodeId} ${frame.epoch} ${frame.number}`
       // After a change of addresses, a node can also receive the request that the same round sent to another node.
-      const isForNode = frame.cells.some((id, at) => at % questionCells === 0 && node.host.knows(id))
-      if (frame.kind === 'request' && (isForNode || !this.questions.has(route)))
-        this.questions.set(route, frame.cells)
+      const isForNode = frame.cells.some((id, at) => at % queryCells === 0 && node.host.knows(id))
+      if (frame.kind === 'request' && (isForNode || !this.queries.has(route)))
+        this.queries.set(route, frame.cells)
       for (const prove of this.proofs.get(frame) ?? []) prove()
       receive(from, frame)
     }
@@ -108,30 +108,30 @@ export class Answers {
   /** Checks a response against the replicas that it speaks for. */
   sentRound({ nodeId, host }: Node, to: string, frame: RoundFrame): void {
     if (frame.kind === 'request') return
-    const cells = this.questions.get(`${to}>${nodeId} ${frame.epoch} ${frame.number}`) ?? []
+    const cells = this.queries.get(`${to}>${nodeId} ${frame.epoch} ${frame.number}`) ?? []
     const order = ++this.order
     const proofs: (() => void)[] = []
-    for (let position = 0; position * questionCells < cells.length; position++) {
+    for (let position = 0; position * queryCells < cells.length; position++) {
       if (((frame.agreed[position >> 3]! >> (position & 7)) & 1) === 0) continue
-      const [id = 0, asker = 0, term] = cells.slice(position * questionCells)
+      const [id = 0, requester = 0, term] = cells.slice(position * queryCells)
       const replica = host.replica(id)
       if (replica?.halted !== null || replica.raft.term !== term) {
-        this.books.violated(`${nodeId}: replica ${id} confirms term ${term}, and does not run in that term`)
+        this.ledgers.violated(`${nodeId}: replica ${id} confirms term ${term}, and does not run in that term`)
         continue
       }
       const { log, tracker } = replica.raft.raft
       const { config } = tracker
-      const isGrant = frame.cells.some((cell, at) => at % grantCells === 0 && cell === position)
-      if (isGrant && (!replica.isLeader || log.term(log.committed) !== term))
-        this.books.violated(
+      const isConfirmation = frame.cells.some((cell, at) => at % confirmationCells === 0 && cell === position)
+      if (isConfirmation && (!replica.isLeader || log.term(log.committed) !== term))
+        this.ledgers.violated(
           `${nodeId}: replica ${id} grants a read, and has not committed as leader of ${term}`,
         )
-      const ms = isGrant ? replica.stampMs()! : 0
+      const ms = isConfirmation ? replica.stampMs()! : 0
       proofs.push(() => {
-        const evidence = this.evidence.get(asker)
+        const evidence = this.evidence.get(requester)
         if (evidence === undefined) return
         raise(evidence.byRound, id, order)
-        if (!isGrant) return
+        if (!isConfirmation) return
         raise(evidence.grants, config, order)
         evidence.clocks.push({ order, ms })
       })
@@ -152,16 +152,16 @@ export class Answers {
     }
     replica.enqueueRead = read => {
       // Everything that was acknowledged so far is committed up to this index.
-      const due = this.books.group(group).commit
+      const due = this.ledgers.group(group).commit
       const { log, term } = replica.raft.raft
       if (replica.isLeader && log.term(log.committed) !== term)
-        this.books.sightings.see('readBeforeFirstCommit')
+        this.ledgers.coverage.see('readBeforeFirstCommit')
       const isAtFollower = read.mayFollow === true && replica.reads.mayFollow
       const arrival = ++this.order
       const settle: typeof read.settle = result => {
         if (result.ok && !replica.isLeader && isAtFollower) this.checkClock(node, replica, arrival, usedMs)
         if (result.ok) this.showed(node, replica, due)
-        if (isAtFollower) this.books.sightings.see(result.ok ? 'readAtFollower' : 'followerGaveUp')
+        if (isAtFollower) this.ledgers.coverage.see(result.ok ? 'readAtFollower' : 'followerAbandonedRead')
         read.settle(result)
       }
       const watched = { ...read, settle }
@@ -169,31 +169,31 @@ export class Answers {
       enqueue(watched)
     }
     replica.readStale = (command, args) => {
-      const answer = stale(command, args)
+      const response = stale(command, args)
       this.showed(node, replica, 0)
-      return answer
+      return response
     }
   }
 
   private checkClock(node: string, { id }: Replica, arrival: number, usedMs: number): void {
     const clocks = this.evidence.get(id)?.clocks ?? []
     if (clocks.findLast(({ order, ms }) => order > arrival && ms <= usedMs) === undefined)
-      this.books.violated(
+      this.ledgers.violated(
         `${node}: replica ${id} serves a read as of ${usedMs} ms, before its leader's clock`,
       )
   }
 
   private showed(node: string, replica: Replica, due: number): void {
     const { id, appliedIndex } = replica
-    const { books } = this
+    const { ledgers } = this
     if (appliedIndex < due)
-      books.violated(
+      ledgers.violated(
         `${node}: replica ${id} answers a read as of ${appliedIndex}; ${due} was committed in group ${replica.group} when it was asked`,
       )
-    const ledger = books.ledgers.get(id)
+    const ledger = ledgers.ledgers.get(id)
     if (ledger === undefined) return
     if (appliedIndex < ledger.shownApplied)
-      books.violated(
+      ledgers.violated(
         `${node}: replica ${id} answers a read as of ${appliedIndex}, after one as of ${ledger.shownApplied}`,
       )
     ledger.shownApplied = Math.max(ledger.shownApplied, appliedIndex)
@@ -206,11 +206,11 @@ export class Answers {
     const step = replica.step.bind(replica)
     const confirm = reads.confirm.bind(reads)
     replica.step = message => {
-      if (message.kind === 'MsgHeartbeatResp' && message.context.byteLength > 0) evidence.answer(message)
+      if (message.kind === 'MsgHeartbeatResp' && message.context.byteLength > 0) evidence.respond(message)
       step(message)
     }
     reads.confirm = (number, index, leaderMs = null) => {
-      const last = (reads as unknown as ReadsInside).asked
+      const last = (reads as unknown as ReadsInside).requested
         .findLast(batch => batch.number <= number)
         ?.reads.at(-1)
       const arrival = last && this.arrivals.get(last)
@@ -221,10 +221,10 @@ export class Answers {
           configs.some(config =>
             isQuorum({ ...config, members: [] }, voter => voter === id || (times.get(voter) ?? 0) > arrival),
           )
-        if (isProof(evidence.byHeartbeat)) this.books.sightings.see('readByHeartbeat')
-        else if (isProof(evidence.byRound)) this.books.sightings.see('readByRound')
+        if (isProof(evidence.byHeartbeat)) this.ledgers.coverage.see('readByHeartbeat')
+        else if (isProof(evidence.byRound)) this.ledgers.coverage.see('readByRound')
         else
-          this.books.violated(
+          this.ledgers.violated(
             `${node}: replica ${id} confirms a read of group ${group}, and no quorum of its leader's configuration has responded since it arrived`,
           )
       }
@@ -234,7 +234,7 @@ export class Answers {
 
   private watchWrites(node: string, replica: Replica): void {
     const { id } = replica
-    const group = this.books.group(replica.group)
+    const group = this.ledgers.group(replica.group)
     const inside = replica.writes as unknown as WritesInside
     const note = inside.noteProposed.bind(inside)
     const owners = new Map<number, Write | string>()
@@ -244,9 +244,9 @@ export class Answers {
         // An entry that the state machine rejects is committed but changes nothing.
         const isApplied = replica.appliedIndex === index && replica.appliedTerm === term
         if (!result.ok && result.isDefinite && !isApplied) {
-          group.refused.add(group.place(index, term))
+          group.rejected.add(group.entryHash(index, term))
           if (group.committedTerms[index] === term)
-            this.books.violated(
+            this.ledgers.violated(
               `${node}: replica ${id} calls a write refused that is committed at ${index} in group ${group.id}`,
             )
         }
@@ -255,14 +255,14 @@ export class Answers {
           const { session } = write
           const owner = session === null ? write : `${toLatin1(session.id)} ${session.sequence}`
           if ((owners.get(result.index) ?? owner) !== owner)
-            this.books.violated(`${node}: replica ${id} gives revision ${result.index} to two writes`)
+            this.ledgers.violated(`${node}: replica ${id} gives revision ${result.index} to two writes`)
           owners.set(result.index, owner)
         }
         write.settle(result)
       },
     })
     inside.noteProposed = (index, writes) => {
-      if (writes.length > 1) this.books.sightings.see('writesShareEntry')
+      if (writes.length > 1) this.ledgers.coverage.see('writesShareEntry')
       note(
         index,
         writes.map(write => watched(index, replica.raft.term, write)),

@@ -7,8 +7,8 @@ import type { Prng } from '../../src/lib/prng.ts'
 
 export interface DrawnArea {
   readonly shape: Shape
-  /** `place` is a latitude and a longitude, separated by a space. */
-  has(place: string): boolean
+  /** `point` is a latitude and a longitude, separated by a space. */
+  has(point: string): boolean
 }
 
 /**
@@ -59,7 +59,7 @@ export class Road {
       { kind: 'circle', latitude: 0, longitude: turned(middle), meters: reach * metersADegree },
       { kind: 'polygon', corners: ring.map(([latitude, longitude]) => ({ latitude, longitude })) },
     ]
-    const has = (place: string) => inside.map(turned).includes(Number(place.split(' ')[1]))
+    const has = (point: string) => inside.map(turned).includes(Number(point.split(' ')[1]))
     return { shape: shapes[random.below(shapes.length)]!, has }
   }
 }

@@ -5,7 +5,7 @@
  */
 
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
-import type { Line } from '../../src/backup/format/lines.ts'
+import type { BackupLine } from '../../src/backup/format/lines.ts'
 import { WriteBack, type WriteTarget } from '../../src/backup/restore/write-back.ts'
 import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
@@ -14,7 +14,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import type { Node } from '../../src/node/node.ts'
-import type { ShardCut } from '../../src/node/ports.ts'
+import type { ShardBarrier } from '../../src/node/ports.ts'
 import { linesOf } from '../backup/one-shard.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
@@ -23,7 +23,7 @@ import type { SimCluster } from './sim-cluster.ts'
 
 const tag = '{backup}'
 const partition = 98
-const place = [`${tag}s`, '1', String(partition)] as const
+const partitionArgs = [`${tag}s`, '1', String(partition)] as const
 /** The maximum number of successful backups per run. They cost more than other calls. */
 const backupsMax = 2
 const backupMsMax = 4_000
@@ -40,9 +40,9 @@ export class Backups {
     elements: new Set<string>(),
     records: new Map<number, string>(),
   }
-  private begun = 0
+  private started = 0
   private tokens = 0
-  private made = 0
+  private callCount = 0
   private restores = 0
 
   constructor(cluster: SimCluster, violated: (text: string) => void) {
@@ -53,7 +53,7 @@ export class Backups {
   /** Performs one random client action. */
   async act(client: Client): Promise<void> {
     const draw = client.random.next()
-    if (draw < 0.15 && this.made < backupsMax) await this.backUp(client)
+    if (draw < 0.15 && this.callCount < backupsMax) await this.backUp(client)
     else if (draw < 0.4) await this.count(client)
     else if (draw < 0.6) {
       const token = `${client.name}-${++this.tokens}`
@@ -65,13 +65,13 @@ export class Backups {
     } else {
       const token = `${client.name}-${++this.tokens}`
       const record = encodeRecord({ value: fromUtf8(token), key: null, headers: [], type: 0 })
-      const outcome = await client.write('STREAM.APPEND', [...place, record])
+      const outcome = await client.write('STREAM.APPEND', [...partitionArgs, record])
       if (outcome.kind === 'done') this.acknowledged.records.set(Number(outcome.text), token)
     }
   }
 
   private async count(client: Client): Promise<void> {
-    this.begun++
+    this.started++
     const outcome = await client.write('INCR', [`${tag}n`])
     if (outcome.kind === 'done')
       this.acknowledged.count = Math.max(this.acknowledged.count, Number(outcome.text))
@@ -87,12 +87,14 @@ export class Backups {
     const rows = await withinTime(this.cluster, copyShard(this.cluster, node, shard, null)).catch(() => null)
     // If a failing node returns no copy, a later action tries again.
     if (rows === null) return
-    this.made++
-    const lines = linesOf(rows).filter(line => isOurs(JSON.parse(line) as Line))
+    this.callCount++
+    const lines = linesOf(rows).filter(line => isOurs(JSON.parse(line) as BackupLine))
     const found = contentOf(lines)
     const [n, list] = [Number(found.get('n') ?? 0), (found.get('l') ?? []) as readonly string[]]
-    if (n < count || n > this.begun)
-      this.violated(`a backup counts ${n} of ${this.begun} calls, of which ${count} were acknowledged before`)
+    if (n < count || n > this.started)
+      this.violated(
+        `a backup counts ${n} of ${this.started} calls, of which ${count} were acknowledged before`,
+      )
     if (found.get('a') !== found.get('b')) this.violated('a backup has half of an MSET')
     const lost = elements.find(element => list.filter(each => each === element).length !== 1)
     if (lost !== undefined) this.violated(`a backup has not once, but otherwise ${lost}: ${list.join(' ')}`)
@@ -121,17 +123,17 @@ export class Backups {
     }
     const expected = contentOf(lines)
     for (const [name, value] of expected) {
-      const there = await target.read(name)
-      if (there !== null && JSON.stringify(there) !== JSON.stringify(value))
+      const existing = await target.read(name)
+      if (existing !== null && JSON.stringify(existing) !== JSON.stringify(value))
         this.violated(
-          `restore ${number} has ${JSON.stringify(there)} for ${name}, and not ${JSON.stringify(value)}`,
+          `restore ${number} has ${JSON.stringify(existing)} for ${name}, and not ${JSON.stringify(value)}`,
         )
     }
     const next = await client.write('APPEND', [`${target.tag}${tag}a`, 'x'])
     const length = String(expected.get('a') ?? '').length + 1
     if (next.kind === 'done' && next.text !== String(length))
       this.violated(`restore ${number} goes on with a text of ${next.text}, and not ${length}`)
-    this.cluster.sightings.see('shardRestored')
+    this.cluster.coverage.see('shardRestored')
   }
 }
 
@@ -140,15 +142,15 @@ export async function copyShard(
   { world }: SimCluster,
   { copies }: Node,
   shard: number,
-  cut: ShardCut | null,
+  barrier: ShardBarrier | null,
 ): Promise<RowStore> {
-  const { node, id, index, term, parts } = await copies.make(shard, cut)
+  const { node, id, index, term, parts } = await copies.create(shard, barrier)
   const schedule = (run: () => void) => world.at(0, run)
   const disk = new SimDisk({ schedule })
   const random = new Prng(1)
   const store = new MemoryStateStore({
     ...{ stateDisk: new MemoryDisk(), schedule, random },
-    recordHome: { ...{ disk, map: heapMapper(disk), random }, warm: new WarmSegments(2) },
+    recordContext: { ...{ disk, map: heapMapper(disk), random }, warm: new WarmSegments(2) },
   })
   const rows = store.open(1)
   const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
@@ -171,7 +173,7 @@ export function withinTime<Result>({ world }: SimCluster, work: Promise<Result>)
   })
 }
 
-function isOurs(line: Line): boolean {
+function isOurs(line: BackupLine): boolean {
   if ('stream' in line) return 'partition' in line && line.partition === partition
   return 'key' in line && typeof line.key === 'string' && line.key.startsWith(tag)
 }
@@ -191,12 +193,12 @@ function contentOf(lines: readonly string[]): Map<string | number, unknown> {
 class Restored {
   readonly tag: string
   private readonly client: Client
-  private readonly place: readonly [string, string, string]
+  private readonly partitionArgs: readonly [string, string, string]
 
   constructor(client: Client, number: number) {
     this.client = client
     this.tag = `{restored${number}}`
-    this.place = [`${this.tag}s`, '1', String(partition + 1 + number)]
+    this.partitionArgs = [`${this.tag}s`, '1', String(partition + 1 + number)]
   }
 
   async write(lines: readonly string[]): Promise<void> {
@@ -207,7 +209,7 @@ class Restored {
         return Array.from(text!, letter => (letter === 'w' ? 'keys' : 'expired'))
       },
       rangeOf: async () => {
-        const outcome = await this.client.read('STREAM.INFO', this.place)
+        const outcome = await this.client.read('STREAM.INFO', this.partitionArgs)
         const [start, end] = itemsOf(doneOf(outcome).reply).map(({ value }) => Number(value))
         return { start: start!, end: end! }
       },
@@ -216,10 +218,10 @@ class Restored {
           String(timestampMs),
           encodeRecord({ value, key: null, headers, type }),
         ])
-        await this.done('STREAM.COPY', [...this.place, String(offset), ...parts])
+        await this.done('STREAM.COPY', [...this.partitionArgs, String(offset), ...parts])
       },
       truncate: async (_, __, before) =>
-        void (await this.done('STREAM.TRIM', [...this.place, String(before)])),
+        void (await this.done('STREAM.TRIM', [...this.partitionArgs, String(before)])),
       produce: () => Promise.reject(new Error('a backup has no record without an offset')),
     }
     const selection = {
@@ -239,7 +241,7 @@ class Restored {
   async read(name: string | number): Promise<unknown> {
     const key = `${this.tag}${tag}${name}`
     if (typeof name === 'number') {
-      const outcome = await this.client.read('STREAM.READ', [...this.place, String(name), '1'])
+      const outcome = await this.client.read('STREAM.READ', [...this.partitionArgs, String(name), '1'])
       if (outcome.kind !== 'done' || outcome.reply.kind !== 'list') return null
       return toUtf8(decodeStored(outcome.reply.items[0]!.value!).value)
     }

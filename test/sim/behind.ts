@@ -11,7 +11,7 @@ import type { Prng } from '../../src/lib/prng.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
 import { writeTail } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
-import type { Trouble } from './trouble.ts'
+import type { FaultInjector } from './trouble.ts'
 
 const commitMs = 500
 const electMs = 60_000
@@ -24,10 +24,10 @@ const slowMs = 60
 /** Returns what went wrong, or null. The scenario is skipped if there are too few voters. */
 export async function leaveBehind(
   cluster: SimCluster,
-  _trouble: Trouble,
+  _injector: FaultInjector,
   random: Prng,
 ): Promise<string | null> {
-  const { world, network, machines, invariants, sightings } = cluster
+  const { world, network, machines, invariants, coverage } = cluster
   const group = random.below(cluster.settings.shardCount)
   const of = (machine: SimMachine) => machine.node?.host.group(group)
   const leads = (machine: SimMachine) => of(machine)?.isLeader === true
@@ -45,7 +45,7 @@ export async function leaveBehind(
   const { term } = replica.raft
   writeTail(old, replica, random)
   await world.run(world.nowMs + commitMs, () => replica.raft.raft.log.committed > replica.appliedIndex)
-  for (const { address } of others) network.cut(address, old.address)
+  for (const { address } of others) network.disconnect(address, old.address)
   writeTail(old, replica, random, 3, electMs + compactMs + pullMs + installMs)
   await world.run(world.nowMs + 20)
   network.isolate(old.address)
@@ -63,9 +63,9 @@ export async function leaveBehind(
   for (const each of others) each.node?.host.hold(pullMs + installMs)
   const { meanMs } = old.diskDelay
   old.diskDelay.meanMs = slowMs
-  network.mend([old.address])
+  network.healPartition([old.address])
   if (await world.run(world.nowMs + pullMs, () => replica.isInstalling)) {
-    sightings.see('leftBehind')
+    coverage.see('leftBehind')
     const heir = others.find(each => each !== next())!
     next()?.node?.controller.transfer(group, heir.nodeId)
   }
@@ -83,7 +83,7 @@ export async function leaveBehind(
 function stopThrottling({ node }: SimMachine): () => void {
   if (node === null) return () => {}
   const { limits } = node.host as unknown as { readonly limits: HostLimits }
-  const { entriesBetweenCheckpointsMax, busySharesMax, entriesKept } = limits
-  Object.assign(limits, { entriesBetweenCheckpointsMax: 1, busySharesMax: 1, entriesKept: 0 })
-  return () => Object.assign(limits, { entriesBetweenCheckpointsMax, busySharesMax, entriesKept })
+  const { entriesBetweenCheckpointsMax, busySharesMax, entriesRetained } = limits
+  Object.assign(limits, { entriesBetweenCheckpointsMax: 1, busySharesMax: 1, entriesRetained: 0 })
+  return () => Object.assign(limits, { entriesBetweenCheckpointsMax, busySharesMax, entriesRetained })
 }

@@ -1,22 +1,22 @@
 /** The ledgers of all replicas and groups (ledger.ts), and the violations that they revealed. */
 import { bornHash, GroupTruth, ReplicaLedger } from './ledger.ts'
-import type { Sightings } from './sometimes.ts'
+import type { Coverage } from './sometimes.ts'
 
 /** Only the first violations are reported, because their consequences are noise. */
 const violationsMax = 20
 
-export class Books {
+export class Ledgers {
   readonly violations: string[] = []
   /** The simulated time of the first violation. */
   firstViolationMs: number | null = null
   readonly groups = new Map<number, GroupTruth>()
   readonly ledgers = new Map<number, ReplicaLedger>()
-  readonly sightings: Sightings
+  readonly coverage: Coverage
   protected readonly nowMs: () => number
   private readonly byNode = new Map<string, Set<ReplicaLedger>>()
 
-  constructor(sightings: Sightings, nowMs: () => number) {
-    this.sightings = sightings
+  constructor(coverage: Coverage, nowMs: () => number) {
+    this.coverage = coverage
     this.nowMs = nowMs
   }
 
@@ -30,7 +30,7 @@ export class Books {
     const known = this.groups.get(id)
     if (known !== undefined) return known
     const group = new GroupTruth(id)
-    group.places.set(group.place(1, 1), bornHash(1, 1))
+    group.hashes.set(group.entryHash(1, 1), bornHash(1, 1))
     this.groups.set(id, group)
     return group
   }

@@ -82,12 +82,12 @@ export class Bounds {
     raft.proposeConfChange = counted(raft.proposeConfChange.bind(raft))
   }
 
-  private within(node: string, what: string, count: number, max: number): void {
-    if (count > max) this.violated(`${node}: ${what}: ${count}, the limit is ${max}`)
+  private within(node: string, description: string, count: number, max: number): void {
+    if (count > max) this.violated(`${node}: ${description}: ${count}, the limit is ${max}`)
   }
 
   /** Checks a node after an event on it. */
-  look(node: Node): void {
+  check(node: Node): void {
     const { host, router, nodeId } = node
     const inside = host as unknown as HostInside
     const { inFlight, inFlightBytes } = router as unknown as RouterInside
@@ -106,7 +106,7 @@ export class Bounds {
       if (replica.halted !== null) continue
       uncommitted += replica.raft.uncommittedBytes
       if (replica.isLeader) own += ownEntryBytesMax
-      this.lookAt(nodeId, replica)
+      this.checkReplica(nodeId, replica)
     }
     // The limit of each group is checked above. The node's total may be exceeded by one proposal, plus each leader's
     // clock entry or sweep, which does not wait for capacity.
@@ -114,7 +114,7 @@ export class Bounds {
     this.within(nodeId, 'uncommitted bytes of all groups', uncommitted, max + this.largestProposal + own)
   }
 
-  private lookAt(node: string, replica: Replica): void {
+  private checkReplica(node: string, replica: Replica): void {
     const { senders } = replica as unknown as ReplicaInside
     const { raft } = replica.raft
     const { uncommittedBytes, config } = raft
@@ -128,30 +128,30 @@ export class Bounds {
       this.within(node, `reads of replica ${replica.id}`, replica.reads.queuedCount, queuedMax)
     if (senders.size > sendersMax)
       this.within(node, `speakers of replica ${replica.id}`, senders.size, sendersMax)
-    this.lookAtRing(node, replica)
+    this.checkRing(node, replica)
     const { readOnly, postponedReads } = raft as unknown as RaftInside
-    const asked = Math.max(readOnly.count, postponedReads.length)
-    if (asked > readsWaitingMax)
-      this.within(node, `reads that wait for a quorum of replica ${replica.id}`, asked, readsWaitingMax)
+    const requested = Math.max(readOnly.count, postponedReads.length)
+    if (requested > readsWaitingMax)
+      this.within(node, `reads that wait for a quorum of replica ${replica.id}`, requested, readsWaitingMax)
     if (raft.role !== 'leader') return
-    for (const { inflights } of raft.tracker.progress.values()) this.lookAtWindow(node, replica, inflights)
+    for (const { inflights } of raft.tracker.progress.values()) this.checkWindow(node, replica, inflights)
   }
 
   /** Checks the change ring for watches, which always keeps the newest entry whole, however large it is. */
-  private lookAtRing(node: string, { id, changes }: Replica): void {
+  private checkRing(node: string, { id, changes }: Replica): void {
     const { bytesMax } = changes as unknown as RingInside
     if (changes.size <= changeLimits.changesMax && changes.byteSize <= bytesMax) return
     const { first, next, slots } = changes as unknown as RingInside
     const indexAt = (sequence: number) => slots[sequence & (slots.length - 1)]!.index
     if (indexAt(first) === indexAt(next - 1)) return
-    const what = `${changes.size} changes of ${changes.byteSize} bytes`
+    const description = `${changes.size} changes of ${changes.byteSize} bytes`
     this.violated(
-      `${node}: replica ${id} keeps ${what} for watches, the limits are ${changeLimits.changesMax} and ${bytesMax}`,
+      `${node}: replica ${id} keeps ${description} for watches, the limits are ${changeLimits.changesMax} and ${bytesMax}`,
     )
   }
 
   /** The last append may exceed the byte limit, but none may follow it. */
-  private lookAtWindow(node: string, { id }: Replica, inflights: Inflights): void {
+  private checkWindow(node: string, { id }: Replica, inflights: Inflights): void {
     const { count, bytes, messagesMax, bytesMax } = inflights
     if (count > messagesMax) this.within(node, `appends under way of replica ${id}`, count, messagesMax)
     if (bytesMax === 0 || bytes < bytesMax) return
@@ -165,7 +165,7 @@ export class Bounds {
    * Called periodically. While the disk is healthy, rows and records that are only in memory must not wait long for a
    * checkpoint. The journal bounds how much arrives meanwhile.
    */
-  lookAtMemtables(node: Node, isDiskWell: boolean): void {
+  checkMemtables(node: Node, isDiskWell: boolean): void {
     const { limits } = node.host as unknown as HostInside
     const memtableBytesMax = limits.busySharesMax * limits.memtableBytesMax
     const nowMs = this.nowMs()

@@ -7,7 +7,7 @@ import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 import { runAccident } from './accidents.ts'
 import { leaveBehind } from './behind.ts'
 import type { CallCounters } from './client.ts'
-import { cutLeader } from './cut.ts'
+import { partitionLeader } from './cut.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { probeReads } from './probes.ts'
 import { nextRelease } from './releases.ts'
@@ -28,7 +28,7 @@ import { CoordinatorFaults } from './transactions/coordinators.ts'
 import { runOutage } from './transactions/outage.ts'
 import { checkRaces } from './transactions/races.ts'
 import { timeLimits } from './transactions/transactions.ts'
-import { duplicationOf, Trouble } from './trouble.ts'
+import { duplicationOf, FaultInjector } from './trouble.ts'
 import { Workload } from './workload.ts'
 
 /** The result of one seed. */
@@ -91,7 +91,7 @@ const areClocksRight = (faults: readonly Fault[]) => !faults.some(({ kind }) => 
 /** After healing, the cluster must recover within this time. */
 const healMs = 60_000
 /** A busy run ends sooner, because more seeds find more than longer runs do. */
-const eventsOfTroubleMax = 30_000
+const faultPhaseEventsMax = 30_000
 /** Ends a run that would never finish, such as two nodes calling each other in vain for the whole healing time. */
 const eventsOfHealingMax = 1_500_000
 const pollMs = 250
@@ -114,8 +114,9 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   const random = new Prng(seed)
   const drawn = drawSwarm(random, { chaosMs: options.chaosMs ?? null, only: options.only ?? null })
   const swarm = isTransactionSeed(seed) ? withTransactions(drawn, random) : drawn
-  const kept = options.faults
-  const faults = kept === undefined ? swarm.faults : swarm.faults.filter(fault => kept.includes(fault.id))
+  const retained = options.faults
+  const faults =
+    retained === undefined ? swarm.faults : swarm.faults.filter(fault => retained.includes(fault.id))
   const defaultLimits = { ...limits }
   const { sessionSequencesMax: sequences, sessionsMax: sessions } = swarm
   const { changesMax } = changeLimits
@@ -164,22 +165,22 @@ async function run(
 ): Promise<RunResult> {
   const settings = { ...swarm.settings, isWatched: true }
   const cluster: SimCluster = new SimCluster(seed, settings, node => logs?.(cluster)(node) ?? silentLogger)
-  const { world, sightings } = cluster
+  const { world, coverage } = cluster
   const violations: string[] = []
-  const trouble = new Trouble(cluster)
-  const { keys, clients, thinkMs, lullMs } = swarm
+  const injector = new FaultInjector(cluster)
+  const { keys, clients, thinkMs, loadPhaseMs } = swarm
   let workload: Workload | null = null
-  let beganMs = 0
+  let startedMs = 0
   const finish = (): RunResult => ({
     seed,
     hash: world.hash.toString(16).padStart(8, '0'),
     events: world.eventCount,
     simulatedMs: Math.round(world.nowMs),
     swarm,
-    faults: trouble.counts,
-    workload: workload?.counters ?? { writes: 0, reads: 0, acknowledged: 0, unknown: 0, refused: 0 },
+    faults: injector.counts,
+    workload: workload?.counters ?? { writes: 0, reads: 0, acknowledged: 0, unknown: 0, rejected: 0 },
     elections: cluster.invariants?.elections ?? 0,
-    seen: sightings.counts,
+    seen: coverage.counts,
     // The earliest violations come first, because a later lack of progress is only their consequence.
     violations: [
       ...(cluster.invariants?.violations ?? []),
@@ -188,11 +189,11 @@ async function run(
       ...violations,
     ],
     violatedAtMs:
-      cluster.invariants?.firstViolationMs == null ? null : cluster.invariants.firstViolationMs - beganMs,
+      cluster.invariants?.firstViolationMs == null ? null : cluster.invariants.firstViolationMs - startedMs,
   })
   cluster.clockSteps.isRemembered = faults.some(({ kind }) => kind === 'clock-steps')
-  if (faults.some(({ kind }) => kind === 'joint-trouble')) trouble.disturbJoints(world.random.fork())
-  if (faults.some(({ kind }) => kind === 'copy-trouble')) trouble.crashCopies(world.random.fork())
+  if (faults.some(({ kind }) => kind === 'joint-trouble')) injector.disturbJoints(world.random.fork())
+  if (faults.some(({ kind }) => kind === 'copy-trouble')) injector.crashCopies(world.random.fork())
   // A cluster moves more data while it forms than ever after, so messages are duplicated during boot as well.
   const copies = faults.find(({ kind }) => kind === 'duplication')
   if (copies !== undefined) cluster.network.faults.duplication = duplicationOf(copies)
@@ -201,12 +202,12 @@ async function run(
   const isVersion = older !== undefined && older.amount >= 0.5
   cluster.knowsNextVersion = isVersion
   const rolling = faults.find(({ kind }) => kind === 'rolling-upgrade')
-  if (rolling !== undefined) trouble.newest = nextRelease
+  if (rolling !== undefined) injector.newest = nextRelease
   const beforeStart = (machine: SimMachine, i: number) => {
     // The bootstrap node runs this release, because it sets the cluster's initial feature level.
     const isNew = rolling !== undefined && i > rolling.pick % swarm.nodes
     if (isNew) machine.release = nextRelease
-    if (i === olderIndex) trouble.makeOlder(machine, isVersion ? null : swarm.newCommand)
+    if (i === olderIndex) injector.age(machine, isVersion ? null : swarm.newCommand)
   }
   const probing = world.random.fork()
   cluster.invariants!.onReorganized = group => probeReads(cluster, group, probing)
@@ -218,25 +219,25 @@ async function run(
     )
     return finish()
   }
-  beganMs = world.nowMs
+  startedMs = world.nowMs
   const isTimely = areClocksRight(faults)
   const hasNext = rolling !== undefined
   const coordinators =
-    swarm.transactions === null ? null : new CoordinatorFaults(cluster, trouble, world.random.fork())
-  workload = new Workload(cluster, { keys, clients, thinkMs, lullMs, isTimely, hasNext, coordinators })
-  trouble.onStart = machine => {
+    swarm.transactions === null ? null : new CoordinatorFaults(cluster, injector, world.random.fork())
+  workload = new Workload(cluster, { keys, clients, thinkMs, loadPhaseMs, isTimely, hasNext, coordinators })
+  injector.onStart = machine => {
     workload?.greet(machine)
     coordinators?.attach(machine)
   }
-  trouble.onStranded = (machine, forMs) => workload?.readThrough(machine, forMs)
-  trouble.begin(faults)
+  injector.onStranded = (machine, forMs) => workload?.readThrough(machine, forMs)
+  injector.startOperation(faults)
   // The consequences of a violation are noise and may never end.
   const isBroken = () =>
     cluster.invariants!.violations.length + cluster.violations.length + workload!.violations.length > 0
   world.isOver = isBroken
   const electionsBefore = cluster.invariants!.elections
-  const eventsMax = world.eventCount + eventsOfTroubleMax
-  for (const endMs = beganMs + swarm.chaosMs; world.nowMs < endMs && world.eventCount < eventsMax; ) {
+  const eventsMax = world.eventCount + faultPhaseEventsMax
+  for (const endMs = startedMs + swarm.chaosMs; world.nowMs < endMs && world.eventCount < eventsMax; ) {
     await world.run(Math.min(endMs, world.nowMs + pollMs))
     if (isBroken()) return finish()
     cluster.census()
@@ -244,14 +245,14 @@ async function run(
   if (faults.every(({ kind }) => kind === 'one-way' || kind === 'log-stuck')) {
     const groups = 1 + (swarm.settings.shardCount ?? 0)
     const elections = cluster.invariants!.elections - electionsBefore
-    const most = groups * (2 + (electionsAMinuteMax * swarm.chaosMs) / 60_000)
-    if (elections > most) violations.push(`${elections} elections under one-way cuts: ${most} are bearable`)
+    const max = groups * (2 + (electionsAMinuteMax * swarm.chaosMs) / 60_000)
+    if (elections > max) violations.push(`${elections} elections under one-way cuts: ${max} are bearable`)
   }
-  trouble.end()
+  injector.end()
   coordinators?.end()
   const isHealthy = () => {
     const left = cluster.machines.filter(each => each.ended === 'left').length
-    if (trouble.isMending || cluster.levelEverywhere !== trouble.newest.level) return false
+    if (injector.isMending || cluster.levelEverywhere !== injector.newest.level) return false
     return cluster.isSettled(cluster.machines.length - left)
   }
   /** Reports a violation if the cluster does not settle in time. */
@@ -268,8 +269,8 @@ async function run(
       isEnded = await wait(4 * healMs)
     }
     if (isBroken() || (isEnded && !isLong())) return
-    const what = isLong() ? `${eventsOfHealingMax} events` : `${healMs} ms`
-    violations.push(`not settled ${what} after ${after}: ${JSON.stringify(cluster.describe())}`)
+    const description = isLong() ? `${eventsOfHealingMax} events` : `${healMs} ms`
+    violations.push(`not settled ${description} after ${after}: ${JSON.stringify(cluster.describe())}`)
   }
   // Events that were pending when the faults healed may still occur, so the cluster must stay settled.
   await settle('healing')
@@ -281,14 +282,14 @@ async function run(
     const plays = [forkLogs, forkLogs, stallFollower, stallFollower, leaveBehind, rollBack]
     const play = plays[random.below(plays.length)]!
     const returns = swarm.settings.replicationFactor === 5 && random.next() < 0.5
-    const wrong = await (returns ? returnLeader(cluster, random) : play(cluster, trouble, random))
+    const wrong = await (returns ? returnLeader(cluster, random) : play(cluster, injector, random))
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('a fork')
     if (isBroken()) return finish()
   }
-  if (swarm.isCut && violations.length === 0 && !faults.some(({ kind }) => slowness.has(kind))) {
-    const wrong = await cutLeader(cluster, world.random.fork())
+  if (swarm.partitionsLeader && violations.length === 0 && !faults.some(({ kind }) => slowness.has(kind))) {
+    const wrong = await partitionLeader(cluster, world.random.fork())
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('a cut')

@@ -54,7 +54,7 @@ it('claims, trims and field expiries apply once while nodes crash', async () => 
   const cluster = new SimCluster(1, { isWatched: true, shardCount: 2 })
   const { world, machines } = cluster
   assert.ok(await cluster.boot(3))
-  const counters = { writes: 0, reads: 0, acknowledged: 0, unknown: 0, refused: 0 }
+  const counters = { writes: 0, reads: 0, acknowledged: 0, unknown: 0, rejected: 0 }
   const violations: string[] = []
   let isRunning = true
   const work = [streamRound, streamRound, fieldRound, fieldRound].map(async (round, i) => {

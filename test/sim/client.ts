@@ -21,7 +21,7 @@ export type Outcome =
       readonly lagMs: number
     }
   /** The call definitely had no effect. */
-  | { readonly kind: 'refused'; readonly error: RoundhouseError | RemoteError | null }
+  | { readonly kind: 'rejected'; readonly error: RoundhouseError | RemoteError | null }
   /** The call may have had an effect. */
   | { readonly kind: 'unknown' }
 
@@ -30,11 +30,11 @@ export interface CallCounters {
   reads: number
   acknowledged: number
   unknown: number
-  refused: number
+  rejected: number
 }
 
 /** A client abandons a call after this time. */
-export const patienceMs = 5_000
+export const timeoutMs = 5_000
 /** The longest wait for one node. */
 const attemptMsMax = 2_000
 const pauseMs = 20
@@ -44,10 +44,10 @@ const graceMs = 50
 /** The history that clients observe, for the checker. Every call and return gets a position in one total order. */
 export class History {
   readonly operations: Operation[] = []
-  private place = 0
+  private index = 0
 
-  begin(): number {
-    return ++this.place
+  start(): number {
+    return ++this.index
   }
 
   /** `result` is undefined if the response carries no information. Rejected calls are not recorded. */
@@ -57,8 +57,8 @@ export class History {
     result: Value | undefined,
   ): void {
     // A read without a response carries no information, and would be concurrent with everything after it.
-    if (outcome.kind === 'refused' || (outcome.kind === 'unknown' && call.f === 'get')) return
-    const returnedAt = outcome.kind === 'done' ? ++this.place : Number.POSITIVE_INFINITY
+    if (outcome.kind === 'rejected' || (outcome.kind === 'unknown' && call.f === 'get')) return
+    const returnedAt = outcome.kind === 'done' ? ++this.index : Number.POSITIVE_INFINITY
     this.operations.push({
       ...call,
       result: outcome.kind === 'done' ? result : undefined,
@@ -103,7 +103,7 @@ export class Session {
     this.ackLag = ackLag
   }
 
-  begin(): SessionUse {
+  start(): SessionUse {
     const { nowMs } = this.cluster.world
     if (this.id === null || nowMs > this.renewAtMs) this.renew()
     const sequence = ++this.sequence
@@ -153,10 +153,10 @@ export class Client {
   /** Null for a client like those of HTTP or RESP, whose retries are indistinguishable from new writes. */
   readonly session: Session | null
   /** Treats the first rejection as final. A rejected write must not be applied later either. */
-  private readonly asksOnce: boolean
+  private readonly requestsOnce: boolean
   private epoch = 0
   /** The error of the last failed attempt. */
-  lastTrouble = ''
+  lastFailure = ''
   private readonly recent: Written[] = []
   private readonly former: Written[] = []
   /** The only node to call, or null for any node. */
@@ -169,7 +169,7 @@ export class Client {
     name: string,
     options: {
       readonly session: Session | null
-      readonly asksOnce?: boolean
+      readonly requestsOnce?: boolean
       readonly counters: CallCounters
       readonly violations: string[]
     },
@@ -180,7 +180,7 @@ export class Client {
     this.counters = options.counters
     this.violations = options.violations
     this.session = options.session
-    this.asksOnce = options.asksOnce ?? false
+    this.requestsOnce = options.requestsOnce ?? false
   }
 
   /** In a history, a call with an unknown outcome ends its process, and the client continues as a new one. */
@@ -195,18 +195,18 @@ export class Client {
 
   async write(command: string, args: readonly Argument[]): Promise<Outcome> {
     this.counters.writes++
-    const { sightings } = this.cluster
+    const { coverage } = this.cluster
     const numbers = this.session
     if (numbers === null) {
       const outcome = await this.call(command, args, null, 'linearizable', true)
       if (outcome.kind === 'unknown') this.epoch++
       return outcome
     }
-    const session = numbers.begin()
+    const session = numbers.start()
     const outcome = await this.call(command, args, session, 'linearizable', true)
     if (outcome.kind === 'unknown') this.epoch++
-    const isFull = outcome.kind === 'refused' && outcome.error?.code === 'SESSION_FULL'
-    if (isFull) sightings.see('sessionRowFull')
+    const isFull = outcome.kind === 'rejected' && outcome.error?.code === 'SESSION_FULL'
+    if (isFull) coverage.see('sessionRowFull')
     // A write with an unknown outcome may be applied at any time, so it stays in flight forever.
     if (outcome.kind !== 'unknown' && !isFull) numbers.end(session)
     else if (numbers.isOf(session)) numbers.renew()
@@ -227,29 +227,29 @@ export class Client {
       // Whatever the response, the write was applied once and must not be applied again.
       if (late !== undefined && !numbers.isOf(late.session)) {
         const again = await this.call(late.command, late.args, late.session, 'linearizable', true)
-        if (again.kind === 'unknown') sightings.see('sessionForgotten')
+        if (again.kind === 'unknown') coverage.see('sessionForgotten')
       }
     }
     return outcome
   }
 
   private async repeat({ command, args, session, outcome: first }: Written): Promise<void> {
-    const { sightings } = this.cluster
+    const { coverage } = this.cluster
     const isAcked = this.random.next() < 0.3
     const again = isAcked ? { ...session, ackedBelow: session.sequence + 1 } : session
     const outcome = await this.call(command, args, again, 'linearizable', true)
     if (outcome.kind === 'done') {
-      sightings.see('answeredTwice')
+      coverage.see('respondedTwice')
       if (isAcked)
         this.violations.push(`${command} ${args.join(' ')}: answered after its client had acknowledged it`)
       else if (outcome.text !== first.text)
         this.violations.push(
           `${command} ${args.join(' ')}: answered ${first.text} and, as a repetition, ${outcome.text}`,
         )
-    } else if (outcome.kind === 'refused' && outcome.error?.code === 'SESSION_STALE')
-      sightings.see('sessionStale')
+    } else if (outcome.kind === 'rejected' && outcome.error?.code === 'SESSION_STALE')
+      coverage.see('sessionStale')
     else if (
-      outcome.kind === 'refused' &&
+      outcome.kind === 'rejected' &&
       this.trustsRejections &&
       outcome.error?.code === 'CONDITION_NOT_MET'
     )
@@ -311,10 +311,10 @@ export class Client {
     read: Call['read'],
     isWrite = false,
   ): Promise<Outcome> {
-    const { world, sightings } = this.cluster
+    const { world, coverage } = this.cluster
     const bytes = args.map(each => (typeof each === 'string' ? fromUtf8(each) : each))
-    const isOnce = this.asksOnce && isWrite
-    const untilMs = world.nowMs + (isOnce ? attemptMsMax * this.random.next() : patienceMs)
+    const isOnce = this.requestsOnce && isWrite
+    const untilMs = world.nowMs + (isOnce ? attemptMsMax * this.random.next() : timeoutMs)
     let mayBeApplied = false
     while (world.nowMs < untilMs) {
       const attempt = this.try(command, bytes, session, read, Math.max(1, untilMs - world.nowMs))
@@ -325,33 +325,33 @@ export class Client {
           return { kind: 'done', reply, text: textOf(reply), revision, lagMs }
         } catch (error) {
           if (!(error instanceof RoundhouseError) && !(error instanceof RemoteError)) throw error
-          this.lastTrouble = error.message
-          if (read === 'stale' && error.code === 'NOT_READY') sightings.see('staleRefused')
-          if (error.code === 'UNKNOWN_COMMAND') sightings.see('commandUnknown')
-          if (error.code === 'OVERLOADED') sightings.see('uncommittedFull')
+          this.lastFailure = error.message
+          if (read === 'stale' && error.code === 'NOT_READY') coverage.see('staleRejected')
+          if (error.code === 'UNKNOWN_COMMAND') coverage.see('commandUnknown')
+          if (error.code === 'OVERLOADED') coverage.see('uncommittedFull')
           if (error.kind === 'outcome_unknown') mayBeApplied = true
           else if (!isTransient(error)) {
             const isSettled = this.trustsRejections && isFromStateMachine(error)
-            if (mayBeApplied && !isSettled) return this.gaveUp(true)
-            if (mayBeApplied) sightings.see('rejectionAfterUnknown')
-            return { kind: 'refused', error }
+            if (mayBeApplied && !isSettled) return this.abandoned(true)
+            if (mayBeApplied) coverage.see('rejectionAfterUnknown')
+            return { kind: 'rejected', error }
           }
           const isRepeatable = session !== null || !isWrite || !mayBeApplied
-          if (isOnce || !isRepeatable) return this.gaveUp(mayBeApplied && isWrite)
+          if (isOnce || !isRepeatable) return this.abandoned(mayBeApplied && isWrite)
         }
       }
       await new Promise<void>(resolve => world.at(pauseMs, resolve))
     }
-    return this.gaveUp(mayBeApplied && isWrite)
+    return this.abandoned(mayBeApplied && isWrite)
   }
 
-  private gaveUp(mayBeApplied: boolean): Outcome {
+  private abandoned(mayBeApplied: boolean): Outcome {
     if (!mayBeApplied) {
-      this.counters.refused++
-      return { kind: 'refused', error: null }
+      this.counters.rejected++
+      return { kind: 'rejected', error: null }
     }
     this.counters.unknown++
-    this.cluster.sightings.see('outcomeUnknown')
+    this.cluster.coverage.see('outcomeUnknown')
     return { kind: 'unknown' }
   }
 }

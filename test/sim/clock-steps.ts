@@ -41,10 +41,8 @@ export class ClockSteps {
   }
 
   /** Returns the violation if a node's cluster time must not be `aheadMs` ahead of the true time, or null. */
-  judge(aheadMs: number, nowMs: number): string | null {
-    const most = this.aheadMsMax(nowMs) + slackMs
-    return aheadMs <= most
-      ? null
-      : `${Math.round(aheadMs)} ms ahead, and at most ${Math.round(most)} are right`
+  violationOf(aheadMs: number, nowMs: number): string | null {
+    const max = this.aheadMsMax(nowMs) + slackMs
+    return aheadMs <= max ? null : `${Math.round(aheadMs)} ms ahead, and at most ${Math.round(max)} are right`
   }
 }

@@ -7,7 +7,7 @@ import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { Client, Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
-const place = ['compacted/0', '1', '99'] as const
+const partitionArgs = ['compacted/0', '1', '99'] as const
 const keys = ['a', 'b', 'c'] as const
 const recordsMax = 4
 const readBytesMax = 400
@@ -15,7 +15,7 @@ const readBytesMax = 400
 export class CompactedStream {
   private readonly cluster: SimCluster
   private readonly violated: (text: string) => void
-  private readonly begun = new Set<string>()
+  private readonly started = new Set<string>()
   /** The `<key>=<token>` that was acknowledged or read at each offset. */
   private readonly content = new Map<number, string>()
   private readonly acknowledged = new Set<number>()
@@ -39,12 +39,12 @@ export class CompactedStream {
       const key = keys[client.random.below(keys.length)]!
       return `${key}=${client.name}-${++this.tokens}`
     })
-    for (const text of texts) this.begun.add(text)
+    for (const text of texts) this.started.add(text)
     const records = texts.map(text =>
       encodeRecord({ value: fromUtf8(text), key: fromUtf8(text[0]!), headers: [], type: 0 }),
     )
-    const outcome = await client.write('STREAM.APPEND', [...place, ...records])
-    if (outcome.kind !== 'done') return this.refused(outcome, 'an append to a compacted partition')
+    const outcome = await client.write('STREAM.APPEND', [...partitionArgs, ...records])
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'an append to a compacted partition')
     if (outcome.reply.kind !== 'count') return
     const first = Number(outcome.reply.count)
     for (const [i, text] of texts.entries()) {
@@ -54,7 +54,7 @@ export class CompactedStream {
   }
 
   private seen(offset: number, text: string): void {
-    if (!this.begun.has(text)) this.violated(`compacted: ${text} at ${offset}, which nobody produced`)
+    if (!this.started.has(text)) this.violated(`compacted: ${text} at ${offset}, which nobody produced`)
     const known = this.content.get(offset) ?? text
     if (known !== text) this.violated(`compacted: ${known} and ${text} are both at ${offset}`)
     this.content.set(offset, text)
@@ -63,25 +63,25 @@ export class CompactedStream {
   /** Compacts as a leader does, and as a deposed leader still might. */
   private async compact(client: Client): Promise<void> {
     const kind = client.random.next() < 0.5 ? 'stale' : 'linearizable'
-    const args = [...place, String(Number.MAX_SAFE_INTEGER), '0']
-    const asked = await client.read('STREAM.COMPACTABLE', args, kind)
-    if (asked.kind !== 'done') return this.refused(asked, 'a look at what to compact')
-    if (asked.reply.kind !== 'list') return
-    const [from, to] = toUtf8(asked.reply.cursor ?? emptyBytes).split(' ')
+    const args = [...partitionArgs, String(Number.MAX_SAFE_INTEGER), '0']
+    const requested = await client.read('STREAM.COMPACTABLE', args, kind)
+    if (requested.kind !== 'done') return this.rejection(requested, 'a look at what to compact')
+    if (requested.reply.kind !== 'list') return
+    const [from, to] = toUtf8(requested.reply.cursor ?? emptyBytes).split(' ')
     if (from === to) return
-    const kept = asked.reply.items.flatMap(({ key, value }) => [key!, value!])
-    const outcome = await client.write('STREAM.COMPACT', [...place, from!, to!, '0', ...kept])
-    if (outcome.kind !== 'done') return this.refused(outcome, 'a compaction')
-    this.cluster.sightings.see('streamCompacted')
+    const retained = requested.reply.items.flatMap(({ key, value }) => [key!, value!])
+    const outcome = await client.write('STREAM.COMPACT', [...partitionArgs, from!, to!, '0', ...retained])
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'a compaction')
+    this.cluster.coverage.see('streamCompacted')
   }
 
   private async readAll(client: Client): Promise<boolean> {
     const expected = [...this.acknowledged]
     const found = new Map<number, string>()
     for (let next = 0; ; ) {
-      const outcome = await client.read('STREAM.READ', [...place, String(next), String(readBytesMax)])
+      const outcome = await client.read('STREAM.READ', [...partitionArgs, String(next), String(readBytesMax)])
       if (outcome.kind !== 'done') {
-        this.refused(outcome, 'a read of a compacted partition')
+        this.rejection(outcome, 'a read of a compacted partition')
         return false
       }
       if (outcome.reply.kind !== 'list' || outcome.reply.items.length === 0) break
@@ -103,15 +103,16 @@ export class CompactedStream {
     return true
   }
 
-  private refused(outcome: Outcome, what: string): void {
-    if (outcome.kind !== 'refused' || outcome.error === null) return
+  private rejection(outcome: Outcome, description: string): void {
+    if (outcome.kind !== 'rejected' || outcome.error === null) return
     const { code, message } = outcome.error
-    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND') this.violated(`${what}: ${message}`)
+    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND')
+      this.violated(`${description}: ${message}`)
   }
 
   /** After healing, checks through this client's node that every acknowledged record is present or superseded. */
   async finish(client: Client): Promise<void> {
     if (!(await this.readAll(client)))
-      this.violated(`a compacted partition can't be read at the end: ${client.lastTrouble}`)
+      this.violated(`a compacted partition can't be read at the end: ${client.lastFailure}`)
   }
 }

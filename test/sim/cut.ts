@@ -9,18 +9,18 @@ import { plainCall } from '../../src/node/ports.ts'
 import { keyIn } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
-const cutMs = 10_000
+const partitionMs = 10_000
 /** The longest timeout that a node allows. */
 const callMs = 5_000
 /** Measured from when the next leader can respond and the called node knows it. */
 const responseMsMax = 1_500
 /** The time until the partitioned node suspects the others: seven heartbeats, plus one to check. */
 const noticeMs = 8_500
-const refusalMsMax = 500
+const rejectionMsMax = 500
 
 /** Returns what went wrong, or null. The scenario is skipped if there are too few voters. */
-export async function cutLeader(cluster: SimCluster, random: Prng): Promise<string | null> {
-  const { world, network, machines, settings, sightings } = cluster
+export async function partitionLeader(cluster: SimCluster, random: Prng): Promise<string | null> {
+  const { world, network, machines, settings, coverage } = cluster
   // A heartbeat that was delayed until now would make a node look reachable.
   await world.run(network.clearAtMs + 100)
   const group = random.below(settings.shardCount)
@@ -28,13 +28,13 @@ export async function cutLeader(cluster: SimCluster, random: Prng): Promise<stri
   const old = machines.find(each => of(each)?.isLeader === true)
   const voters = old === undefined ? [] : (of(old)?.configuration.confState.voters ?? [])
   const others = machines.filter(each => each !== old && voters.includes(of(each)?.id ?? 0))
-  const asked = others[random.below(Math.max(1, others.length))]
-  if (old === undefined || asked === undefined || others.length < 2) return null
+  const requested = others[random.below(Math.max(1, others.length))]
+  if (old === undefined || requested === undefined || others.length < 2) return null
 
-  const beganMs = world.nowMs
+  const startedMs = world.nowMs
   for (const { address } of machines) {
-    network.clog(old.address, address, cutMs)
-    network.clog(address, old.address, cutMs)
+    network.clog(old.address, address, partitionMs)
+    network.clog(address, old.address, partitionMs)
   }
   const read = (machine: SimMachine) => {
     const key = fromUtf8(keyIn(group, settings.shardCount))
@@ -46,27 +46,27 @@ export async function cutLeader(cluster: SimCluster, random: Prng): Promise<stri
     )
     return outcome
   }
-  const askedNode = asked.node
-  const inFlight = read(asked)
+  const requestedNode = requested.node
+  const inFlight = read(requested)
   // A new leader serves calls after its first commit.
   const isElected = () => {
-    const leader = machines.find(each => each !== old && each.nodeId === of(asked)?.leaderNode)
+    const leader = machines.find(each => each !== old && each.nodeId === of(requested)?.leaderNode)
     const replica = leader === undefined ? undefined : of(leader)
     return replica?.isLeader === true && replica.appliedTerm === replica.raft.term
   }
-  await world.run(beganMs + callMs, () => isElected() || inFlight.isOver)
+  await world.run(startedMs + callMs, () => isElected() || inFlight.isOver)
   await world.run(world.nowMs + responseMsMax, () => inFlight.isOver)
   // A process that was still stopping may have dropped the call.
-  if (!inFlight.isOver && asked.node === askedNode)
-    return `a read at ${asked.nodeId} waits for ${old.nodeId}, which is cut off, though group ${group} has another leader`
+  if (!inFlight.isOver && requested.node === requestedNode)
+    return `a read at ${requested.nodeId} waits for ${old.nodeId}, which is cut off, though group ${group} has another leader`
 
-  if (inFlight.code === 'answered') sightings.see('cutLeaderLeft')
+  if (inFlight.code === 'answered') coverage.see('partitionedLeaderLeft')
 
-  await world.run(beganMs + noticeMs)
+  await world.run(startedMs + noticeMs)
   if (old.node?.isServing()) return `${old.nodeId} is cut off and calls itself ready`
-  const refused = read(old)
-  await world.run(world.nowMs + refusalMsMax, () => refused.isOver)
-  if (refused.code !== 'NO_LEADER') return `${old.nodeId} is cut off, and says to a read: ${refused.code}`
-  await world.run(beganMs + cutMs)
+  const rejected = read(old)
+  await world.run(world.nowMs + rejectionMsMax, () => rejected.isOver)
+  if (rejected.code !== 'NO_LEADER') return `${old.nodeId} is cut off, and says to a read: ${rejected.code}`
+  await world.run(startedMs + partitionMs)
   return null
 }

@@ -46,14 +46,14 @@ export class Databases {
   async finish(client: Client): Promise<void> {
     for (const counter of this.counters)
       if (counter.possible > 0 && !(await this.read(client, counter)))
-        this.violated(`database ${counter.database} cannot be read at the end: ${client.lastTrouble}`)
+        this.violated(`database ${counter.database} cannot be read at the end: ${client.lastFailure}`)
   }
 
   private async increment(client: Client, counter: Counter): Promise<void> {
     const { database, seen, returned } = counter
     counter.possible++
     const outcome = await client.write(inDatabase(database, 'INCR'), [key])
-    if (outcome.kind === 'refused') counter.possible--
+    if (outcome.kind === 'rejected') counter.possible--
     if (outcome.kind !== 'done') return
     const value = Number(outcome.text)
     if (returned.has(value)) this.violated(`two increments in database ${database} returned ${value}`)
@@ -68,9 +68,9 @@ export class Databases {
     return outcome.kind === 'done'
   }
 
-  private check(counter: Counter, value: number, least: number): void {
+  private check(counter: Counter, value: number, min: number): void {
     const { database, possible } = counter
-    if (value >= least && value <= possible) counter.seen = Math.max(counter.seen, value)
-    else this.violated(`the counter in database ${database} is ${value}, not from ${least} to ${possible}`)
+    if (value >= min && value <= possible) counter.seen = Math.max(counter.seen, value)
+    else this.violated(`the counter in database ${database} is ${value}, not from ${min} to ${possible}`)
   }
 }

@@ -12,7 +12,7 @@ import { encodeChange } from '../../src/shard/configuration.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { textOf } from './client.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
-import type { Trouble } from './trouble.ts'
+import type { FaultInjector } from './trouble.ts'
 
 /** Some seeds delay a process by seconds. */
 const electMs = 20_000
@@ -53,7 +53,11 @@ export function writeTail(
 }
 
 /** Returns what went wrong, or null. The scenario is skipped if there are too few voters. */
-export async function forkLogs(cluster: SimCluster, trouble: Trouble, random: Prng): Promise<string | null> {
+export async function forkLogs(
+  cluster: SimCluster,
+  injector: FaultInjector,
+  random: Prng,
+): Promise<string | null> {
   const { world, network, machines } = cluster
   const group = random.below(cluster.settings.shardCount)
   const of = (machine: SimMachine) => machine.node?.host.group(group)
@@ -69,7 +73,7 @@ export async function forkLogs(cluster: SimCluster, trouble: Trouble, random: Pr
   // A paused process does not notice that time has passed, so it still considers itself the leader when it resumes.
   await world.run(world.nowMs + 20)
   if (old.node === null) {
-    network.mend([old.address])
+    network.healPartition([old.address])
     return null
   }
   old.clock.isPaused = true
@@ -80,7 +84,7 @@ export async function forkLogs(cluster: SimCluster, trouble: Trouble, random: Pr
     })
   if (!(await world.run(world.nowMs + commitMs, () => second() !== undefined))) {
     old.clock.resume()
-    network.mend([old.address])
+    network.healPartition([old.address])
     return `nothing committed in group ${group} ${commitMs} ms after ${old.nodeId} was cut off`
   }
   const next = second()!
@@ -90,11 +94,11 @@ export async function forkLogs(cluster: SimCluster, trouble: Trouble, random: Pr
   await world.run(world.nowMs + random.below(50))
   const isLeft = (id: number) => members.find(member => member.replica === id)?.node !== next.nodeId
   const left = confState.voters.filter(isLeft).length
-  trouble.crash(next, electMs + 1_000)
-  network.mend([old.address])
+  injector.crash(next, electMs + 1_000)
+  network.healPartition([old.address])
   const hasLeader = () => machines.some(each => leads(each) && of(each)!.raft.term > term)
   const isDone = await world.run(world.nowMs + electMs, hasLeader)
-  trouble.letUp(next)
+  injector.letUp(next)
   if (isDone || left * 2 <= confState.voters.length) return null
   return `no leader of group ${group} ${electMs} ms after ${next.nodeId} crashed, though a majority runs`
 }
@@ -109,7 +113,7 @@ async function readAtOld(
   const { world, settings } = cluster
   const key = keyIn(group, settings.shardCount)
   const value = `fork ${world.eventCount}`
-  const told = async (machine: SimMachine, command: string, args: readonly string[]) => {
+  const reported = async (machine: SimMachine, command: string, args: readonly string[]) => {
     let reply: Reply | null = null
     let isSettled = false
     const call = { command, args: args.map(fromUtf8), session: null, read: 'linearizable' as const }
@@ -127,9 +131,9 @@ async function readAtOld(
     await world.run(world.nowMs + 2_000, () => isSettled)
     return reply as Reply | null
   }
-  if ((await told(next, 'SET', [key, value])) === null) return null
+  if ((await reported(next, 'SET', [key, value])) === null) return null
   old.clock.resume()
-  const reply = await told(old, 'GET', [key])
+  const reply = await reported(old, 'GET', [key])
   if (reply === null || textOf(reply) === value) return null
   return `${old.nodeId}, cut off and deposed, answers ${textOf(reply)} for ${key}: ${value} was acknowledged before`
 }
@@ -147,7 +151,7 @@ export function keyIn(group: number, shardCount: number): string {
  */
 export async function stallFollower(
   cluster: SimCluster,
-  trouble: Trouble,
+  injector: FaultInjector,
   random: Prng,
 ): Promise<string | null> {
   const { world, network, machines } = cluster
@@ -166,10 +170,10 @@ export async function stallFollower(
   const { term } = replica.raft
   stalled.disk.stall()
   old.disk.stall()
-  for (const other of others) if (other !== undefined) network.cut(old.address, other.address)
+  for (const other of others) if (other !== undefined) network.disconnect(old.address, other.address)
   writeTail(old, replica, random)
   await world.run(world.nowMs + 20 + random.below(80))
-  trouble.crash(old, 300)
+  injector.crash(old, 300)
   for (const other of others) if (other !== undefined) network.uncut(old.address, other.address)
   const hasCommitted = () =>
     machines.some(each => {
@@ -179,6 +183,6 @@ export async function stallFollower(
   const isDone = await world.run(world.nowMs + commitMs, hasCommitted)
   await world.run(world.nowMs + random.below(500))
   stalled.disk.unstall()
-  trouble.letUp(old)
+  injector.letUp(old)
   return isDone ? null : `no leader of group ${group} while the disk of ${stalled.nodeId} hangs`
 }

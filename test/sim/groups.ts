@@ -47,7 +47,7 @@ interface Group {
   readonly last: Map<number, { readonly generation: number; readonly member: string }>
   /** The offsets that were acknowledged or read, and all that were ever sent, by partition. */
   readonly committed: Map<number, number>
-  readonly begun: Map<number, Set<number>>
+  readonly started: Map<number, Set<number>>
 }
 
 export class ConsumerGroups {
@@ -76,11 +76,11 @@ export class ConsumerGroups {
     const draw = random.next()
     if (member.membership === null) {
       if (draw < 0.85) await this.join(client, member)
-      else await this.look(client, group)
+      else await this.check(client, group)
     } else if (draw < 0.25) await this.heartbeat(client, member, member.membership.generation)
     else if (draw < 0.7) await this.commit(client, member, member.membership)
     else if (draw < 0.8) await this.commitLate(client, member)
-    else if (draw < 0.9) await this.look(client, group)
+    else if (draw < 0.9) await this.check(client, group)
     else if (draw < 0.94) await this.leave(client, member)
     else if (draw < 0.97 && group.isDeleted) await this.delete(client, group)
     else await this.join(client, member)
@@ -97,28 +97,28 @@ export class ConsumerGroups {
   private async join(client: Client, member: Member): Promise<void> {
     const { group, id } = member
     const before = group.generation
-    const begunMs = this.cluster.world.nowMs
+    const startedMs = this.cluster.world.nowMs
     const timeoutMs = timeoutsMs[client.random.below(timeoutsMs.length)]!
     member.beatMs = Number.NaN
     const args = [group.name, id, String(timeoutMs), 'sticky', streamId, String(partitionCount)]
     const outcome = await client.write('GROUP.JOIN', args)
     if (outcome.kind === 'done') {
-      const membership = this.told(group, outcome, before)
+      const membership = this.reported(group, outcome, before)
       if (membership.generation <= before)
         this.violated(
           `${group.name}: ${id} joined in generation ${membership.generation}, ${before} was there`,
         )
-      Object.assign(member, { timeoutMs, membership, beatMs: begunMs, acknowledged: membership.generation })
-      this.cluster.sightings.see('groupJoined')
+      Object.assign(member, { timeoutMs, membership, beatMs: startedMs, acknowledged: membership.generation })
+      this.cluster.coverage.see('groupJoined')
     } else {
       // The group may or may not have been reset. The member must rejoin to find out.
       member.membership = null
-      this.refused(member, outcome, 'a join', begunMs)
+      this.rejection(member, outcome, 'a join', startedMs)
     }
   }
 
   /** Checks the partition assignment that a member received. */
-  private told(group: Group, outcome: Outcome & { kind: 'done' }, before: number): Membership {
+  private reported(group: Group, outcome: Outcome & { kind: 'done' }, before: number): Membership {
     const items = itemsOf(outcome.reply).map(({ key, value }) => [key ?? '', value ?? ''] as const)
     const membership = readMembership(items)
     if (membership.generation < before)
@@ -130,18 +130,18 @@ export class ConsumerGroups {
   private async heartbeat(client: Client, member: Member, generation: number): Promise<void> {
     const { group, id } = member
     const before = group.generation
-    const begunMs = this.cluster.world.nowMs
+    const startedMs = this.cluster.world.nowMs
     const outcome = await client.write('GROUP.HEARTBEAT', [group.name, id, String(generation)])
     if (outcome.kind !== 'done') {
       if (outcome.kind === 'unknown') member.beatMs = Number.NaN
-      this.refused(member, outcome, 'a heartbeat', begunMs)
+      this.rejection(member, outcome, 'a heartbeat', startedMs)
       return
     }
-    const membership = this.told(group, outcome, before)
+    const membership = this.reported(group, outcome, before)
     member.acknowledged = Math.max(member.acknowledged, generation)
     member.membership = membership
-    member.beatMs = begunMs
-    if (membership.revoked.length > 0) this.cluster.sightings.see('partitionRevoked')
+    member.beatMs = startedMs
+    if (membership.revoked.length > 0) this.cluster.coverage.see('partitionRevoked')
   }
 
   /** Usually commits a higher offset, and occasionally a late one that changes nothing. */
@@ -166,15 +166,15 @@ export class ConsumerGroups {
     const { group, id } = member
     const known = group.committed.get(partition) ?? 0
     const offset = isBack ? client.random.below(known + 1) : known + 1 + client.random.below(5)
-    const begun = group.begun.get(partition) ?? new Set()
-    group.begun.set(partition, begun.add(offset))
+    const started = group.started.get(partition) ?? new Set()
+    group.started.set(partition, started.add(offset))
     const lastBefore = group.last.get(partition)
     const acknowledgedBefore = member.acknowledged
-    const begunMs = this.cluster.world.nowMs
+    const startedMs = this.cluster.world.nowMs
     const args = [group.name, id, String(generation), streamId, String(partition), String(offset)]
     const outcome = await client.write('GROUP.COMMIT', args)
     if (outcome.kind !== 'done') {
-      this.refused(member, outcome, 'a commit', begunMs)
+      this.rejection(member, outcome, 'a commit', startedMs)
       return
     }
     const where = `${group.name}: a commit of partition ${partition} by ${id} under generation ${generation}`
@@ -182,14 +182,14 @@ export class ConsumerGroups {
       this.violated(`${where} was taken, it had acknowledged ${acknowledgedBefore}`)
     if (lastBefore !== undefined && lastBefore.member !== id && lastBefore.generation > generation)
       this.violated(`${where} was taken after one by ${lastBefore.member} under ${lastBefore.generation}`)
-    const place = `${generation} ${partition}`
-    const owner = group.owners.get(place)
+    const partitionKey = `${generation} ${partition}`
+    const owner = group.owners.get(partitionKey)
     if (owner !== undefined && owner !== id) this.violated(`${where} was taken, and one by ${owner} as well`)
-    group.owners.set(place, id)
+    group.owners.set(partitionKey, id)
     if (generation >= (group.last.get(partition)?.generation ?? 0))
       group.last.set(partition, { generation, member: id })
     group.committed.set(partition, Math.max(group.committed.get(partition) ?? 0, offset))
-    this.cluster.sightings.see('offsetCommitted')
+    this.cluster.coverage.see('offsetCommitted')
   }
 
   /** Commits for a partition that the member has released, like a process that was paused in mid-commit. */
@@ -207,57 +207,58 @@ export class ConsumerGroups {
     member.beatMs = Number.NaN
     const args = [group.name, id, ...(membership === null ? [] : [String(membership.generation)])]
     const outcome = await client.write('GROUP.LEAVE', args)
-    this.refused(member, outcome, 'a leave', this.cluster.world.nowMs)
+    this.rejection(member, outcome, 'a leave', this.cluster.world.nowMs)
   }
 
   private async delete(client: Client, group: Group): Promise<void> {
     for (const member of group.members.values()) member.beatMs = Number.NaN
     const outcome = await client.write('GROUP.DELETE', [group.name, 'FORCE'])
     for (const member of group.members.values()) member.beatMs = Number.NaN
-    if (outcome.kind === 'refused' && outcome.error !== null) this.unexpected(outcome, 'a delete')
+    if (outcome.kind === 'rejected' && outcome.error !== null) this.unexpected(outcome, 'a delete')
   }
 
   /** Checks that a rejection is one that a member must expect. The member then rejoins in any case. */
-  private refused(member: Member, outcome: Outcome, what: string, begunMs: number): void {
-    if (outcome.kind !== 'refused' || outcome.error === null) return
+  private rejection(member: Member, outcome: Outcome, description: string, startedMs: number): void {
+    if (outcome.kind !== 'rejected' || outcome.error === null) return
     const { code, message } = outcome.error
     const { beatMs, timeoutMs, group, id } = member
-    const { world, sightings } = this.cluster
+    const { world, coverage } = this.cluster
     if (code === 'STALE_GENERATION') {
-      sightings.see('commitFenced')
+      coverage.see('commitFenced')
       return
     }
     if (code !== 'NO_SUCH_MEMBER' && code !== 'NO_SUCH_GROUP') {
-      this.unexpected(outcome, what)
+      this.unexpected(outcome, description)
       return
     }
     // The timeout counts from its last heartbeat, by the log clock.
     const silentMs = world.nowMs - beatMs
-    const isEarly = !Number.isNaN(beatMs) && beatMs <= begunMs && silentMs < timeoutMs - stampSlackMs
+    const isEarly = !Number.isNaN(beatMs) && beatMs <= startedMs && silentMs < timeoutMs - stampSlackMs
     // A deleted group loses all of its members, and a delete without a response may take effect later.
     if (isEarly && this.isTimely && !group.isDeleted)
       this.violated(
         `${group.name}: ${id} is out ${Math.round(silentMs)} ms after a heartbeat, its time-out is ${timeoutMs} ms: ${message}`,
       )
-    if (!Number.isNaN(beatMs)) sightings.see('memberTakenOut')
+    if (!Number.isNaN(beatMs)) coverage.see('memberTakenOut')
     member.membership = null
     member.beatMs = Number.NaN
   }
 
-  private unexpected({ error }: Outcome & { kind: 'refused' }, what: string): void {
+  private unexpected({ error }: Outcome & { kind: 'rejected' }, description: string): void {
     const { code, message } = error!
-    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND') this.violated(`${what}: ${message}`)
+    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND')
+      this.violated(`${description}: ${message}`)
   }
 
   /** Checks that committed offsets have not decreased and were committed by some member. */
-  private async look(client: Client, group: Group): Promise<void> {
+  private async check(client: Client, group: Group): Promise<void> {
     const before = new Map(group.committed)
     const outcome = await client.read('GROUP.OFFSETS', [group.name])
     if (outcome.kind !== 'done') return
     const seen = new Map<number, number>()
     for (const { key, value } of itemsOf(outcome.reply)) seen.set(Number(key?.split(' ')[1]), Number(value))
     for (const [partition, offset] of seen)
-      if (group.begun.get(partition)?.has(offset) !== true)
+      if (group.started.get(partition)?.has(offset) !== true)
         this.violated(`${group.name}: ${offset} is committed of partition ${partition}, by nobody`)
     if (group.isDeleted) return
     for (const [partition, offset] of before)
@@ -271,13 +272,13 @@ export class ConsumerGroups {
 
   /** After healing, checks through this client's node that the committed offsets are present. */
   async finish(client: Client): Promise<void> {
-    for (const group of this.groups) await this.look(client, group)
+    for (const group of this.groups) await this.check(client, group)
   }
 }
 
 function groupOf(name: string, isDeleted: boolean): Group {
   return {
     ...{ name, isDeleted, members: new Map(), generation: 0, owners: new Map(), last: new Map() },
-    ...{ committed: new Map(), begun: new Map() },
+    ...{ committed: new Map(), started: new Map() },
   }
 }

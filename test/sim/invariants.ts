@@ -18,19 +18,19 @@ import type { Node } from '../../src/node/node.ts'
 import type { Configuration } from '../../src/shard/configuration.ts'
 import type { PeerMessage } from '../../src/shard/ports.ts'
 import type { Replica } from '../../src/shard/replica.ts'
-import { Answers } from './answers.ts'
-import { Books } from './books.ts'
+import { ResultChecks } from './answers.ts'
+import { Ledgers } from './books.ts'
 import { Bounds } from './bounds.ts'
 import { JournalRules } from './journal-rules.ts'
 import { doIntersect, type GroupTruth, isQuorum, type ReplicaLedger } from './ledger.ts'
 import { watchSessions } from './session-rows.ts'
-import type { Sightings } from './sometimes.ts'
+import type { Coverage } from './sometimes.ts'
 import { rowsDigestOf, sessionsOf } from './watched.ts'
 
 /** A new group's log may grow this long while a voter still has none of it. */
 const emptyLogMax = 16
 
-export class Invariants extends Books {
+export class Invariants extends Ledgers {
   /** Called when a group has entered a joint configuration. */
   onJoint: ((group: number) => void) | null = null
   /** Called when a replica has become the leader or has applied a configuration. */
@@ -39,7 +39,7 @@ export class Invariants extends Books {
   elections = 0
   readonly journal: JournalRules
   readonly bounds: Bounds
-  readonly answers: Answers
+  readonly responses: ResultChecks
   /** The node and group of every replica ID that has appeared in a configuration. */
   private readonly owners = new Map<number, string>()
   /** Whether no process runs on a node that is still a member. */
@@ -54,20 +54,20 @@ export class Invariants extends Books {
   onCopied: ((node: string) => void) | null = null
 
   constructor(
-    sightings: Sightings,
+    coverage: Coverage,
     nowMs: () => number,
     isDown: (node: string) => boolean,
     isDamaged: (node: string) => boolean,
     latestWallMs: () => number,
     mayMisread: (node: string) => boolean,
   ) {
-    super(sightings, nowMs)
+    super(coverage, nowMs)
     this.isDown = isDown
     this.isDamaged = isDamaged
     this.mayMisread = mayMisread
     this.journal = new JournalRules(this, latestWallMs)
     this.bounds = new Bounds(text => this.violated(text), nowMs)
-    this.answers = new Answers(this)
+    this.responses = new ResultChecks(this)
   }
 
   // --- Messages -----------------------------------------------------------------------------------------------------
@@ -86,7 +86,7 @@ export class Invariants extends Books {
       if (ledger.isRemoved) this.violated(`${message.kind} from replica ${message.from}, which was destroyed`)
       switch (message.kind) {
         case 'MsgAppResp':
-          if (message.reject) this.sightings.see('probeRefused')
+          if (message.reject) this.coverage.see('probeRejected')
           // In a later term, its entries may have been replaced before they were written. A leader of the earlier term
           // cannot commit them, because a majority has voted without them (Raft §5.4.3).
           else if (ledger.durableTerm > message.term) break
@@ -104,7 +104,7 @@ export class Invariants extends Books {
           break
         }
         case 'MsgHeartbeat':
-          this.answers.beating(message)
+          this.responses.beating(message)
           break
         case 'MsgSnap': {
           const receiver = this.ledgers.get(message.to)
@@ -112,7 +112,7 @@ export class Invariants extends Books {
           break
         }
         case 'MsgTimeoutNow':
-          this.sightings.see('leaderTransferred')
+          this.coverage.see('leaderTransferred')
           break
         default:
       }
@@ -121,22 +121,22 @@ export class Invariants extends Books {
 
   // --- After an event -----------------------------------------------------------------------------------------------
 
-  look(node: Node): void {
-    this.answers.watchNode(node)
-    for (const [id, { why }] of node.host.quarantined) {
+  check(node: Node): void {
+    this.responses.watchNode(node)
+    for (const [id, { reason }] of node.host.quarantined) {
       const ledger = this.ledgers.get(id)
       if (ledger === undefined || ledger.isQuarantined) continue
       ledger.isQuarantined = true
-      this.sightings.see('quarantined')
-      if (/state: row checksum mismatch/.test(why)) this.sightings.see('rowRotMet')
+      this.coverage.see('quarantined')
+      if (/state: row checksum mismatch/.test(reason)) this.coverage.see('corruptRowRead')
       if (!this.isDamaged(node.nodeId))
-        this.violated(`${node.nodeId}: replica ${id} is quarantined, and nothing was damaged: ${why}`)
+        this.violated(`${node.nodeId}: replica ${id} is quarantined, and nothing was damaged: ${reason}`)
     }
     for (const replica of node.host.all()) {
       this.watch(node.nodeId, replica)
-      this.lookAt(node.nodeId, replica)
+      this.checkReplica(node.nodeId, replica)
     }
-    this.bounds.look(node)
+    this.bounds.check(node)
   }
 
   private readonly watched = new WeakSet<Replica>()
@@ -151,7 +151,7 @@ export class Invariants extends Books {
     if (replica.halted === null && damagedTo > replica.appliedIndex + 1)
       this.violated(`${node}: replica ${replica.id} goes on without the entries before ${damagedTo}`)
     this.countTicks(node, replica)
-    this.answers.watch(node, replica)
+    this.responses.watch(node, replica)
     this.bounds.watch(replica)
     watchSessions(sessionsOf(replica), wrong => this.violated(`${node}: ${wrong}`))
     const apply = replica.applyCommitted.bind(replica)
@@ -159,7 +159,7 @@ export class Invariants extends Books {
     replica.applyCommitted = (untilMs, budget) => {
       const heldMs = this.holdApply?.(node, replica) ?? 0
       if (heldMs === 0) return apply(untilMs, budget)
-      this.sightings.see('applyLate')
+      this.coverage.see('applyLate')
       return true
     }
   }
@@ -178,12 +178,12 @@ export class Invariants extends Books {
     }
   }
 
-  private lookAt(node: string, replica: Replica): void {
+  private checkReplica(node: string, replica: Replica): void {
     const { raft } = replica.raft
     const ledger = this.ledgers.get(replica.id)
     if (ledger === undefined) return
     if (replica.halted !== null) {
-      this.lookAtHalted(node, replica.halted, ledger)
+      this.checkHalted(node, replica.halted, ledger)
       return
     }
     if (
@@ -198,13 +198,12 @@ export class Invariants extends Books {
     const group = this.group(replica.group)
     if (raft.term < ledger.seenTerm)
       this.violated(`${node}: the term of replica ${replica.id} went back to ${raft.term}`)
-    if (raft.role !== ledger.seenRole || raft.term !== ledger.seenTerm)
-      this.lookAtRole(replica, ledger, group)
+    if (raft.role !== ledger.seenRole || raft.term !== ledger.seenTerm) this.checkRole(replica, ledger, group)
     // If both changed, the commit index rose under the previous configuration.
     const before = group.configurations.get(ledger.seenConfiguration)
-    if (raft.log.committed !== ledger.seenCommit) this.lookAtCommit(node, replica, ledger, group, before)
+    if (raft.log.committed !== ledger.seenCommit) this.checkCommit(node, replica, ledger, group, before)
     if (replica.configuration.index !== ledger.seenConfiguration)
-      this.lookAtConfiguration(node, replica.configuration, group)
+      this.checkConfiguration(node, replica.configuration, group)
     if (
       replica.configuration.index < group.lastConfiguration &&
       replica.appliedIndex >= group.lastConfiguration
@@ -212,7 +211,7 @@ export class Invariants extends Books {
       this.violated(
         `${node}: replica ${replica.id} is at ${replica.appliedIndex} with the configuration of ${replica.configuration.index}, not of ${group.lastConfiguration}`,
       )
-    if (replica.appliedIndex !== ledger.seenApplied) this.lookAtRows(node, replica, ledger, group)
+    if (replica.appliedIndex !== ledger.seenApplied) this.checkRows(node, replica, ledger, group)
     const isElected = raft.role === 'leader' && ledger.seenRole !== 'leader'
     if (isElected || replica.configuration.index !== ledger.seenConfiguration) this.onReorganized?.(group.id)
     ledger.seenTerm = raft.term
@@ -227,19 +226,19 @@ export class Invariants extends Books {
   }
 
   /** Nothing may be written that a member does not understand. The feature level ensures that. */
-  private lookAtHalted(node: string, why: string, ledger: ReplicaLedger): void {
-    if (!why.startsWith('unsupported log entry') || ledger.hasMisread) return
+  private checkHalted(node: string, reason: string, ledger: ReplicaLedger): void {
+    if (!reason.startsWith('unsupported log entry') || ledger.hasMisread) return
     ledger.hasMisread = true
-    if (/envelope version/.test(why)) this.sightings.see('versionNotUnderstood')
+    if (/envelope version/.test(reason)) this.coverage.see('versionNotUnderstood')
     if (!this.mayMisread(node))
-      this.violated(`${node}: replica ${ledger.id} stands still, and every member must understand: ${why}`)
+      this.violated(`${node}: replica ${ledger.id} stands still, and every member must understand: ${reason}`)
   }
 
-  private lookAtRole(replica: Replica, ledger: ReplicaLedger, group: GroupTruth): void {
+  private checkRole(replica: Replica, ledger: ReplicaLedger, group: GroupTruth): void {
     const { raft } = replica.raft
     if (raft.role === 'candidate' || raft.role === 'preCandidate') {
       for (const each of this.ledgers.values())
-        if (each.group === group.id && each.isPulling) this.sightings.see('snapshotInElection')
+        if (each.group === group.id && each.isPulling) this.coverage.see('snapshotInElection')
       const { applied, committed } = raft.log
       // It would canvass a configuration that two others may have replaced since, so the majorities need not intersect.
       if (ledger.changes.some(index => index > applied && index <= committed))
@@ -248,7 +247,7 @@ export class Invariants extends Books {
         )
     }
     if (ledger.seenRole === 'leader' && raft.role === 'follower' && raft.term === ledger.seenTerm)
-      this.sightings.see('leaderSteppedDown')
+      this.coverage.see('leaderSteppedDown')
     if (raft.role !== 'leader') return
     const other = group.leaders.get(raft.term)
     if (other === replica.id) return
@@ -272,10 +271,10 @@ export class Invariants extends Books {
         `replica ${replica.id} leads term ${raft.term} of group ${group.id} without the votes of a quorum of ${raft.tracker.config.voters} ${raft.tracker.config.votersOutgoing}`,
       )
     const last = this.ledgers.get([...group.leaders.values()].at(-1) ?? 0)
-    if (last !== undefined && this.isDown(last.node)) this.sightings.see('electionAfterCrash')
+    if (last !== undefined && this.isDown(last.node)) this.coverage.see('electionAfterCrash')
     group.leaders.set(raft.term, replica.id)
     this.elections++
-    if (group.leaders.size === 5) this.sightings.see('electionAgain')
+    if (group.leaders.size === 5) this.coverage.see('electionAgain')
     // Leader completeness covers everything committed in earlier terms. A candidate whose last vote arrives late may
     // start leading after a later leader has committed more, but it never commits anything.
     for (let index = group.commit; index > 0; index--) {
@@ -291,7 +290,7 @@ export class Invariants extends Books {
     }
   }
 
-  private lookAtCommit(
+  private checkCommit(
     node: string,
     replica: Replica,
     ledger: ReplicaLedger,
@@ -302,11 +301,11 @@ export class Invariants extends Books {
     const { committed } = raft.log
     if (committed < ledger.seenCommit)
       this.violated(`${node}: the commit index of replica ${replica.id} went back to ${committed}`)
-    const place = (index: number) => {
+    const entryHash = (index: number) => {
       const term = raft.log.term(index)
-      return term === undefined ? undefined : group.places.get(group.place(index, term))
+      return term === undefined ? undefined : group.hashes.get(group.entryHash(index, term))
     }
-    const hash = place(committed) ?? ledger.hashAt(committed)
+    const hash = entryHash(committed) ?? ledger.hashAt(committed)
     const agreed = group.committed[committed]
     if (agreed !== undefined && hash !== undefined && agreed !== hash)
       this.violated(
@@ -321,12 +320,12 @@ export class Invariants extends Books {
     for (let index = committed; index > group.commit; index--) {
       // The journal's latest entries may be a tail that Raft has already replaced in memory.
       const term = raft.log.term(index) ?? ledger.termAt(index)
-      const its = place(index) ?? (ledger.termAt(index) === term ? ledger.hashAt(index) : undefined)
+      const its = entryHash(index) ?? (ledger.termAt(index) === term ? ledger.hashAt(index) : undefined)
       if (its === undefined || term === undefined) break
       group.committed[index] = its
       group.committedTerms[index] = term
       group.countedTerms[index] = raft.term
-      if (group.refused.has(group.place(index, term)))
+      if (group.rejected.has(group.entryHash(index, term)))
         this.violated(`group ${group.id} commits ${index} of term ${term}, a write that was called refused`)
     }
     const isDurable = (id: number) => {
@@ -346,7 +345,7 @@ export class Invariants extends Books {
     group.commit = committed
   }
 
-  private lookAtConfiguration(node: string, configuration: Configuration, group: GroupTruth): void {
+  private checkConfiguration(node: string, configuration: Configuration, group: GroupTruth): void {
     const { index, members, confState } = configuration
     if (index === 0) return
     const text = JSON.stringify([members, confState])
@@ -392,20 +391,20 @@ export class Invariants extends Books {
     for (const id of before.members) {
       if (sets.members.includes(id)) continue
       group.removed.add(id)
-      if (this.isDown(this.ledgers.get(id)?.node ?? '')) this.sightings.see('lostNodeReplaced')
+      if (this.isDown(this.ledgers.get(id)?.node ?? '')) this.coverage.see('lostNodeReplaced')
     }
     if (votersOutgoing.length > 0) {
-      this.sightings.see('jointEntered')
+      this.coverage.see('jointEntered')
       this.onJoint?.(group.id)
     }
     const leader = (at: number) => group.leaders.get(group.committedTerms[at] ?? -1)
     if (before.votersOutgoing.length > 0 && votersOutgoing.length === 0) {
       const entered = [...group.configurations.keys()].filter(at => at < index).sort((a, b) => b - a)[0]!
-      if (leader(entered) !== leader(index)) this.sightings.see('jointFinishedByAnother')
+      if (leader(entered) !== leader(index)) this.coverage.see('jointFinishedByAnother')
     }
   }
 
-  private lookAtRows(node: string, replica: Replica, ledger: ReplicaLedger, group: GroupTruth): void {
+  private checkRows(node: string, replica: Replica, ledger: ReplicaLedger, group: GroupTruth): void {
     const { appliedIndex, raft, state } = replica
     if (appliedIndex < ledger.seenApplied)
       this.violated(`${node}: the applied index of replica ${replica.id} went back to ${appliedIndex}`)
@@ -420,7 +419,7 @@ export class Invariants extends Books {
     const digest = replica.isInstalling ? undefined : rowsDigestOf(replica)
     if (digest === undefined) return
     if (ledger.seenApplied === -1 && appliedIndex < group.commit && appliedIndex > 1)
-      this.sightings.see('replayed')
+      this.coverage.see('replayed')
     const known = group.digests.get(appliedIndex)
     if (known === undefined) group.digests.set(appliedIndex, { digest, by: node })
     else if (known.digest !== digest)

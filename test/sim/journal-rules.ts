@@ -13,7 +13,7 @@ import type { Entry } from '../../src/raft/types.ts'
 import { decodeConfiguration } from '../../src/shard/configuration.ts'
 import type { JournalRecord } from '../../src/shard/ports.ts'
 import type { OpenedJournal } from '../../src/storage/journal/journal.ts'
-import type { Books } from './books.ts'
+import type { Ledgers } from './books.ts'
 import { bornHash, entryHash, type GroupTruth, type ReplicaLedger } from './ledger.ts'
 import { asRead } from './releases.ts'
 
@@ -32,32 +32,32 @@ const isQuarantineNote = ({ configuration, hardState, entries }: JournalRecord) 
 export class JournalRules {
   /** Called when a leader on that node writes a configuration change, while its appends are in flight. */
   onChange: ((node: string) => void) | null = null
-  private readonly books: Books
+  private readonly ledgers: Ledgers
   /** The latest time on any correct clock, or NaN if it is unknown which clocks are correct. */
   private readonly latestWallMs: () => number
 
-  constructor(books: Books, latestWallMs: () => number) {
-    this.books = books
+  constructor(ledgers: Ledgers, latestWallMs: () => number) {
+    this.ledgers = ledgers
     this.latestWallMs = latestWallMs
   }
 
   writing(node: string, batch: readonly JournalRecord[]): void {
     for (const record of batch) {
-      const ledger = this.books.ledger(record.replica, node)
+      const ledger = this.ledgers.ledger(record.replica, node)
       ledger.isWriteInFlight = true
       // If its tombstone is corrupt, a start finds the replica again as damaged. It may then record only its
       // quarantine.
       if (ledger.isRemoved && !(ledger.isLost && isQuarantineNote(record)))
-        this.books.violated(`replica ${ledger.id} is made again after it was destroyed`)
+        this.ledgers.violated(`replica ${ledger.id} is made again after it was destroyed`)
       const { hardState, configuration, reset, entries } = record
       if (configuration !== undefined) ledger.group ??= decodeConfiguration(configuration).group
-      const group = ledger.group === null ? null : this.books.group(ledger.group)
+      const group = ledger.group === null ? null : this.ledgers.group(ledger.group)
       if (hardState !== null) {
         const isBack =
           hardState.term < ledger.term ||
           (hardState.term === ledger.term && ledger.vote !== 0 && hardState.vote !== ledger.vote)
         if (isBack)
-          this.books.violated(
+          this.ledgers.violated(
             `replica ${ledger.id} writes term ${hardState.term} vote ${hardState.vote} after term ${ledger.term} vote ${ledger.vote}`,
           )
         ledger.term = hardState.term
@@ -66,20 +66,20 @@ export class JournalRules {
       }
       // Configurations take effect when applied, so a restarted replica must know how far to apply before it campaigns.
       if (entries.length > 0 && ledger.commit < ledger.shownCommit)
-        this.books.violated(
+        this.ledgers.violated(
           `replica ${ledger.id} writes entries with commit ${ledger.commit} and knows of ${ledger.shownCommit}`,
         )
       if (reset !== undefined) {
         const hash =
-          group?.committed[reset.index] ?? group?.places.get(group.place(reset.index, reset.term)) ?? 0
+          group?.committed[reset.index] ?? group?.hashes.get(group.entryHash(reset.index, reset.term)) ?? 0
         if (hash === 0 && group !== null)
-          this.books.violated(
+          this.ledgers.violated(
             `replica ${ledger.id} installs (${reset.index}, ${reset.term}), which was never seen`,
           )
         ledger.reset(reset.index, hash, reset.term)
         ledger.durableLast = 0
         ledger.isPulling = false
-        if (reset.index > 1) this.books.sightings.see('snapshotInstalled')
+        if (reset.index > 1) this.ledgers.coverage.see('snapshotInstalled')
       }
       if (entries.length > 0) this.wrote(ledger, group, entries)
     }
@@ -88,11 +88,11 @@ export class JournalRules {
   private wrote(ledger: ReplicaLedger, group: GroupTruth | null, entries: JournalRecord['entries']): void {
     const first = entries[0]!.index
     if (first > ledger.last + 1 && !ledger.isLost)
-      this.books.violated(`replica ${ledger.id} writes entry ${first} behind ${ledger.last}`)
+      this.ledgers.violated(`replica ${ledger.id} writes entry ${first} behind ${ledger.last}`)
     if (first <= ledger.last) {
-      this.books.sightings.see('tailReplaced')
+      this.ledgers.coverage.see('tailReplaced')
       if (group !== null && ledger.changes.some(index => index >= first && index > group.commit))
-        this.books.sightings.see('changeOverwritten')
+        this.ledgers.coverage.see('changeOverwritten')
     }
     // Committed entries that the replica has must stay. A partitioned leader may harmlessly append to an older tail.
     const had = ledger.hashes.slice(Math.max(0, first - ledger.base))
@@ -105,19 +105,19 @@ export class JournalRules {
       if (group === null) continue
       if (ledger.seenRole === 'leader' && entry.term === ledger.seenTerm) this.noteStamp(ledger, group, entry)
       if (had[i] !== undefined && had[i] !== hash && had[i] === group.committed[entry.index])
-        this.books.violated(
+        this.ledgers.violated(
           `replica ${ledger.id} replaces the committed entry ${entry.index} of group ${group.id}`,
         )
-      const place = group.place(entry.index, entry.term)
-      const known = group.places.get(place)
-      if (known === undefined) group.places.set(place, hash)
+      const expectedHash = group.entryHash(entry.index, entry.term)
+      const known = group.hashes.get(expectedHash)
+      if (known === undefined) group.hashes.set(expectedHash, hash)
       else if (known !== hash)
-        this.books.violated(
+        this.ledgers.violated(
           `log matching: replica ${ledger.id} has another log up to (${entry.index}, ${entry.term}) of group ${group.id}`,
         )
     }
     if (group !== null && ledger.changes.filter(index => index > group.commit).length > 1)
-      this.books.violated(
+      this.ledgers.violated(
         `replica ${ledger.id} has ${ledger.changes.length} uncommitted changes of configuration in group ${group.id}`,
       )
   }
@@ -134,7 +134,7 @@ export class JournalRules {
     if (voters === undefined || voters.voters.length < 3 || voters.votersOutgoing.length > 0) return
     const latestMs = this.latestWallMs()
     if (timestampMs > before && timestampMs > latestMs + stampOffMsMax)
-      this.books.violated(
+      this.ledgers.violated(
         `leader ${ledger.id} stamps entry ${index} of group ${group.id} ${Math.round(timestampMs - latestMs)} ms ahead of every right clock`,
       )
   }
@@ -142,13 +142,13 @@ export class JournalRules {
   /** Recognizes the cluster's internal entries by their command names. */
   private noteOwn(data: Uint8Array): void {
     const text = Buffer.from(data.buffer, data.byteOffset, data.byteLength)
-    if (text.includes(sweep.name)) this.books.sightings.see('swept')
-    if (text.includes(clock.name)) this.books.sightings.see('clockWanted')
+    if (text.includes(sweep.name)) this.ledgers.coverage.see('swept')
+    if (text.includes(clock.name)) this.ledgers.coverage.see('clockWanted')
   }
 
   written(batch: readonly JournalRecord[]): void {
     for (const { replica, configuration } of batch) {
-      const ledger = this.books.ledgers.get(replica)!
+      const ledger = this.ledgers.ledgers.get(replica)!
       if (configuration !== undefined && decodeConfiguration(configuration).quarantined !== undefined)
         ledger.isQuarantineNoted = true
       ledger.isWriteInFlight = false
@@ -159,35 +159,35 @@ export class JournalRules {
   }
 
   removing(replica: number): void {
-    const ledger = this.books.ledgers.get(replica)
+    const ledger = this.ledgers.ledgers.get(replica)
     if (ledger === undefined) return
     ledger.isRemoving = true
-    const group = ledger.group === null ? undefined : this.books.groups.get(ledger.group)
+    const group = ledger.group === null ? undefined : this.ledgers.groups.get(ledger.group)
     if (group?.configurations.get(group.lastConfiguration)?.voters.members.includes(replica))
-      this.books.violated(`replica ${replica} is destroyed, a member of group ${group.id}`)
+      this.ledgers.violated(`replica ${replica} is destroyed, a member of group ${group.id}`)
   }
 
   removed(replica: number): void {
-    const ledger = this.books.ledgers.get(replica)
+    const ledger = this.ledgers.ledgers.get(replica)
     if (ledger === undefined) return
     ledger.isRemoved = true
     ledger.durableLast = 0
-    if (ledger.isQuarantined) this.books.sightings.see('rotMended')
+    if (ledger.isQuarantined) this.ledgers.coverage.see('corruptionRepaired')
   }
 
   crashed(node: string): void {
-    for (const ledger of this.books.on(node))
-      if (ledger.isWriteInFlight) this.books.sightings.see('crashInFlight')
+    for (const ledger of this.ledgers.on(node))
+      if (ledger.isWriteInFlight) this.ledgers.coverage.see('crashInFlight')
   }
 
   /** Called when a process starts. Its journal must return everything that it had confirmed. */
   recovered(node: string, { journal, recovered, damage, torn }: OpenedJournal): void {
-    if (torn !== null) this.books.sightings.see('tornTail')
-    if (damage.length > 0) this.books.sightings.see('rotFound')
+    if (torn !== null) this.ledgers.coverage.see('tornTail')
+    if (damage.length > 0) this.ledgers.coverage.see('corruptionFound')
     const found = new Set<number>()
     for (const { replica, hardState, configuration, snapshotPoint, lastIndex, damaged } of recovered) {
       found.add(replica)
-      const ledger = this.books.ledger(replica, node)
+      const ledger = this.ledgers.ledger(replica, node)
       ledger.forgetProcess()
       ledger.damagedTo = damaged?.to ?? 0
       if (configuration !== null) ledger.group ??= decodeConfiguration(configuration).group
@@ -205,9 +205,9 @@ export class JournalRules {
       }
       // Acknowledged data may be lost and the evidence overwritten, so the replica is silent forever. See `sent`.
       if (ledger.isQuarantineNoted) continue
-      if (damage.length > 0) this.books.sightings.see('rotHarmless')
+      if (damage.length > 0) this.ledgers.coverage.see('corruptionHarmless')
       if (hardState.term < ledger.durableTerm)
-        this.books.violated(
+        this.ledgers.violated(
           `replica ${replica} came back in term ${hardState.term} after ${ledger.durableTerm}`,
         )
       if (
@@ -215,15 +215,15 @@ export class JournalRules {
         ledger.durableVote !== 0 &&
         hardState.vote !== ledger.durableVote
       )
-        this.books.violated(
+        this.ledgers.violated(
           `replica ${replica} came back with vote ${hardState.vote} in term ${hardState.term}, it had voted ${ledger.durableVote}`,
         )
       if (lastIndex < ledger.durableLast)
-        this.books.violated(
+        this.ledgers.violated(
           `replica ${replica} came back with ${lastIndex} entries, ${ledger.durableLast} were durable`,
         )
       if (ledger.isWriteInFlight)
-        this.books.sightings.see(
+        this.ledgers.coverage.see(
           lastIndex > ledger.durableLast || hardState.term > ledger.durableTerm
             ? 'writeSurvivedUnsynced'
             : 'writeLostUnsynced',
@@ -237,10 +237,10 @@ export class JournalRules {
       ledger.durableVote = hardState.vote
       ledger.durableLast = ledger.last
     }
-    for (const ledger of this.books.on(node)) {
+    for (const ledger of this.ledgers.on(node)) {
       if (found.has(ledger.id) || ledger.isRemoved || ledger.isRemoving || ledger.isLost) continue
       if (ledger.durableTerm > 0 && damage.length === 0)
-        this.books.violated(`replica ${ledger.id} did not come back on ${node}`)
+        this.ledgers.violated(`replica ${ledger.id} did not come back on ${node}`)
       ledger.isLost = true
     }
   }
@@ -252,8 +252,8 @@ export class JournalRules {
     point: { readonly index: number; readonly term: number },
     last: number,
   ): void {
-    const group = ledger.group === null ? null : this.books.group(ledger.group)
-    const known = group?.committed[point.index] ?? group?.places.get(group.place(point.index, point.term))
+    const group = ledger.group === null ? null : this.ledgers.group(ledger.group)
+    const known = group?.committed[point.index] ?? group?.hashes.get(group.entryHash(point.index, point.term))
     let hash = known ?? ledger.hashAt(point.index) ?? bornHash(point.index, point.term)
     const before = {
       base: ledger.base,
@@ -272,12 +272,12 @@ export class JournalRules {
     }
     for (const entry of entries) {
       hash = entryHash(hash, entry)
-      const place = group?.places.get(group.place(entry.index, entry.term))
-      if (place !== undefined && place !== hash)
-        this.books.violated(`replica ${ledger.id} came back with another entry ${entry.index} than it had`)
+      const expectedHash = group?.hashes.get(group.entryHash(entry.index, entry.term))
+      if (expectedHash !== undefined && expectedHash !== hash)
+        this.ledgers.violated(`replica ${ledger.id} came back with another entry ${entry.index} than it had`)
       if (entry.index <= before.durable && entry.index >= before.base) {
         if (before.hashes[entry.index - before.base] !== hash)
-          this.books.violated(
+          this.ledgers.violated(
             `replica ${ledger.id} came back with another log up to ${entry.index} than was durable`,
           )
       }
@@ -287,7 +287,7 @@ export class JournalRules {
 
   /** Called when the node's disk is lost. */
   lost(node: string): void {
-    for (const ledger of this.books.on(node)) {
+    for (const ledger of this.ledgers.on(node)) {
       ledger.isLost = true
       ledger.lostLast = Math.max(ledger.lostLast, ledger.durableLast)
       ledger.durableLast = 0

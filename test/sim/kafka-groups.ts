@@ -142,7 +142,7 @@ export class KafkaGroup {
   }
 
   private isReplaced(result: JoinResult | undefined): boolean {
-    if (result?.kind === 'joined') this.cluster.sightings.see('kafkaMemberReplaced')
+    if (result?.kind === 'joined') this.cluster.coverage.see('kafkaMemberReplaced')
     return result !== undefined && result.kind !== 'rejected'
   }
 
@@ -209,14 +209,14 @@ export class KafkaGroup {
     const expected = `${member.generation} ${member.name} attempt`
     if (!text.startsWith(expected)) this.violated(`"${text}" is assigned instead of "${expected}…"`)
     this.agree(`the assignments of generation ${member.generation}`, text.slice(expected.length))
-    if (member.followers.length > 1) this.cluster.sightings.see('kafkaGroupStable')
+    if (member.followers.length > 1) this.cluster.coverage.see('kafkaGroupStable')
     member.next = 'consume'
   }
 
   private async heartbeat(client: Client, member: Member): Promise<void> {
-    const [before, begunMs] = [this.generation, this.cluster.world.nowMs]
+    const [before, startedMs] = [this.generation, this.cluster.world.nowMs]
     const result = await this.write<Outcome>(client, 'HEARTBEAT', identityOf(member))
-    if (result?.kind === 'done' && member.next === 'consume') member.beatMs = begunMs
+    if (result?.kind === 'done' && member.next === 'consume') member.beatMs = startedMs
     this.checkFence(member, result, before, 'a heartbeat')
   }
 
@@ -229,7 +229,7 @@ export class KafkaGroup {
     const result = await this.write<Outcome>(client, 'COMMIT', { ...identityOf(member), offsets })
     if (result?.kind === 'done') {
       member.committed = offset
-      this.cluster.sightings.see('kafkaOffsetCommitted')
+      this.cluster.coverage.see('kafkaOffsetCommitted')
     }
     if (result !== undefined) member.uncertain.delete(offset)
     this.checkFence(member, result, before, 'a commit')
@@ -247,11 +247,11 @@ export class KafkaGroup {
     member: Member,
     result: Outcome | undefined,
     generationBefore: number,
-    what: string,
+    description: string,
   ): void {
     if (result?.kind === 'rejected') this.rejected(member, result.error)
     else if (result !== undefined && member.generation < generationBefore)
-      this.violated(`${what} of generation ${member.generation} was accepted in ${generationBefore}`)
+      this.violated(`${description} of generation ${member.generation} was accepted in ${generationBefore}`)
   }
 
   private rejected(member: Member, error: string): void {
@@ -283,10 +283,10 @@ export class KafkaGroup {
       this.violated(`${name} has committed ${committed}, but the group has ${offset} with "${metadata}"`)
   }
 
-  private agree(what: string, value: string): void {
-    const first = this.facts.get(what) ?? value
-    this.facts.set(what, first)
-    if (value !== first) this.violated(`${what}: "${first}" and "${value}"`)
+  private agree(description: string, value: string): void {
+    const first = this.facts.get(description) ?? value
+    this.facts.set(description, first)
+    if (value !== first) this.violated(`${description}: "${first}" and "${value}"`)
   }
 
   /** After healing, checks the offsets through this client's node, and once that a new member gets an assignment. */
@@ -298,7 +298,7 @@ export class KafkaGroup {
     const member = this.memberOf(client)
     for (const untilMs = world.nowMs + settleMsMax; member.next !== 'consume'; ) {
       // A shard at its session limit accepts no new session.
-      if (client.lastTrouble.startsWith('SESSION_FULL')) return
+      if (client.lastFailure.startsWith('SESSION_FULL')) return
       if (world.nowMs > untilMs) return this.violated(`a new member is still at "${member.next}" at the end`)
       await this.advance(client, member)
       await new Promise<void>(resolve => world.at(200, resolve))
@@ -316,7 +316,7 @@ export class KafkaGroup {
 
   private resultOf<Result>(outcome: Awaited<ReturnType<Client['write']>>): Result | undefined {
     if (outcome.kind === 'done') return JSON.parse(outcome.text!)
-    const error = outcome.kind === 'refused' ? outcome.error : null
+    const error = outcome.kind === 'rejected' ? outcome.error : null
     if (error !== null && !/^(SESSION_|UNKNOWN_COMMAND|LEVEL_TOO_LOW)/.test(error.code))
       this.violated(error.message)
     return undefined

@@ -133,7 +133,7 @@ export class GroupTruth {
   /** The leader of each term. */
   readonly leaders = new Map<number, number>()
   /** The only hash that a log may have at each `index * 2^20 + term`. */
-  readonly places = new Map<number, number>()
+  readonly hashes = new Map<number, number>()
   /** The digest of all rows at each applied index. */
   readonly digests = new Map<number, { readonly digest: number; readonly by: string }>()
   /** The configuration at each index. */
@@ -142,7 +142,7 @@ export class GroupTruth {
   /** The latest timestamp that a leader has assigned. */
   stampMs = 0
   /** The log positions of writes that were reported as rejected. */
-  readonly refused = new Set<number>()
+  readonly rejected = new Set<number>()
   /** Replicas that have been removed from the configuration. */
   readonly removed = new Set<number>()
 
@@ -150,7 +150,7 @@ export class GroupTruth {
     this.id = id
   }
 
-  place(index: number, term: number): number {
+  entryHash(index: number, term: number): number {
     return index * 2 ** 20 + term
   }
 }

@@ -11,14 +11,14 @@ describe('the log of a simulated machine', () => {
     const wrong: string[] = []
     let gaps = 0
     const log = new MachineLog(
-      what => wrong.push(what),
+      description => wrong.push(description),
       () => gaps++,
     )
-    const logger = log.begin(new ProcessClock(world), silentLogger)
+    const logger = log.start(new ProcessClock(world), silentLogger)
     for (const how of ['full', 'hung'] as const) {
       log.fail(how)
       for (let i = 0; i < 40; i++) logger.info('event')
-      log.mend()
+      log.repair()
       await world.run(world.nowMs + 2_000)
       logger.warn('after')
     }
@@ -32,21 +32,21 @@ describe('the log of a simulated machine', () => {
     const { random } = world
     const wrong: string[] = []
     const log = new MachineLog(
-      what => wrong.push(what),
+      description => wrong.push(description),
       () => {},
     )
-    for (let life = 0; life < 40; life++) {
+    for (let incarnation = 0; incarnation < 40; incarnation++) {
       const clock = new ProcessClock(world)
-      const logger = log.begin(clock, silentLogger)
+      const logger = log.start(clock, silentLogger)
       for (let step = 0; step < 60; step++) {
         const draw = random.below(8)
         if (draw === 0) log.fail(random.below(2) === 0 ? 'full' : 'hung')
-        else if (draw === 1) log.mend()
+        else if (draw === 1) log.repair()
         else if (draw === 2) await world.run(world.nowMs + random.below(1_500))
         else logger.info('x'.repeat(random.below(60)))
       }
       if (random.below(2) === 0) {
-        log.mend()
+        log.repair()
         await world.run(world.nowMs + 2_500)
         log.check()
       }
@@ -66,7 +66,7 @@ describe('the log of a simulated machine', () => {
     assert.ok(
       await world.run(world.nowMs + 30_000, () => second.node?.isServing() === true && cluster.isSettled(3)),
     )
-    for (const machine of machines) machine.log.mend()
+    for (const machine of machines) machine.log.repair()
     await world.run(world.nowMs + 5_000)
     cluster.compareReplicas()
     assert.deepEqual(violations, [])

@@ -14,46 +14,46 @@ const writeBytesMax = 37
 export class MachineLog {
   /** The lines that the running process has logged, and the number that its log accounts for. */
   private logged = 0
-  private told = 0
+  private reported = 0
   private text = ''
-  private lives = 0
-  private trouble: 'full' | 'hung' | null = null
+  private incarnations = 0
+  private fault: 'full' | 'hung' | null = null
   private held: (() => void)[] = []
-  private readonly violated: (what: string) => void
+  private readonly violated: (description: string) => void
   private readonly onGap: () => void
 
-  constructor(violated: (what: string) => void, onGap: () => void) {
+  constructor(violated: (description: string) => void, onGap: () => void) {
     this.violated = violated
     this.onGap = onGap
   }
 
   get hadErrors(): boolean {
-    return this.trouble !== null
+    return this.fault !== null
   }
 
   fail(how: 'full' | 'hung'): void {
-    this.trouble = how
+    this.fault = how
   }
 
-  mend(): void {
-    this.trouble = null
-    for (const answer of this.held.splice(0)) answer()
+  repair(): void {
+    this.fault = null
+    for (const respond of this.held.splice(0)) respond()
   }
 
   /** Creates the logger of a new process. Each line also goes to `logger`. */
-  begin(clock: Clock, logger: Logger): Logger {
+  start(clock: Clock, logger: Logger): Logger {
     this.logged = 0
-    this.told = 0
+    this.reported = 0
     this.text = ''
     this.held = []
-    const life = ++this.lives
+    const incarnation = ++this.incarnations
     const writer = new LogWriter(this.sink(), clock, lines => `missing ${lines}\n`, queueBytes)
     const noting =
       (log: Logger['info']): Logger['info'] =>
       (message, fields) => {
         log(message, fields)
         // A process's promises still settle during the event in which it dies, but nothing they log is written.
-        if (life !== this.lives) return
+        if (incarnation !== this.incarnations) return
         writer.write(`${++this.logged} ${message.slice(0, 40)}\n`)
       }
     const noted = (of: Logger): Logger => ({
@@ -68,8 +68,8 @@ export class MachineLog {
 
   /** Called some time after all faults have healed. */
   check(): void {
-    if (this.told !== this.logged)
-      this.violated(`its log tells of ${this.told} lines, ${this.logged} were logged`)
+    if (this.reported !== this.logged)
+      this.violated(`its log tells of ${this.reported} lines, ${this.logged} were logged`)
   }
 
   private sink(): LogSink {
@@ -80,12 +80,12 @@ export class MachineLog {
     }
     return {
       write: (bytes, done) => {
-        if (this.trouble === 'full') done(Object.assign(new Error('ENOSPC'), { code: 'ENOSPC' }), 0)
-        else if (this.trouble === 'hung') this.held.push(() => done(null, take(bytes)))
+        if (this.fault === 'full') done(Object.assign(new Error('ENOSPC'), { code: 'ENOSPC' }), 0)
+        else if (this.fault === 'hung') this.held.push(() => done(null, take(bytes)))
         else done(null, take(bytes))
       },
       writeNow: bytes => {
-        if (this.trouble === 'hung') this.violated('it waits for its log, which hangs')
+        if (this.fault === 'hung') this.violated('it waits for its log, which hangs')
         return take(bytes)
       },
     }
@@ -97,10 +97,10 @@ export class MachineLog {
     for (const line of lines) {
       const missing = /^missing (\d+)$/.exec(line)?.[1]
       if (missing !== undefined) {
-        this.told += Number(missing)
+        this.reported += Number(missing)
         this.onGap()
-      } else if (Number.parseInt(line, 10) !== ++this.told)
-        this.violated(`line ${this.told} of its log is "${line}"`)
+      } else if (Number.parseInt(line, 10) !== ++this.reported)
+        this.violated(`line ${this.reported} of its log is "${line}"`)
     }
   }
 }

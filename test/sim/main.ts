@@ -15,25 +15,25 @@ import { sometimes } from './sometimes.ts'
 import { type FaultKind, faultKinds, nextTransactionSeed, seedsPerTransactionRun } from './swarm.ts'
 
 /** A campaign with fewer seeds need not reach every state. */
-const seedsForAllSightings = 300
+const seedsForFullCoverage = 300
 /** These states are so rare that they need more seeds. */
-const seldom: readonly string[] = [
+const rareStates: readonly string[] = [
   'changeOverwritten',
   'jointFinishedByAnother',
   'leaderReturned',
   'snapshotPullFailed',
 ]
-const seedsForSeldom = 1_000
+const seedsForRareStates = 1_000
 
-const kindsALine = 6
+const kindsPerLine = 6
 const kindLines = Array.from(
-  { length: Math.ceil(faultKinds.length / kindsALine) },
-  (_, i) => `                       ${faultKinds.slice(i * kindsALine, (i + 1) * kindsALine).join(' ')}`,
+  { length: Math.ceil(faultKinds.length / kindsPerLine) },
+  (_, i) => `                       ${faultKinds.slice(i * kindsPerLine, (i + 1) * kindsPerLine).join(' ')}`,
 ).join('\n')
 const help = `Usage: npm run sim -- [options]
 
 Simulates one cluster per seed, including its disks, network, clocks, clients and faults. Exits with status 1 if a seed
-violates an invariant, or if a campaign of ${seedsForAllSightings} seeds or more never reaches a required state.
+violates an invariant, or if a campaign of ${seedsForFullCoverage} seeds or more never reaches a required state.
 
   --seed N             run only this seed
   --seeds N            number of seeds (default 20)
@@ -68,16 +68,16 @@ const values = parseCommandLine(help, {
 })
 for (const name of ['seed', 'seeds', 'from', 'jobs', 'step', 'chaos', 'minutes'] as const) {
   const given = values[name]
-  const least = name === 'jobs' || name === 'step' ? 1 : 0
+  const min = name === 'jobs' || name === 'step' ? 1 : 0
   if (
     given === undefined ||
-    (Number(given) >= least && (name === 'minutes' || Number.isSafeInteger(Number(given))))
+    (Number(given) >= min && (name === 'minutes' || Number.isSafeInteger(Number(given))))
   )
     continue
-  usage(`--${name} ${given}: expected an integer of at least ${least}`)
+  usage(`--${name} ${given}: expected an integer of at least ${min}`)
 }
-const stranger = values.only?.split(',').find(kind => !faultKinds.some(each => each === kind))
-if (stranger !== undefined) usage(`--only ${stranger}: accepted are ${faultKinds.join(', ')}`)
+const outsider = values.only?.split(',').find(kind => !faultKinds.some(each => each === kind))
+if (outsider !== undefined) usage(`--only ${outsider}: accepted are ${faultKinds.join(', ')}`)
 
 const logs =
   (cluster: SimCluster) =>
@@ -199,9 +199,9 @@ function runJob(from: number, step: number): Promise<void> {
     // Most objects of a simulation live for one event.
     const execArgv = [...process.execArgv, '--max-semi-space-size=64', '--min-semi-space-size=16']
     const job = fork(process.argv[1]!, [...own, ...range, ...flags, ...given, ...shrinks], { execArgv })
-    let told = false
+    let reported = false
     job.on('message', ({ total, faults, workload, seen }: Summary) => {
-      told = true
+      reported = true
       add(summary.total, total)
       add(summary.faults, faults)
       add(summary.workload, workload)
@@ -209,7 +209,7 @@ function runJob(from: number, step: number): Promise<void> {
     })
     job.on('error', reject)
     job.on('close', (code, signal) => {
-      if (told) resolve()
+      if (reported) resolve()
       else
         reject(
           new Error(`the process for seeds from ${from} in steps of ${step} exited with ${signal ?? code}`),
@@ -232,8 +232,8 @@ function conclude(): void {
   const { total, faults, workload, seen } = summary
   const seconds = (Date.now() - started) / 1000
   const never = Object.entries(sometimes).filter(([name]) => seen[name] === undefined)
-  const faultsMade = Object.values(faults).reduce((sum, count) => sum + count, 0)
-  console.log(`faults ${JSON.stringify(faults)}: ${faultsMade} of ${Object.keys(faults).length} kinds`)
+  const faultsInjected = Object.values(faults).reduce((sum, count) => sum + count, 0)
+  console.log(`faults ${JSON.stringify(faults)}: ${faultsInjected} of ${Object.keys(faults).length} kinds`)
   console.log(`calls ${JSON.stringify(workload)}`)
   console.log(`seen ${JSON.stringify(seen)}`)
   if (never.length > 0 && values.seed === undefined)
@@ -243,7 +243,7 @@ function conclude(): void {
   )
   console.log(`${total.seeds - total.failed} passed, ${total.failed} failed`)
   const isMissed = ([name]: readonly [string, string]) =>
-    total.seeds >= (seldom.includes(name) ? seedsForSeldom : seedsForAllSightings)
+    total.seeds >= (rareStates.includes(name) ? seedsForRareStates : seedsForFullCoverage)
   const isIncomplete = !values.transactions && never.some(isMissed)
   if (isIncomplete) console.log('failed: a campaign of this length must reach every required state')
   process.exitCode = total.failed > 0 || isIncomplete ? 1 : 0

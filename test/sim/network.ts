@@ -35,7 +35,7 @@ export interface NetworkFaults {
   isReordering: boolean
   /** The maximum number of frames in flight per lane between two nodes. Further frames are dropped. */
   queueMax: number
-  /** The loss probability by message kind: Raft's kinds, `round`, `ask`, `heartbeat`, `execute` and `fetchChunk`. */
+  /** The loss probability by message kind: Raft's kinds, `round`, `request`, `heartbeat`, `execute` and `fetchChunk`. */
   lossByKind: ReadonlyMap<string, number>
 }
 
@@ -52,7 +52,7 @@ export const goodNetwork: Readonly<NetworkFaults> = {
 const copyMsMax = 4_000
 const oldRoundsMax = 200
 
-type Lane = 'appends' | 'control'
+type TrafficClass = 'appends' | 'control'
 /** A lane from one address to another: the frames in flight, and when the last of them arrives. */
 interface Stream {
   inFlight: number
@@ -73,7 +73,7 @@ export class SimNetwork {
   readonly oldResponses = new Map<string, () => void>()
   private readonly endpoints = new Map<string, Endpoint>()
   /** The `from>to` pairs that are partitioned, and when the clog of others ends. */
-  private readonly cuts = new Set<string>()
+  private readonly partitioned = new Set<string>()
   private readonly clogs = new Map<string, number>()
   /** The time by which all delayed traffic has arrived, even if the cause ended earlier. */
   clearAtMs = 0
@@ -97,8 +97,8 @@ export class SimNetwork {
     return this.endpoints.get(address)
   }
 
-  cut(from: string, to: string): void {
-    this.cuts.add(`${from}>${to}`)
+  disconnect(from: string, to: string): void {
+    this.partitioned.add(`${from}>${to}`)
   }
 
   /** Partitions an address from all others, in both directions. */
@@ -111,21 +111,21 @@ export class SimNetwork {
     for (const other of this.endpoints.keys()) {
       if (side.includes(other)) continue
       for (const address of side) {
-        this.cut(address, other)
-        this.cut(other, address)
+        this.disconnect(address, other)
+        this.disconnect(other, address)
       }
     }
   }
 
   uncut(from: string, to: string): void {
-    this.cuts.delete(`${from}>${to}`)
+    this.partitioned.delete(`${from}>${to}`)
   }
 
   /** Undoes a partition. */
-  mend(side: readonly string[]): void {
-    for (const pair of this.cuts) {
+  healPartition(side: readonly string[]): void {
+    for (const pair of this.partitioned) {
       const [from, to] = pair.split('>') as [string, string]
-      if (side.includes(from) !== side.includes(to)) this.cuts.delete(pair)
+      if (side.includes(from) !== side.includes(to)) this.partitioned.delete(pair)
     }
   }
 
@@ -137,7 +137,7 @@ export class SimNetwork {
   }
 
   heal(): void {
-    this.cuts.clear()
+    this.partitioned.clear()
     this.clogs.clear()
   }
 
@@ -156,7 +156,7 @@ export class SimNetwork {
 
   isLost(from: string, to: string): boolean {
     this.counters.sent++
-    const isLost = this.cuts.has(`${from}>${to}`) || this.world.random.next() < this.faults.loss
+    const isLost = this.partitioned.has(`${from}>${to}`) || this.world.random.next() < this.faults.loss
     if (isLost) this.counters.lost++
     return isLost
   }
@@ -171,7 +171,13 @@ export class SimNetwork {
   }
 
   /** Sends a frame and runs `arrive` on delivery. */
-  carry(from: string, target: Endpoint, lane: Lane, arrive: () => void, isCopy = false): void {
+  carry(
+    from: string,
+    target: Endpoint,
+    trafficClass: TrafficClass,
+    arrive: () => void,
+    isCopy = false,
+  ): void {
     const { isReordering, queueMax } = this.faults
     const isBounded = Number.isFinite(queueMax)
     const delayMs =
@@ -180,7 +186,7 @@ export class SimNetwork {
       target.soon(delayMs, arrive)
       return
     }
-    const name = `${from}>${target.address} ${lane}`
+    const name = `${from}>${target.address} ${trafficClass}`
     const stream = this.streams.get(name) ?? { inFlight: 0, lastAtMs: 0 }
     this.streams.set(name, stream)
     if (stream.inFlight >= queueMax) {
@@ -219,7 +225,7 @@ class SimPeers implements Peers {
     this.addressOf = addressOf
   }
 
-  send(node: string, lane: Lane, sent: readonly PeerMessage[]): void {
+  send(node: string, trafficClass: TrafficClass, sent: readonly PeerMessage[]): void {
     const { network, self } = this
     network.onSend?.(self.address, sent)
     const to = this.addressOf(node)
@@ -228,7 +234,7 @@ class SimPeers implements Peers {
     if (target === undefined) return
     const frame = sent.filter(({ message }) => !network.isKindLost(message.kind))
     if (frame.length === 0) return
-    this.deliver(node, target, lane, (service, from) => service.receive(from, frame))
+    this.deliver(node, target, trafficClass, (service, from) => service.receive(from, frame))
   }
 
   sendRound(node: string, frame: RoundFrame): void {
@@ -251,7 +257,7 @@ class SimPeers implements Peers {
   private deliver(
     node: string,
     target: Endpoint,
-    lane: Lane,
+    trafficClass: TrafficClass,
     receive: (service: PeerService, from: string) => void,
   ): void {
     const { network, self } = this
@@ -268,8 +274,8 @@ class SimPeers implements Peers {
       }
       receive(service, identity.nodeId)
     }
-    network.carry(self.address, target, lane, arrive)
-    if (copies === 2) network.carry(self.address, target, lane, arrive, true)
+    network.carry(self.address, target, trafficClass, arrive)
+    if (copies === 2) network.carry(self.address, target, trafficClass, arrive, true)
     if (target.service === null)
       self.soon(network.delay(target.address, self.address), () => {
         for (const listener of this.listeners) listener(node)
@@ -297,25 +303,25 @@ class SimPeers implements Peers {
         ),
       )
       const target = network.at(address)
-      const refuse = () =>
+      const fail = () =>
         self.soon(network.delay(address, self.address), () =>
           settle(() => reject(new RoundhouseError('UNREACHABLE', { address, why: 'connection refused' }))),
         )
-      if (target === undefined || target.service === null) return refuse()
+      if (target === undefined || target.service === null) return fail()
       if (network.isLost(self.address, address) || network.isKindLost(kind)) return
-      const answer = (work: () => void) => {
+      const respond = (work: () => void) => {
         if (network.isLost(address, self.address) || network.isKindLost(kind)) return
         self.soon(network.delay(address, self.address), () => settle(work))
       }
       const isTwice = kind !== 'execute' && network.world.random.next() < network.faults.duplication
       const arrive = () => {
         const { service } = target
-        if (service === null) return refuse()
+        if (service === null) return fail()
         Promise.resolve()
           .then(() => run(service))
           .then(
-            value => answer(() => resolve(value)),
-            (error: Error) => answer(() => reject(overTheWire(error))),
+            value => respond(() => resolve(value)),
+            (error: Error) => respond(() => reject(asReceived(error))),
           )
       }
       target.soon(network.delay(self.address, address), arrive)
@@ -324,9 +330,9 @@ class SimPeers implements Peers {
     })
   }
 
-  ask(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
+  request(address: string, method: string, body: string, timeoutMs: number): Promise<string> {
     const identity = this.self.identity()
-    return this.exchange('ask', address, timeoutMs, service => service.ask(identity, method, body))
+    return this.exchange('ask', address, timeoutMs, service => service.handleRequest(identity, method, body))
   }
 
   heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat> {
@@ -349,7 +355,7 @@ class SimPeers implements Peers {
 }
 
 /** The error as a peer receives it, with its code and text but without its details. */
-function overTheWire(error: Error): Error {
+function asReceived(error: Error): Error {
   if (!(error instanceof RoundhouseError)) return error
   return new RemoteError(error.code, error.message, leaderOf(error))
 }

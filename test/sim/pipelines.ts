@@ -24,7 +24,7 @@ const padding = '.'.repeat(entryLimits.smallBytesMax)
 
 interface Sent {
   readonly isRead: boolean
-  outcome: 'done' | 'refused' | 'unknown'
+  outcome: 'done' | 'rejected' | 'unknown'
   text: string
 }
 
@@ -51,8 +51,8 @@ export class Pipelines {
     const key = `pipeline${++this.count}`
     const sent = await this.send(client, key)
     if (sent.length === 0) return
-    for (const [place, { isRead, outcome, text }] of sent.entries())
-      if (isRead && outcome === 'done') this.check(key, text, sent.slice(0, place))
+    for (const [index, { isRead, outcome, text }] of sent.entries())
+      if (isRead && outcome === 'done') this.check(key, text, sent.slice(0, index))
     const last = await client.read('GET', [key])
     if (last.kind === 'done') this.check(key, last.text ?? '', sent)
     await client.write('DEL', [key])
@@ -66,28 +66,28 @@ export class Pipelines {
     const pause = (ms: number) => new Promise<void>(resolve => world.at(ms, resolve))
     const order = new CallOrder()
     const sent: Sent[] = []
-    const answers: Promise<void>[] = []
+    const responses: Promise<void>[] = []
     const count = 2 + random.below(callsMax - 1)
-    for (let place = 0; place < count && machine.node === node && !machine.clock.isPaused; place++) {
+    for (let index = 0; index < count && machine.node === node && !machine.clock.isPaused; index++) {
       const each: Sent = { isRead: random.next() < 0.15, outcome: 'unknown', text: '' }
-      const use = each.isRead ? null : session.begin()
-      const args = each.isRead ? [key] : [key, `${place}${random.next() < 0.1 ? padding : ''}`]
+      const use = each.isRead ? null : session.start()
+      const args = each.isRead ? [key] : [key, `${index}${random.next() < 0.1 ? padding : ''}`]
       const call = plainCall(each.isRead ? 'GET' : 'APPEND', args.map(fromUtf8), timeoutMs)
-      const answer = submit(node, { ...call, session: use, order }).then(
+      const response = submit(node, { ...call, session: use, order }).then(
         ({ reply }) => Object.assign(each, { outcome: 'done', text: textOf(reply) ?? '' }),
         (error: Error) => {
           if (!hasCode(error)) this.violated(`${key}: ${error.stack}`)
-          else if (failureOf(error).status !== 'unknown') each.outcome = 'refused'
+          else if (failureOf(error).status !== 'unknown') each.outcome = 'rejected'
         },
       )
-      answers.push(
-        answer.then(() => (use !== null && each.outcome !== 'unknown' ? session.end(use) : undefined)),
+      responses.push(
+        response.then(() => (use !== null && each.outcome !== 'unknown' ? session.end(use) : undefined)),
       )
       sent.push(each)
       if (random.next() < 0.2) await pause(200 * random.next() ** 4)
     }
     // A process that dies never settles its promises.
-    await Promise.race([Promise.all(answers), pause(timeoutMs + 50)])
+    await Promise.race([Promise.all(responses), pause(timeoutMs + 50)])
     if (sent.some(({ isRead, outcome }) => !isRead && outcome === 'unknown')) session.renew()
     // Copies the current state, because a later response says nothing about what is read before it.
     return sent.map(each => ({ ...each }))
@@ -95,13 +95,13 @@ export class Pipelines {
 
   /** Checks `text`, which was read after these calls. */
   private check(key: string, text: string, before: readonly Sent[]): void {
-    const places = [...text.replaceAll('.', '')].map(Number)
-    const certain = places.filter(place => before[place]?.outcome !== 'unknown')
-    const done = before.flatMap(({ isRead, outcome }, place) =>
-      !isRead && outcome === 'done' ? [place] : [],
+    const positions = [...text.replaceAll('.', '')].map(Number)
+    const certain = positions.filter(index => before[index]?.outcome !== 'unknown')
+    const done = before.flatMap(({ isRead, outcome }, index) =>
+      !isRead && outcome === 'done' ? [index] : [],
     )
-    if (new Set(places).size === places.length && certain.join() === done.join()) return
-    const calls = before.map(({ isRead, outcome }, place) => `${place} ${isRead ? 'read' : outcome}`)
-    this.violated(`${key} has the writes ${places.join(' ')} behind ${calls.join(', ')}`)
+    if (new Set(positions).size === positions.length && certain.join() === done.join()) return
+    const calls = before.map(({ isRead, outcome }, index) => `${index} ${isRead ? 'read' : outcome}`)
+    this.violated(`${key} has the writes ${positions.join(' ')} behind ${calls.join(', ')}`)
   }
 }

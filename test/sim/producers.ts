@@ -15,7 +15,7 @@ import type { Client } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 /** A stream ID that neither the catalog nor another workload uses. */
-const place = ['once/0', '700', '0']
+const partitionArgs = ['once/0', '700', '0']
 const inFlightMax = 5
 const timeoutMs = 1_000
 
@@ -118,7 +118,7 @@ export class Producers {
       producerTimestampMs: batch.sequence,
     }))
     const numbers = [batch.producer, batch.epoch, batch.sequence].map(String)
-    const args = [...place.map(fromUtf8), encodeRecords(records).bytes, ...numbers.map(fromUtf8)]
+    const args = [...partitionArgs.map(fromUtf8), encodeRecords(records).bytes, ...numbers.map(fromUtf8)]
     const isFirst = () => producer.window.find(({ offset }) => offset === null) === batch
     const wasFirst = isFirst()
     const isResponseLost = random.next() < 0.15
@@ -129,14 +129,14 @@ export class Producers {
       })
       if (reply.kind !== 'list' || isResponseLost) return
       const offset = Number(toUtf8(reply.items[0]!.value!))
-      if (batch.offset !== null) this.cluster.sightings.see('batchRepeated')
+      if (batch.offset !== null) this.cluster.coverage.see('batchRepeated')
       if (batch.offset !== null && batch.offset !== offset && this.isTimely)
         this.violated(`the batch ${textOf(batch, 0)} is acknowledged at ${batch.offset} and at ${offset}`)
       batch.offset ??= offset
     } catch (error) {
       if (!hasCode(error, 'PRODUCER_SEQUENCE', 'PRODUCER_UNKNOWN', 'PRODUCER_FENCED'))
         return this.failed(error as Error)
-      this.cluster.sightings.see('batchOutOfOrder')
+      this.cluster.coverage.see('batchOutOfOrder')
       // A client cannot recover from this. A clock that is years ahead may rightly have expired the producer.
       if (wasFirst && isFirst() && this.isTimely)
         this.violated(`the first unacknowledged batch is rejected: ${error.message}`)
@@ -164,9 +164,9 @@ export class Producers {
     const values: string[] = []
     for (let count = -1; values.length > count; ) {
       count = values.length
-      const outcome = await client.read('STREAM.READ', [...place, String(count), '100000'])
+      const outcome = await client.read('STREAM.READ', [...partitionArgs, String(count), '100000'])
       if (outcome.kind !== 'done' || outcome.reply.kind !== 'list')
-        return this.violated(`the producers' partition cannot be read at the end: ${client.lastTrouble}`)
+        return this.violated(`the producers' partition cannot be read at the end: ${client.lastFailure}`)
       for (const item of outcome.reply.items) {
         const { value, timestampMs } = decodeStored(item.value!)
         // The guarantees end when a producer's row can have expired.

@@ -14,7 +14,7 @@ export class StreamKey {
   private readonly violated: (text: string) => void
   /** The value of each ID that any reply has shown. */
   private readonly values = new Map<string, string>()
-  private readonly begun = new Set<string>()
+  private readonly started = new Set<string>()
   private readonly delivered = new Set<string>()
   /** Delivered entries for which no XACK has been sent. */
   private readonly pending: string[] = []
@@ -42,9 +42,9 @@ export class StreamKey {
   }
 
   private async add(client: Client): Promise<void> {
-    const value = `${client.name}-${this.begun.size}`
+    const value = `${client.name}-${this.started.size}`
     const { highest } = this
-    this.begun.add(value)
+    this.started.add(value)
     const outcome = await client.write('XADD', [key, '*', 'v', value])
     if (outcome.kind !== 'done') return
     if (order(outcome.text!) <= highest)
@@ -53,7 +53,7 @@ export class StreamKey {
   }
 
   private see([id, [, value]]: Entry): void {
-    if (!this.begun.has(value)) this.violated(`the stream key has ${value}, which no client added`)
+    if (!this.started.has(value)) this.violated(`the stream key has ${value}, which no client added`)
     if ((this.values.get(id) ?? value) !== value) this.violated(`the ID ${id} was given to two entries`)
     this.values.set(id, value)
     if (order(id) > this.highest) this.highest = order(id)
@@ -107,7 +107,7 @@ export class StreamKey {
       | string[][]
       | null
     if (entries === null || listed === null) {
-      this.violated(`the stream key cannot be read at the end: ${client.lastTrouble}`)
+      this.violated(`the stream key cannot be read at the end: ${client.lastFailure}`)
       return
     }
     const stored = new Set(entries.map(([id]) => id))
@@ -124,7 +124,7 @@ export class StreamKey {
   }
 }
 
-const codeOf = (outcome: Outcome) => (outcome.kind === 'refused' ? outcome.error?.code : undefined)
+const codeOf = (outcome: Outcome) => (outcome.kind === 'rejected' ? outcome.error?.code : undefined)
 
 const itemsIn = (outcome: Outcome) =>
   outcome.kind === 'done' ? (plain(outcome.reply) as Plain[] | null) : null

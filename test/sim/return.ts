@@ -36,7 +36,7 @@ export async function returnLeader(cluster: SimCluster, random: Prng): Promise<s
   const next = () =>
     machines.find(each => leads(each) && of(each)!.raft.term > term && of(each)!.appliedTerm > term)
   await world.run(world.nowMs + electMs, () => next() !== undefined)
-  network.mend(side)
+  network.healPartition(side)
   const hasFollowed = (machine: SimMachine) => {
     const [its, leader] = [of(machine)?.raft, next()]
     return (
@@ -52,7 +52,7 @@ export async function returnLeader(cluster: SimCluster, random: Prng): Promise<s
     await world.run(world.nowMs + transferMs, () => leads(old))
   }
   if (leads(old)) {
-    cluster.sightings.see('leaderReturned')
+    cluster.coverage.see('leaderReturned')
     await world.run(world.nowMs + countMs)
   }
   friend.disk.unstall()

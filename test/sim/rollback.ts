@@ -10,7 +10,7 @@
 import type { Prng } from '../../src/lib/prng.ts'
 import { writeTail } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
-import type { Trouble } from './trouble.ts'
+import type { FaultInjector } from './trouble.ts'
 
 const evenMs = 2_000
 const downMs = 100
@@ -18,8 +18,12 @@ const downMs = 100
 const noticeMs = 10_000
 
 /** Returns what went wrong, or null. The scenario is skipped if its preconditions do not hold. */
-export async function rollBack(cluster: SimCluster, trouble: Trouble, random: Prng): Promise<string | null> {
-  const { world, machines, invariants, sightings } = cluster
+export async function rollBack(
+  cluster: SimCluster,
+  injector: FaultInjector,
+  random: Prng,
+): Promise<string | null> {
+  const { world, machines, invariants, coverage } = cluster
   const group = random.below(cluster.settings.shardCount)
   const of = (machine: SimMachine) => machine.node?.host.group(group)
   const leader = machines.find(machine => of(machine)?.isLeader === true)
@@ -59,7 +63,7 @@ export async function rollBack(cluster: SimCluster, trouble: Trouble, random: Pr
     isEven() &&
     victim.node?.host.checkpointer.isRunning === false
   if (!(await world.run(world.nowMs + evenMs, hasAll)) || promises() !== before) return null
-  if (!trouble.crash(victim, downMs)) return null
+  if (!injector.crash(victim, downMs)) return null
   victim.isDamaged = true
   victim.disk = image
   victim.powerCycle()
@@ -67,7 +71,7 @@ export async function rollBack(cluster: SimCluster, trouble: Trouble, random: Pr
   const isNoticed = () =>
     invariants.ledgers.get(id)!.isQuarantined || replica.raft.progressOf(id) === undefined
   await world.run(world.nowMs + noticeMs, () => isNoticed() || !replica.isLeader)
-  if (isNoticed()) sightings.see('rolledBack')
+  if (isNoticed()) coverage.see('rolledBack')
   // If it falls behind the start of the leader's log, a snapshot restores everything before the loss is noticed.
   else if (replica.isLeader && replica.raft.firstIndex <= lastIndex + 1)
     return `${victim.nodeId} has lost entries of group ${group}, and nobody noticed for ${noticeMs} ms`

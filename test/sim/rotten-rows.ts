@@ -12,16 +12,16 @@ import { MemoryDisk } from '../storage/state/memory-state.ts'
 type Table = MemoryDisk['tables'] extends Map<number, infer Value> ? Value : never
 
 class CheckedTables extends Map<number, Table> {
-  readonly rotten = new WeakSet<Bytes>()
+  readonly corrupt = new WeakSet<Bytes>()
   /** True while the simulator itself reads, which never fails. */
-  isLooking = false
+  isInspecting = false
 
   override set(replica: number, table: Table): this {
     const { rows } = table
     const get = rows.get.bind(rows)
     const entries = rows.entries.bind(rows)
     const checked = (value: Bytes | undefined) => {
-      if (value !== undefined && !this.isLooking && this.rotten.has(value))
+      if (value !== undefined && !this.isInspecting && this.corrupt.has(value))
         throw new RoundhouseError('CORRUPT', {
           where: `replica ${replica}'s state`,
           what: 'row checksum mismatch',
@@ -43,31 +43,31 @@ class CheckedTables extends Map<number, Table> {
   }
 }
 
-export class RottableDisk {
+export class CorruptibleDisk {
   readonly stateDisk = new MemoryDisk()
   private readonly tables = new CheckedTables()
-  private hasRotted = false
+  private isCorrupted = false
 
   constructor() {
     Object.assign(this.stateDisk, { tables: this.tables })
   }
 
   /** Lets the simulator read rows whatever their state. */
-  look<Seen>(run: () => Seen): Seen {
-    const before = this.tables.isLooking
-    this.tables.isLooking = true
+  inspect<Seen>(run: () => Seen): Seen {
+    const before = this.tables.isInspecting
+    this.tables.isInspecting = true
     try {
       return run()
     } finally {
-      this.tables.isLooking = before
+      this.tables.isInspecting = before
     }
   }
 
   /** Corrupts all rows of one replica except those whose keys `isSpared` accepts. */
-  rotAll(replica: number, isSpared: (key: string) => boolean): void {
+  corruptAll(replica: number, isSpared: (key: string) => boolean): void {
     const rows = this.tables.get(replica)?.rows
     if (rows === undefined) return
-    this.look(() => {
+    this.inspect(() => {
       for (const [key, value] of [...rows.entries()]) if (!isSpared(key)) this.spoil(rows, key, value)
     })
   }
@@ -76,18 +76,18 @@ export class RottableDisk {
     // Copies the value, because it may be shared with a memtable, which is never corrupted.
     const copy = new Uint8Array(value)
     rows.set(key, copy)
-    this.tables.rotten.add(copy)
-    this.hasRotted = true
+    this.tables.corrupt.add(copy)
+    this.isCorrupted = true
   }
 
   /** Corrupts one row and returns its replica, or null if there are no rows. */
-  rot(random: Random): number | null {
+  corrupt(random: Random): number | null {
     const replicas = [...this.tables.keys()].sort((a, b) => a - b)
     const replica = replicas[random.below(Math.max(1, replicas.length))]
     const rows = replica === undefined ? undefined : this.tables.get(replica)?.rows
     if (replica === undefined || rows === undefined || rows.size === 0) return null
     const at = random.below(rows.size)
-    return this.look(() => {
+    return this.inspect(() => {
       let i = 0
       for (const [key, value] of rows.entries()) {
         if (i++ < at) continue
@@ -100,10 +100,10 @@ export class RottableDisk {
 
   /** The replicas with unreadable rows, as a scrub would find them. */
   broken(): number[] {
-    if (!this.hasRotted) return []
-    return this.look(() =>
+    if (!this.isCorrupted) return []
+    return this.inspect(() =>
       [...this.tables]
-        .filter(([, { rows }]) => [...rows.entries()].some(([, value]) => this.tables.rotten.has(value)))
+        .filter(([, { rows }]) => [...rows.entries()].some(([, value]) => this.tables.corrupt.has(value)))
         .map(([replica]) => replica),
     )
   }

@@ -93,13 +93,13 @@ describe('a rolling upgrade', () => {
 
     // A joining node is rejected at once, and a downgraded member when it learns the cluster's level.
     const ended = async (machine: SimMachine) => {
-      let why: string | null = null
+      let reason: string | null = null
       machine.start({ seeds: [second.address] }).catch((error: Error) => {
-        why = error.message
+        reason = error.message
       })
-      const isOver = () => (why ?? machine.ended) !== null
+      const isOver = () => (reason ?? machine.ended) !== null
       assert.ok(await world.run(world.nowMs + 20_000, isOver), `${machine.nodeId} runs`)
-      return why ?? machine.ended!
+      return reason ?? machine.ended!
     }
     const joiner = cluster.add()
     const isTooOld = `supports feature level ${now}, but this cluster is at ${next}`
@@ -135,8 +135,8 @@ describe('a stream that keeps the last record of each key', () => {
     assert.ok(await cluster.boot(3))
     await world.run(world.nowMs + 5_000)
     const { streams } = machines[0]!.node!
-    const kept = { partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: false }
-    await done(streams.create({ name: 'prices', ...kept, compactAfterMs: 60_000 }))
+    const retained = { partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: false }
+    await done(streams.create({ name: 'prices', ...retained, compactAfterMs: 60_000 }))
     const produce = (key: string | null, value: string) => {
       const record = {
         value: fromUtf8(value),
@@ -150,10 +150,10 @@ describe('a stream that keeps the last record of each key', () => {
     }
     for (const [key, value] of ['a1', 'b1', 'a2', 'b2', 'c1']) await done(produce(key!, value!))
     assert.equal((await settled(produce(null, 'x'))).status, 'rejected')
-    const place = await done(streams.find('prices', 0))
+    const location = await done(streams.find('prices', 0))
     const read = async () => {
       const options = { bytesMax: 10_000, isLinearizable: true, timeoutMs: 5_000 }
-      const { offsets, stored: records } = await done(streams.read(place, 0, options))
+      const { offsets, stored: records } = await done(streams.read(location, 0, options))
       return records.map((_, i) => offsets?.[i] ?? i)
     }
     await world.run(world.nowMs + 30_000)
@@ -176,28 +176,28 @@ describe('a barrier across all shards', () => {
     let longestMs = 0
     const writing = (async () => {
       for (let i = 0; isWriting; i++) {
-        const beganMs = world.nowMs
+        const startedMs = world.nowMs
         const node = machines[i % 3]!.node!
         const key = fromUtf8(`k${i}`)
         const { revision } = await node.execute(plainCall('SET', [key, key], 5_000))
-        longestMs = Math.max(longestMs, world.nowMs - beganMs)
+        longestMs = Math.max(longestMs, world.nowMs - startedMs)
         written.push({ shard: shardOfSlot(slotOf(key), 4), revision })
       }
     })()
-    const results: Awaited<ReturnType<CopyService['cut']>>[] = []
+    const results: Awaited<ReturnType<CopyService['takeBarrier']>>[] = []
     await world.run(world.nowMs + 500)
     const { copies } = machines[1]!.node!
-    void copies.cut().then(found => results.push(found))
+    void copies.takeBarrier().then(found => results.push(found))
     assert.ok(await world.run(world.nowMs + 10_000, () => results.length > 0), 'no cut')
     const { shards, heldMs } = results[0]!
-    const made: number[] = []
-    for (const [shard, cut] of shards.entries())
-      void copies.make(shard, cut).then(copy => {
-        made[shard] = copy.index
+    const created: number[] = []
+    for (const [shard, truncated] of shards.entries())
+      void copies.create(shard, truncated).then(copy => {
+        created[shard] = copy.index
       })
-    assert.ok(await world.run(world.nowMs + 10_000, () => made.filter(Boolean).length === 4), 'no copies')
+    assert.ok(await world.run(world.nowMs + 10_000, () => created.filter(Boolean).length === 4), 'no copies')
     assert.deepEqual(
-      made,
+      created,
       shards.map(({ index }) => index),
     )
     isWriting = false
@@ -238,8 +238,8 @@ describe('a cluster whose clocks all step and revert after a minute', () => {
       const run = (command: string, ...args: string[]) =>
         done(first().execute(plainCall(command, args.map(fromUtf8), 5_000)))
       await run('SET', 'k', 'v', 'EX', '3600')
-      const kept = { partitions: 1, retentionMs: hourMs, retentionBytes: null, ifMissing: false }
-      await done(first().streams.create({ name: 's', ...kept }))
+      const retained = { partitions: 1, retentionMs: hourMs, retentionBytes: null, ifMissing: false }
+      await done(first().streams.create({ name: 's', ...retained }))
       const records = [{ value: fromUtf8('v'), key: null, headers: [], type: 0 }]
       await done(
         first().streams.produce({ stream: 's', partition: 0, session: null, records, timeoutMs: 5_000 }),
@@ -255,8 +255,8 @@ describe('a cluster whose clocks all step and revert after a minute', () => {
       set(0)
       await world.run(world.nowMs + 20_000)
       assert.deepEqual((await run('EXISTS', 'k')).reply, { kind: 'count', count: 1 })
-      const place = await done(first().streams.find('s', 0))
-      assert.deepEqual(await done(first().streams.rangeOf(place)), { start: 0, end: 1 })
+      const location = await done(first().streams.find('s', 0))
+      assert.deepEqual(await done(first().streams.rangeOf(location)), { start: 0, end: 1 })
       // The session belongs to a client whose clock was always correct.
       const id = new Uint8Array(16)
       new DataView(id.buffer).setBigUint64(0, BigInt(Math.floor(world.wallMs)) << 16n)
@@ -277,12 +277,12 @@ describe('a simulated cluster', () => {
       void first.start({ isBootstrap: true })
       for (let i = 0; i < 4; i++) void cluster.add().start({ seeds: [first.address] })
       // This node created a shard. Recreated from its initial state, it would be the only voter of an empty shard.
-      const founder = () =>
+      const firstNode = () =>
         [...invariants.ledgers.values()].find(
           ({ node, isRemoved, group }) => node === first.nodeId && isRemoved && group !== null,
         )
-      assert.ok(await world.run(60_000, () => founder() !== undefined), 'no replica moved')
-      const { id } = founder()!
+      assert.ok(await world.run(60_000, () => firstNode() !== undefined), 'no replica moved')
+      const { id } = firstNode()!
       first.crash()
       network.isolate(first.address)
       await world.run(world.nowMs + 1_000)
@@ -395,9 +395,9 @@ describe('a simulated cluster', () => {
     }
     assert.ok(leads(fifth), 'the new one does not lead')
     void away!.start()
-    const hasHeard = () =>
+    const hasReceived = () =>
       away!.node!.controller.metadata?.nodes.some(({ nodeId }) => nodeId === fifth.nodeId) === true
-    assert.ok(await world.run(world.nowMs + 20_000, hasHeard), 'it never hears of the new one')
+    assert.ok(await world.run(world.nowMs + 20_000, hasReceived), 'it never hears of the new one')
     assert.ok(await world.run(world.nowMs + 60_000, () => cluster.isSettled(5)), 'not settled')
     assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
   })
@@ -415,7 +415,7 @@ describe('a simulated cluster', () => {
     const broken = meta()!.id
     assert.ok(await world.run(world.nowMs + 5_000, () => (meta()!.state.checkpointed?.index ?? 0) > 1))
     third.crash()
-    third.rotRows(broken)
+    third.corruptRows(broken)
     void third.start().catch(() => {})
     assert.ok(await world.run(world.nowMs + 30_000, () => third.node!.isServing()), 'it never serves again')
     assert.notEqual(meta()?.id, broken)

@@ -5,7 +5,7 @@ import { SessionTable } from '../../src/keyspace/sessions.ts'
 import { watchSessions } from './session-rows.ts'
 
 /** The simulator's verdict on these `[sequence, ackedBelow]` writes, bypassing the session's own check. */
-function judge(...writes: readonly (readonly [number, number])[]): string[] {
+function violationOf(...writes: readonly (readonly [number, number])[]): string[] {
   const wrong: string[] = []
   const table = new SessionTable(new MemoryRows())
   watchSessions(table, text => wrong.push(text))
@@ -16,10 +16,10 @@ function judge(...writes: readonly (readonly [number, number])[]): string[] {
 
 describe('session rows in a simulation', () => {
   it('are valid if writes overtake each other', () => {
-    assert.deepEqual(judge([2, 1], [1, 1], [4, 3], [3, 1]), [])
+    assert.deepEqual(violationOf([2, 1], [1, 1], [4, 3], [3, 1]), [])
   })
 
   it('are invalid if a write is applied twice', () => {
-    assert.deepEqual(judge([1, 1], [2, 1], [1, 1]), ['a write of a session is applied again'])
+    assert.deepEqual(violationOf([1, 1], [2, 1], [1, 1]), ['a write of a session is applied again'])
   })
 })

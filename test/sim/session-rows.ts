@@ -11,7 +11,7 @@ import type { SessionTable } from '../../src/keyspace/sessions.ts'
 import { type Bytes, toLatin1 } from '../../src/lib/bytes.ts'
 
 /** The size of the outcome header that precedes a stored reply. */
-const answerBytesMax = 64
+const responseBytesMax = 64
 
 /** Returns what is wrong with a row that replaces `before`, or null. */
 export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes | undefined): string | null {
@@ -24,14 +24,14 @@ export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes |
 }
 
 /** Checks each write that the table records. Sessions change in memory, so most of their states never reach a row. */
-export function watchSessions(table: SessionTable, violated: (what: string) => void): void {
+export function watchSessions(table: SessionTable, violated: (description: string) => void): void {
   const keep = table.keep.bind(table)
   const { store } = table
   table.keep = (use, logNowMs, level, reply) => {
     const id = toLatin1(use.id)
     const { mark = 0, sequences = [] } = store.get(id) ?? {}
     if (sequences.includes(use.sequence)) violated('a write of a session is applied again')
-    if (reply.length > limits.sessionReplyBytesMax + answerBytesMax && !hasValues(reply))
+    if (reply.length > limits.sessionReplyBytesMax + responseBytesMax && !hasValues(reply))
       violated(`a reply of ${reply.length} bytes is kept, the limit is ${limits.sessionReplyBytesMax}`)
     keep(use, logNowMs, level, reply)
     if (store.unwrittenBytes > unwrittenBytesMax)
@@ -53,7 +53,7 @@ function countLimitOf(key: string): number | null {
 }
 
 /** Values that a write removed from the keyspace exist nowhere else, so such a reply is stored at any size. */
-function hasValues(answer: Bytes): boolean {
-  const found = decodeResult(answer)
+function hasValues(response: Bytes): boolean {
+  const found = decodeResult(response)
   return found.kind === 'replies' && found.replies.some(({ kind }) => kind === 'value' || kind === 'list')
 }

@@ -24,9 +24,9 @@ import { Invariants } from './invariants.ts'
 import { MachineLog } from './machine-log.ts'
 import { type Endpoint, SimNetwork } from './network.ts'
 import { teachNextVersion } from './releases.ts'
-import { RottableDisk } from './rotten-rows.ts'
+import { CorruptibleDisk } from './rotten-rows.ts'
 import { wrongSessionRow } from './session-rows.ts'
-import { Sightings, type Sometimes } from './sometimes.ts'
+import { Coverage, type Sometimes } from './sometimes.ts'
 import { watchJournal, watchStates } from './watched.ts'
 import { type ClockFaults, goodClock, ProcessClock, World } from './world.ts'
 
@@ -93,7 +93,7 @@ interface MachineImage {
 /** One machine: what survives a crash (disk, stateDisk, identity), and its running process, if any. */
 export class SimMachine {
   readonly nodeId: string
-  private place: string
+  private location: string
   disk: SimDisk
   readonly endpoint: Endpoint
   /** When the journal last received a write, and when the process ended. */
@@ -107,7 +107,7 @@ export class SimMachine {
   ended: string | null = null
   readonly log: MachineLog
   private readonly cluster: SimCluster
-  private stateDisk = new RottableDisk()
+  private stateDisk = new CorruptibleDisk()
   /** The release that it runs from the next start. */
   release: Release = thisRelease
   featureLevelMax = Number.POSITIVE_INFINITY
@@ -145,18 +145,18 @@ export class SimMachine {
     const { world, network } = cluster
     this.cluster = cluster
     this.nodeId = nodeId
-    this.place = `${nodeId}:1`
+    this.location = `${nodeId}:1`
     this.storeId = `store-${nodeId}`
     this.clock = new ProcessClock(world)
     this.log = new MachineLog(
-      what => cluster.violations.push(`${nodeId}: ${what}`),
-      () => cluster.sightings.see('logLinesDropped'),
+      description => cluster.violations.push(`${nodeId}: ${description}`),
+      () => cluster.coverage.see('logLinesDropped'),
     )
     this.disk = this.newDisk()
     const machine = this
     this.endpoint = {
       get address() {
-        return machine.place
+        return machine.location
       },
       identity: (): Identity => ({ clusterId: machine.clusterId ?? '', nodeId, storeId: machine.storeId }),
       get service() {
@@ -211,7 +211,7 @@ export class SimMachine {
       snapshotPartBytes: settings.snapshotPartBytes,
       // In every other process, the key indexes soon run out of memory.
       keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,
-      recordHome: {
+      recordContext: {
         ...{ disk: this.disk, map: heapMapper(this.disk), random: random.fork(), warm: new WarmSegments(4) },
         segmentBytesMax: settings.streamSegmentBytes,
       },
@@ -219,7 +219,7 @@ export class SimMachine {
     if (invariants !== null) {
       const { nodeId } = this
       let copied = 0
-      const lookForCopies = () => {
+      const checkForCopies = () => {
         if (invariants.onCopied === null) return
         const { bytesCopied } = journal.stats()
         if (bytesCopied > copied) invariants.onCopied(nodeId)
@@ -232,7 +232,7 @@ export class SimMachine {
         },
         written: batch => {
           invariants.journal.written(batch)
-          lookForCopies()
+          checkForCopies()
         },
         removing: replica => invariants.journal.removing(replica),
         removed: replica => invariants.journal.removed(replica),
@@ -240,7 +240,7 @@ export class SimMachine {
       const { stateDisk } = this
       watchStates(
         this.state,
-        read => stateDisk.look(read),
+        read => stateDisk.inspect(read),
         (key, value, before) => {
           const wrong = wrongSessionRow(key, value, before)
           if (wrong !== null) invariants.violated(`${this.nodeId}: ${wrong}`)
@@ -291,13 +291,13 @@ export class SimMachine {
       clock,
       random: random.fork(),
       hash64: text => h64(text),
-      log: this.log.begin(clock, this.cluster.logOf(this.nodeId)),
+      log: this.log.start(clock, this.cluster.logOf(this.nodeId)),
       schedule: run => clock.soon(0, run),
       setClusterId: id => {
         this.clusterId = id
       },
       clockMemory: {
-        recall: () =>
+        load: () =>
           this.rememberedMs === null ||
           (!this.cluster.clockSteps.isRemembered &&
             this.cluster.machines.some(each => each !== this && each.node !== null))
@@ -350,12 +350,12 @@ export class SimMachine {
   }
 
   get address(): string {
-    return this.place
+    return this.location
   }
 
   /** Whether its current or next process knows the cluster time from more than wall clocks. */
   get knowsTime(): boolean {
-    return this.rememberedMs !== null && (this.node === null || clusterClockOf(this.node).greetingMs > 0)
+    return this.rememberedMs !== null && (this.node === null || clusterClockOf(this.node).heartbeatTimeMs > 0)
   }
 
   get isJournalPinned(): boolean {
@@ -373,7 +373,7 @@ export class SimMachine {
   moveTo(address: string): void {
     assert(this.node === null, `${this.nodeId}: a process runs`)
     this.cluster.network.detach(this.endpoint)
-    this.place = address
+    this.location = address
     this.cluster.network.attach(this.endpoint)
   }
 
@@ -397,8 +397,8 @@ export class SimMachine {
   }
 
   /** Records that the process exited on its own, for this reason. */
-  end(why: string): void {
-    this.ended = why
+  end(reason: string): void {
+    this.ended = reason
     this.stopProcess()
   }
 
@@ -406,7 +406,7 @@ export class SimMachine {
   wipe(): void {
     this.crash()
     this.disk = this.newDisk()
-    this.stateDisk = new RottableDisk()
+    this.stateDisk = new CorruptibleDisk()
     this.storeId = `store-${this.nodeId}-${this.cluster.world.random.uint32()}`
     this.clusterId = null
     this.startCount = 0
@@ -430,7 +430,7 @@ export class SimMachine {
   restore({ disk, tables, identity }: MachineImage): void {
     this.crash()
     this.disk = disk.clone(run => this.clock.soon(this.diskDelay.minMs, run))
-    this.stateDisk = new RottableDisk()
+    this.stateDisk = new CorruptibleDisk()
     for (const [replica, table] of tables) this.stateDisk.stateDisk.tables.set(replica, table)
     Object.assign(this, identity)
   }
@@ -447,14 +447,14 @@ export class SimMachine {
   // --- Corrupt rows --------------------------------------------------------------------------------------------------
 
   /** Makes one row unreadable and returns its replica, or null if no replica has rows. */
-  rotRow(): number | null {
-    return this.stateDisk.rot(this.cluster.world.random)
+  corruptRow(): number | null {
+    return this.stateDisk.corrupt(this.cluster.world.random)
   }
 
   /** Corrupts all rows of this replica except the one that every start reads. */
-  rotRows(replica: number): void {
+  corruptRows(replica: number): void {
     this.isDamaged = true
-    this.stateDisk.rotAll(replica, key => key === systemRows.clock)
+    this.stateDisk.corruptAll(replica, key => key === systemRows.clock)
   }
 
   /** Reads all rows, as a node's scrub does, and declares the replicas with corrupt rows lost. */
@@ -463,7 +463,7 @@ export class SimMachine {
     if (node === null) return
     for (const replica of this.stateDisk.broken()) {
       if (node.host.replica(replica)?.halted !== null) continue
-      this.cluster.sightings.see('rowRotScrubbed')
+      this.cluster.coverage.see('corruptRowScrubbed')
       node.host.declareLost(replica, 'the scrub found broken rows')
     }
   }
@@ -476,8 +476,8 @@ export class SimMachine {
   }
 
   /** Runs a read of rows for the simulator itself. */
-  look<Seen>(run: () => Seen): Seen {
-    return this.stateDisk.look(run)
+  inspect<Seen>(run: () => Seen): Seen {
+    return this.stateDisk.inspect(run)
   }
 
   /** Steps the wall clock of this process and of future ones. */
@@ -522,7 +522,7 @@ export class SimCluster {
   private readonly caches = new Caches(text => this.violations.push(text))
   /** The violations that the cluster's own checks found. */
   readonly violations: string[] = []
-  readonly sightings = new Sightings()
+  readonly coverage = new Coverage()
   readonly clockSteps = new ClockSteps()
   readonly invariants: Invariants | null
   private readonly logs: ((node: string) => Logger) | null
@@ -543,7 +543,7 @@ export class SimCluster {
     this.logs = logs
     this.invariants = this.settings.isWatched
       ? new Invariants(
-          this.sightings,
+          this.coverage,
           () => this.world.nowMs,
           node =>
             this.machines.some(each => each.nodeId === node && each.node === null && each.ended !== 'left'),
@@ -558,19 +558,19 @@ export class SimCluster {
       invariants.sent(this.machines.find(machine => machine.address === from)?.node ?? null, messages)
     this.network.onSendRound = (from, to, frame) => {
       const node = this.machines.find(machine => machine.nodeId === from && machine.node !== null)?.node
-      if (node != null) invariants.answers.sentRound(node, to, frame)
+      if (node != null) invariants.responses.sentRound(node, to, frame)
     }
     this.world.onCrash = (owner, error) => {
       if (!(owner instanceof SimMachine)) throw error
       if (!isFromTheDisk(error)) this.violations.push(`${owner.nodeId}: ${error.stack}`)
-      else this.sightings.see('diskFailed')
+      else this.coverage.see('diskFailed')
       if (owner.node !== null) owner.end(`uncaught: ${error.message}`)
     }
     this.world.onEvent = () => {
       const machine = this.world.current
       if (!(machine instanceof SimMachine) || machine.node === null) return
-      invariants.look(machine.node)
-      this.lookAtLevel(machine.node)
+      invariants.check(machine.node)
+      this.checkLevel(machine.node)
       // While the cluster heals there is no census.
       if (this.world.eventCount % 32 === 0) this.notePins(machine, machine.node)
     }
@@ -584,10 +584,10 @@ export class SimCluster {
   }
 
   /** The level rises only when every member supports it, so that all of them can read whatever is written afterward. */
-  private lookAtLevel({ nodeId, controller: { metadata } }: Node): void {
+  private checkLevel({ nodeId, controller: { metadata } }: Node): void {
     if (metadata === null || metadata.level <= this.level) return
     const { level } = metadata
-    if (this.level > 0) this.sightings.see('levelRaised')
+    if (this.level > 0) this.coverage.see('levelRaised')
     this.level = level
     for (const { nodeId: member, state } of metadata.nodes) {
       const machine = this.machines.find(each => each.nodeId === member)
@@ -622,8 +622,8 @@ export class SimCluster {
     const logger = this.logs?.(node) ?? silentLogger
     if (this.invariants === null) return logger
     const see = (message: string) => {
-      const name = sightingsByLine.get(message)
-      if (name !== undefined) this.sightings.see(name)
+      const name = statesByLogLine.get(message)
+      if (name !== undefined) this.coverage.see(name)
     }
     return {
       ...logger,
@@ -702,22 +702,22 @@ export class SimCluster {
       machine.log.check()
       for (const replica of node.host.all()) {
         if (replica.halted !== null || replica.isInstalling) continue
-        const place = `group ${replica.group} at ${replica.appliedIndex}`
+        const location = `group ${replica.group} at ${replica.appliedIndex}`
         replica.prepareCheckpoint()
-        machine.look(() => this.caches.check(replica))
-        const rows = machine.look(() => [...replica.state.range('', '\u00ff'.repeat(8))])
+        machine.inspect(() => this.caches.check(replica))
+        const rows = machine.inspect(() => [...replica.state.range('', '\u00ff'.repeat(8))])
         const text = rows.map(([key, value]) => `${key}=${Buffer.from(value).toString('latin1')}`).join('\n')
-        const other = seen.get(place)
-        if (other === undefined) seen.set(place, { text, by: nodeId })
+        const other = seen.get(location)
+        if (other === undefined) seen.set(location, { text, by: nodeId })
         else if (other.text !== text)
-          this.violations.push(`${place}: ${nodeId} and ${other.by} hold different rows`)
+          this.violations.push(`${location}: ${nodeId} and ${other.by} hold different rows`)
       }
     }
   }
 
   /** Periodically checks the bounds and records the states that a campaign must reach. */
   census(): void {
-    const { invariants, sightings } = this
+    const { invariants, coverage } = this
     if (invariants === null) return
     if (this.world.waiting > waitingMax)
       invariants.violated(`${this.world.waiting} events wait: something piles up`)
@@ -726,7 +726,7 @@ export class SimCluster {
       if (node === null) continue
       const { timeMs } = clusterClockOf(node)
       const wrong =
-        timeMs === 0 ? null : this.clockSteps.judge(timeMs - this.latestTrueMs(), this.world.nowMs)
+        timeMs === 0 ? null : this.clockSteps.violationOf(timeMs - this.latestTrueMs(), this.world.nowMs)
       if (wrong !== null) invariants.violated(`${nodeId}: the cluster's time is ${wrong}`)
       const stats = machine.journalStats()
       const { journalSegmentBytes, journalBudgetBytes } = this.settings
@@ -741,29 +741,29 @@ export class SimCluster {
         if (isHeld || stats.frames > machine.overAtFrame + 1)
           invariants.violated(`${nodeId}: the journal takes ${stats.usedBytes} bytes`)
       } else machine.overAtFrame = Number.POSITIVE_INFINITY
-      if (stats !== null && stats.bytesCopied > 0) sightings.see('entriesCopied')
+      if (stats !== null && stats.bytesCopied > 0) coverage.see('entriesCopied')
       if (stats !== null) {
         const heldBytes = (stats.segments + stats.freeSegments) * journalSegmentBytes
-        if (stats.bytesWritten > heldBytes) sightings.see('segmentRecycled')
+        if (stats.bytesWritten > heldBytes) coverage.see('segmentRecycled')
       }
       if (Number.isFinite(machine.disk.capacityBytes) && machine.disk.freeBytes() < 512)
-        sightings.see('diskFull')
-      if (node.host.checkpointer.count > 0) sightings.see('checkpoint')
+        coverage.see('diskFull')
+      if (node.host.checkpointer.count > 0) coverage.see('checkpoint')
       if (Math.abs(machine.wallOffsetMs) > 5_000 && [...node.host.all()].some(each => each.isLeader))
-        sightings.see('clockHandOver')
+        coverage.see('clockHandOver')
       for (const replica of node.host.all()) {
         this.censusOf(replica)
-        this.caches.watch(replica, read => machine.look(read))
+        this.caches.watch(replica, read => machine.inspect(read))
       }
-      invariants.bounds.lookAtMemtables(node, machine.isHealthy)
+      invariants.bounds.checkMemtables(node, machine.isHealthy)
     }
-    if (this.network.counters.dropped > 0) sightings.see('queueFull')
+    if (this.network.counters.dropped > 0) coverage.see('queueFull')
   }
 
   private censusOf(replica: Replica): void {
     if (!replica.isLeader) return
     for (const [, { inflights }] of replica.raft.raft.tracker.progress)
-      if (inflights.isFull()) this.sightings.see('windowFull')
+      if (inflights.isFull()) this.coverage.see('windowFull')
   }
 
   /** Whether all members are alive, nothing has to move, and every shard has its voters and an agreed leader. */
@@ -791,7 +791,7 @@ const scrubMs = 2_500
 const waitingMax = 100_000
 
 /** Log lines that reveal states which are not visible from outside. */
-const sightingsByLine: ReadonlyMap<string, Sometimes> = new Map([
+const statesByLogLine: ReadonlyMap<string, Sometimes> = new Map([
   ['snapshot pull failed', 'snapshotPullFailed'],
 ])
 

@@ -20,7 +20,7 @@ interface Partition {
   readonly number: string
   /** The value and timestamp that any client has seen at each offset. */
   readonly content: Map<number, { readonly value: string; readonly timestampMs: number }>
-  readonly placeOf: Map<string, number>
+  readonly locationOf: Map<string, number>
   /** The end that was acknowledged or seen by a linearizable read. No later read may show less. */
   end: number
   start: number
@@ -33,7 +33,7 @@ export class Streams {
   private readonly violated: (text: string) => void
   private readonly partitions: readonly Partition[]
   private readonly guarded: Partition
-  private readonly begun = new Set<string>()
+  private readonly started = new Set<string>()
   private tokens = 0
 
   constructor(cluster: SimCluster, partitions: number, violated: (text: string) => void) {
@@ -60,7 +60,7 @@ export class Streams {
       { length: 1 + client.random.below(recordsMax) },
       () => `${client.name}-${++this.tokens}${'.'.repeat(client.random.below(40))}`,
     )
-    for (const value of values) this.begun.add(value)
+    for (const value of values) this.started.add(value)
     const records = values.map(value =>
       encodeRecord({ value: fromUtf8(value), key: null, headers: [], type: 0 }),
     )
@@ -72,8 +72,8 @@ export class Streams {
     const endBefore = partition.end
     const [name, added] =
       client.random.next() < 0.3 ? ['STREAM.APPEND', records] : ['STREAM.BATCH', this.packed(client, records)]
-    const outcome = await client.write(name, [...placeOf(partition), ...added])
-    if (outcome.kind !== 'done') return this.refused(outcome, 'an append')
+    const outcome = await client.write(name, [...locationOf(partition), ...added])
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'an append')
     this.acknowledged(partition, countIn(outcome.reply), values, endBefore)
   }
 
@@ -100,12 +100,12 @@ export class Streams {
 
   /** Checks that an offset always has the same content. */
   private seen(partition: Partition, offset: number, value: string, timestampMs: number | null): void {
-    const { content, placeOf: places, name } = partition
-    if (!this.begun.has(value)) this.violated(`${name}: ${value} at ${offset}, which nobody produced`)
-    const place = places.get(value)
-    if (place !== undefined && place !== offset)
-      this.violated(`${name}: ${value} is at ${place} and at ${offset}`)
-    places.set(value, offset)
+    const { content, locationOf: positions, name } = partition
+    if (!this.started.has(value)) this.violated(`${name}: ${value} at ${offset}, which nobody produced`)
+    const index = positions.get(value)
+    if (index !== undefined && index !== offset)
+      this.violated(`${name}: ${value} is at ${index} and at ${offset}`)
+    positions.set(value, offset)
     const known = content.get(offset)
     if (known !== undefined && known.value !== value)
       this.violated(`${name}: ${known.value} and ${value} are both at ${offset}`)
@@ -134,16 +134,16 @@ export class Streams {
     isStale: boolean,
   ): Promise<{ readonly next: number; readonly end: number } | null> {
     const { name, end: endBefore, start: startBefore } = partition
-    const args = [...placeOf(partition), String(from), String(readBytesMax)]
+    const args = [...locationOf(partition), String(from), String(readBytesMax)]
     const outcome = await client.read('STREAM.READ', args, isStale ? 'stale' : 'linearizable')
     if (outcome.kind !== 'done') {
-      if (outcome.kind === 'refused' && outcome.error?.code === 'OFFSET_OUT_OF_RANGE') {
+      if (outcome.kind === 'rejected' && outcome.error?.code === 'OFFSET_OUT_OF_RANGE') {
         // The records were trimmed meanwhile, or the replica lags.
         if (!isStale && from >= partition.trimmedTo)
           this.violated(
             `${name}: ${from} is out of range, ${endBefore} were acknowledged: ${outcome.error.message}`,
           )
-      } else this.refused(outcome, 'a read')
+      } else this.rejection(outcome, 'a read')
       return null
     }
     const { reply } = outcome
@@ -159,37 +159,37 @@ export class Streams {
       this.violated(`${name}: nothing at ${from}, it ends at ${end}`)
     let last = 0
     for (const [i, { value }] of reply.items.entries()) {
-      const kept = decodeStored(value!)
-      if (kept.timestampMs < last) this.violated(`${name}: time goes back at ${from + i}`)
-      last = kept.timestampMs
+      const retained = decodeStored(value!)
+      if (retained.timestampMs < last) this.violated(`${name}: time goes back at ${from + i}`)
+      last = retained.timestampMs
       if (from + i >= end) this.violated(`${name}: a record at ${from + i}, past the end ${end}`)
-      this.seen(partition, from + i, toUtf8(kept.value), kept.timestampMs)
+      this.seen(partition, from + i, toUtf8(retained.value), retained.timestampMs)
     }
     if (!isStale) {
       partition.end = Math.max(partition.end, end)
       partition.start = Math.max(partition.start, start)
     }
-    if (reply.items.length > 0) this.cluster.sightings.see('recordsRead')
+    if (reply.items.length > 0) this.cluster.coverage.see('recordsRead')
     return { next: from + reply.items.length, end }
   }
 
   private async trim(client: Client, partition: Partition): Promise<void> {
     const to = client.random.below(partition.end + 1)
     partition.trimmedTo = Math.max(partition.trimmedTo, to)
-    const outcome = await client.write('STREAM.TRIM', [...placeOf(partition), String(to)])
-    if (outcome.kind !== 'done') return this.refused(outcome, 'a trim')
+    const outcome = await client.write('STREAM.TRIM', [...locationOf(partition), String(to)])
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'a trim')
     const start = countIn(outcome.reply)
     if (start < to || start > partition.trimmedTo)
       this.violated(`${partition.name}: trimmed to ${to}, it begins at ${start}`)
     partition.start = Math.max(partition.start, start)
-    this.cluster.sightings.see('streamTrimmed')
+    this.cluster.coverage.see('streamTrimmed')
   }
 
   private async seek(client: Client, partition: Partition): Promise<void> {
     const known = [...partition.content].filter(([, { timestampMs }]) => timestampMs > 0)
     const [offset, { timestampMs }] = known[client.random.below(known.length)] ?? [0, { timestampMs: 0 }]
-    const outcome = await client.read('STREAM.SEEK', [...placeOf(partition), String(timestampMs)])
-    if (outcome.kind !== 'done') return this.refused(outcome, 'a search by time')
+    const outcome = await client.read('STREAM.SEEK', [...locationOf(partition), String(timestampMs)])
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'a search by time')
     const found = countIn(outcome.reply)
     const at = partition.content.get(found)?.timestampMs ?? 0
     if (found > Math.max(offset, partition.trimmedTo) || (at > 0 && at < timestampMs))
@@ -200,7 +200,7 @@ export class Streams {
   private async atomic(client: Client): Promise<void> {
     const { values, records } = this.records(client)
     const one = records.slice(0, 1)
-    const append = [...placeOf(this.guarded), ...one]
+    const append = [...locationOf(this.guarded), ...one]
     const key = `{${this.guarded.name}}n`
     const args = [this.guarded.name, 'INCR', '1', key, 'STREAM.APPEND', String(append.length), ...append]
     // Occasionally adds a guard that fails, in which case neither write may be visible.
@@ -209,17 +209,18 @@ export class Streams {
     const outcome = await client.write('ATOMIC', args)
     if (outcome.kind === 'done') {
       if (isGuarded) this.violated('an atomic entry was applied, and its guard was not met')
-      this.cluster.sightings.see('atomicApplied')
-    } else if (outcome.kind === 'refused' && outcome.error?.code === 'CONDITION_NOT_MET') {
-      this.cluster.sightings.see('atomicRefused')
-      this.begun.delete(values[0]!)
-    } else this.refused(outcome, 'an atomic entry')
+      this.cluster.coverage.see('atomicApplied')
+    } else if (outcome.kind === 'rejected' && outcome.error?.code === 'CONDITION_NOT_MET') {
+      this.cluster.coverage.see('atomicRejected')
+      this.started.delete(values[0]!)
+    } else this.rejection(outcome, 'an atomic entry')
   }
 
-  private refused(outcome: Outcome, what: string): void {
-    if (outcome.kind !== 'refused' || outcome.error === null) return
+  private rejection(outcome: Outcome, description: string): void {
+    if (outcome.kind !== 'rejected' || outcome.error === null) return
     const { code, message } = outcome.error
-    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND') this.violated(`${what}: ${message}`)
+    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND')
+      this.violated(`${description}: ${message}`)
   }
 
   /** After healing, checks through this client's node that every acknowledged, untrimmed record is present. */
@@ -228,14 +229,14 @@ export class Streams {
       for (let next = partition.trimmedTo, end = partition.end; next < end; ) {
         const read = await this.readFrom(client, partition, next, false)
         if (read === null) {
-          this.violated(`${partition.name} can't be read at ${next} at the end: ${client.lastTrouble}`)
+          this.violated(`${partition.name} can't be read at ${next} at the end: ${client.lastFailure}`)
           break
         }
         next = read.next
         end = read.end
       }
     }
-    const info = await client.read('STREAM.INFO', placeOf(this.guarded))
+    const info = await client.read('STREAM.INFO', locationOf(this.guarded))
     const count = await client.read('GET', [`{${this.guarded.name}}n`])
     if (info.kind !== 'done' || count.kind !== 'done' || info.reply.kind !== 'list') return
     const end = toUtf8(info.reply.items[1]!.value!)
@@ -246,12 +247,12 @@ export class Streams {
 
 function partitionOf(number: number): Partition {
   return {
-    ...{ name: `s/${number}`, number: String(number), content: new Map(), placeOf: new Map() },
+    ...{ name: `s/${number}`, number: String(number), content: new Map(), locationOf: new Map() },
     ...{ end: 0, start: 0, trimmedTo: 0 },
   }
 }
 
-function placeOf({ name, number }: Partition): (string | Bytes)[] {
+function locationOf({ name, number }: Partition): (string | Bytes)[] {
   return [name, streamId, number]
 }
 

@@ -40,7 +40,7 @@ export const eventKinds = [
 ] as const
 
 /** Conditions that last for the whole fault phase. */
-export const weatherKinds = [
+export const conditionKinds = [
   'loss',
   'duplication',
   'slow-network',
@@ -62,7 +62,7 @@ export const weatherKinds = [
 const logKind = 'log-stuck'
 const logStuckMsMax = 8_000
 
-export const faultKinds = [...eventKinds, ...weatherKinds, logKind] as const
+export const faultKinds = [...eventKinds, ...conditionKinds, logKind] as const
 export type FaultKind = (typeof faultKinds)[number]
 
 export interface Fault {
@@ -94,7 +94,7 @@ export interface Swarm {
   /** The mean pause of a client between two calls. */
   readonly thinkMs: number
   /** Load and silence alternate in phases of this length. Zero means continuous load. */
-  readonly lullMs: number
+  readonly loadPhaseMs: number
   readonly chaosMs: number
   readonly faults: readonly Fault[]
   /** The command that one node's release lacks, if a fault calls for such a node. */
@@ -102,7 +102,7 @@ export interface Swarm {
   /** Whether the run ends with two logs that fork (fork.ts). */
   readonly isForked: boolean
   /** Whether the run ends with a leader that is partitioned while its connections stay open (cut.ts). */
-  readonly isCut: boolean
+  readonly partitionsLeader: boolean
   /** Null unless the run is about transactions across shards. Otherwise it names their time limits. */
   readonly transactions: 'usual' | 'early resolver' | 'early deadline' | null
 }
@@ -174,7 +174,7 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
     },
     hostLimits: {
       ...(few(0.6) ? { entriesBetweenCheckpointsMax: oneOf(3, 3, 20, 100) } : {}),
-      ...(few(0.6) ? { entriesKept: oneOf(0, 3, 50) } : {}),
+      ...(few(0.6) ? { entriesRetained: oneOf(0, 3, 50) } : {}),
       ...(few(0.3) ? { memtableBytesMax: oneOf(500, 5_000) } : {}),
       ...(few(0.3) ? { checkpointAgeMsMax: oneOf(300, 3_000) } : {}),
       ...(few(0.3) ? { busySharesMax: 2, nodeSharesMax: 4 } : { busySharesMax: 1 }),
@@ -210,10 +210,10 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
     newCommand: oneOf('INCR', 'APPEND', 'SADD', 'HINCRBY', 'RPUSH', 'DEL'),
     sessionsMax: few(0.2) ? oneOf(12, 40) : 10_000,
     changesMax: few(0.3) ? oneOf(16, 64) : 16_384,
-    isCut: chance(0.3),
+    partitionsLeader: chance(0.3),
     isClockQuick: chance(0.4),
     isSessionShort: chance(0.4),
-    lullMs: chance(0.4) ? 3_000 : 0,
+    loadPhaseMs: chance(0.4) ? 3_000 : 0,
     transactions: null,
   }
   const cleanupIntervalMs = oneOf(1_000, 10_000)
@@ -243,7 +243,7 @@ export function withTransactions(swarm: Swarm, random: Prng): Swarm {
     newCommand: swarm.newCommand === 'RPUSH' ? 'APPEND' : swarm.newCommand,
     clients: 8,
     thinkMs: 15,
-    lullMs: 0,
+    loadPhaseMs: 0,
     transactions: random.next() < 0.1 ? 'usual' : random.next() < 0.6 ? 'early resolver' : 'early deadline',
   }
 }
@@ -290,7 +290,7 @@ function drawFaults(random: Prng, chaosMs: number, only: readonly FaultKind[] | 
     }
     if (isWanted(kind)) faults.push({ ...fault, id: faults.length + 1 })
   }
-  for (const kind of weatherKinds) {
+  for (const kind of conditionKinds) {
     const isDrawn = random.next() < 0.2
     if (isDrawn || only?.includes(kind)) add(kind, 0, chaosMs)
   }

@@ -26,17 +26,17 @@ const sweepMsMax = 60_000
 /** Expiry times and timestamps are both whole milliseconds. */
 const roundingMs = 2
 /** The number of objects that exist before the fence. */
-const thingsBefore = 3
+const objectsBefore = 3
 const fencesVersion = '2'
 const pair = ['{pair}a', '{pair}b'] as const
 /** A stream ID that neither the catalog nor streams.ts uses. */
 const stream = 1
 const partition = 90
 
-interface Thing {
+interface GeoObject {
   readonly id: string
   /** Null if the object does not exist. */
-  place: string | null
+  point: string | null
   /** Identifies the current state. A read is inconclusive if this has changed by the time it returns. */
   version: number
   isBusy: boolean
@@ -47,17 +47,17 @@ interface Thing {
   readonly perhaps: string[]
 }
 
-export class Things {
+export class GeoObjects {
   private readonly cluster: SimCluster
   /** Whether all clocks are correct, so that expired objects are swept in time. */
   private readonly isTimely: boolean
   private readonly violated: (text: string) => void
-  private readonly all: Thing[] = []
+  private readonly all: GeoObject[] = []
   /**
    * Nothing else is written between the first request for the fence and its creation, because only some shards may have
    * it.
    */
-  private fence: 'none' | 'asked' | 'perhaps' | 'there' = 'none'
+  private fence: 'none' | 'requested' | 'perhaps' | 'created' = 'none'
   private isInitial: boolean | null = null
   private tokens = 0
   private readonly road: Road
@@ -74,20 +74,20 @@ export class Things {
 
   /** Performs one random client action. */
   async act(client: Client): Promise<void> {
-    if (this.fence === 'none' && this.all.length < thingsBefore) return this.write(client)
-    if (this.fence !== 'there') return this.makeFence(client)
+    if (this.fence === 'none' && this.all.length < objectsBefore) return this.write(client)
+    if (this.fence !== 'created') return this.createFence(client)
     const draw = client.random.next()
     if (draw < 0.5) await this.write(client)
     else if (draw < 0.55) await this.movePair(client)
-    else if (draw < 0.7) await this.look(client)
+    else if (draw < 0.7) await this.check(client)
     else if (draw < 0.75) await this.nearest(client)
     else if (draw < 0.77) await this.repeatOldFences(client)
-    else await this.ask(client)
+    else await this.call(client)
   }
 
-  private async makeFence(client: Client): Promise<void> {
-    if (this.fence === 'asked' || this.all.some(each => each.isBusy)) return
-    this.fence = 'asked'
+  private async createFence(client: Client): Promise<void> {
+    if (this.fence === 'requested' || this.all.some(each => each.isBusy)) return
+    this.fence = 'requested'
     // Every attempt uses the same value, because some shards may have the fence from the first.
     this.isInitial ??= client.random.next() < 0.5
     const { isInitial } = this
@@ -97,22 +97,22 @@ export class Things {
       events: { stream, partition, key: 'x' },
     }
     const outcome = await client.write('FENCE.SET', [fencesVersion, JSON.stringify([fence])])
-    this.fence = outcome.kind === 'done' ? 'there' : 'perhaps'
-    if (outcome.kind !== 'done') return this.refused(outcome, 'a fence')
-    for (const thing of this.all) {
-      const { place, events, perhaps, isUnsure } = thing
-      const told = isInitial && place !== null && this.fenced.has(place) ? [`enter ${place}`] : []
+    this.fence = outcome.kind === 'done' ? 'created' : 'perhaps'
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'a fence')
+    for (const object of this.all) {
+      const { point, events, perhaps, isUnsure } = object
+      const reported = isInitial && point !== null && this.fenced.has(point) ? [`enter ${point}`] : []
       // An object in an unknown state may have entered already, or may still do so.
       if (isUnsure)
-        perhaps.push(...perhaps.splice(0).flatMap(each => [each, each.replace(/^\w+/, 'enter')]), ...told)
-      events.splice(0, events.length, ...(isUnsure ? [] : told))
+        perhaps.push(...perhaps.splice(0).flatMap(each => [each, each.replace(/^\w+/, 'enter')]), ...reported)
+      events.splice(0, events.length, ...(isUnsure ? [] : reported))
     }
   }
 
   /** A late duplicate must change nothing. */
   private async repeatOldFences(client: Client): Promise<void> {
     const outcome = await client.write('FENCE.SET', ['1', '[]'])
-    if (outcome.kind !== 'done') this.refused(outcome, 'an old fence')
+    if (outcome.kind !== 'done') this.rejection(outcome, 'an old fence')
     else if (outcome.text !== fencesVersion) this.violated(`old fences are answered by ${outcome.text}`)
   }
 
@@ -120,31 +120,31 @@ export class Things {
     const { random } = client
     const idle = this.all.filter(each => !each.isBusy && !each.isUnsure)
     const isNew = idle.length < aliveMax && random.next() < 0.3
-    const thing = isNew || idle.length === 0 ? this.made() : idle[random.below(idle.length)]!
-    const was = thing.place
-    thing.isBusy = true
-    thing.version++
+    const object = isNew || idle.length === 0 ? this.created() : idle[random.below(idle.length)]!
+    const was = object.point
+    object.isBusy = true
+    object.version++
     if (was !== null && random.next() < 0.15) {
-      const outcome = await client.write('GEO.DELETE', [namespace, thing.id])
-      this.written(thing, null, outcome, this.fenced.has(was) ? [`exit ${was}`] : [])
+      const outcome = await client.write('GEO.DELETE', [namespace, object.id])
+      this.written(object, null, outcome, this.fenced.has(was) ? [`exit ${was}`] : [])
       if (outcome.kind === 'done' && outcome.text !== '1')
         this.violated(`a thing that was there is deleted, and ${outcome.text} is answered`)
       return
     }
     // The latitude identifies the write.
-    const place = `${++this.tokens / 1e6} ${this.road.drawLongitude(random)}`
+    const point = `${++this.tokens / 1e6} ${this.road.drawLongitude(random)}`
     const ttlMs =
-      this.fence !== 'there' || random.next() < 0.8
+      this.fence !== 'created' || random.next() < 0.8
         ? null
         : random.next() < 0.7
           ? 1 + random.below(1_000)
           : 5_000
     const expiry = ttlMs === null ? [] : ['PX', String(ttlMs)]
     const { world } = this.cluster
-    const begunMs = world.nowMs
-    const outcome = await client.write('GEO.SAVE', [namespace, thing.id, ...place.split(' '), ...expiry])
-    this.written(thing, place, outcome, this.eventsOfMove(was, place))
-    if (ttlMs !== null) await this.outlive(client, thing, place, { fromMs: begunMs + ttlMs, ttlMs })
+    const startedMs = world.nowMs
+    const outcome = await client.write('GEO.SAVE', [namespace, object.id, ...point.split(' '), ...expiry])
+    this.written(object, point, outcome, this.eventsOfMove(was, point))
+    if (ttlMs !== null) await this.outlive(client, object, point, { fromMs: startedMs + ttlMs, ttlMs })
   }
 
   /**
@@ -153,71 +153,77 @@ export class Things {
    */
   private async outlive(
     client: Client,
-    thing: Thing,
-    place: string,
+    object: GeoObject,
+    point: string,
     { fromMs, ttlMs }: { readonly fromMs: number; readonly ttlMs: number },
   ): Promise<void> {
     const { world } = this.cluster
-    const exits = this.fenced.has(place) ? [`exit ${place}`] : []
-    if (!this.isTimely || thing.isUnsure || thing.place !== place) {
-      thing.isUnsure = true
-      thing.perhaps.push(...exits)
+    const exits = this.fenced.has(point) ? [`exit ${point}`] : []
+    if (!this.isTimely || object.isUnsure || object.point !== point) {
+      object.isUnsure = true
+      object.perhaps.push(...exits)
       return
     }
-    thing.isBusy = true
+    object.isBusy = true
     const isOver = ttlMs <= 1_000
     if (isOver) {
       await new Promise<void>(resolve => world.at(ttlMs + roundingMs, resolve))
-      thing.events.push(...exits)
-      thing.place = null
+      object.events.push(...exits)
+      object.point = null
     }
     const next = `${++this.tokens / 1e6} ${this.road.drawLongitude(client.random)}`
-    const outcome = await client.write('GEO.SAVE', [namespace, thing.id, ...next.split(' ')])
-    const was = isOver ? null : place
+    const outcome = await client.write('GEO.SAVE', [namespace, object.id, ...next.split(' ')])
+    const was = isOver ? null : point
     // Timestamps may be half a second ahead of the median clock, and clocks drift.
     const isInTime = isOver || world.nowMs + 600 + 0.05 * world.nowMs < fromMs
-    this.written(thing, next, isInTime ? outcome : { kind: 'unknown' }, this.eventsOfMove(was, next))
-    if (!isOver && outcome.kind === 'refused') thing.isUnsure = true
-    if (thing.isUnsure) thing.perhaps.push(...exits, ...this.eventsOfMove(null, next))
+    this.written(object, next, isInTime ? outcome : { kind: 'unknown' }, this.eventsOfMove(was, next))
+    if (!isOver && outcome.kind === 'rejected') object.isUnsure = true
+    if (object.isUnsure) object.perhaps.push(...exits, ...this.eventsOfMove(null, next))
   }
 
   /** Moves both objects to one point atomically. */
   private async movePair(client: Client): Promise<void> {
-    const place = [String(++this.tokens / 1e6), String(this.road.drawLongitude(client.random))]
-    const saves = pair.flatMap(id => ['GEO.SAVE', '4', namespace, id, ...place])
+    const point = [String(++this.tokens / 1e6), String(this.road.drawLongitude(client.random))]
+    const saves = pair.flatMap(id => ['GEO.SAVE', '4', namespace, id, ...point])
     const outcome = await client.write('ATOMIC', [pair[0], ...saves])
-    if (outcome.kind !== 'done') this.refused(outcome, 'a write to two things')
+    if (outcome.kind !== 'done') this.rejection(outcome, 'a write to two things')
   }
 
-  private made(): Thing {
+  private created(): GeoObject {
     const id = `t${this.all.length}`
-    const thing = { id, place: null, version: 0, isBusy: false, isUnsure: false, events: [], perhaps: [] }
-    this.all.push(thing)
-    return thing
+    const object = { id, point: null, version: 0, isBusy: false, isUnsure: false, events: [], perhaps: [] }
+    this.all.push(object)
+    return object
   }
 
-  private written(thing: Thing, place: string | null, outcome: Outcome, told: readonly string[]): void {
-    thing.isBusy = false
-    thing.version++
+  private written(
+    object: GeoObject,
+    point: string | null,
+    outcome: Outcome,
+    reported: readonly string[],
+  ): void {
+    object.isBusy = false
+    object.version++
     if (outcome.kind === 'done') {
-      thing.place = place
-      thing.events.push(...told)
+      object.point = point
+      object.events.push(...reported)
       return
     }
-    this.refused(outcome, 'a write to a thing')
+    this.rejection(outcome, 'a write to a thing')
     if (outcome.kind !== 'unknown') return
-    thing.isUnsure = true
-    thing.perhaps.push(...told)
+    object.isUnsure = true
+    object.perhaps.push(...reported)
   }
 
-  private async look(client: Client): Promise<void> {
-    const thing = this.all[client.random.below(Math.max(1, this.all.length))]
-    if (thing === undefined) return
-    const { version } = thing
-    const outcome = await client.read('GEO.GET', [namespace, thing.id])
-    if (outcome.kind !== 'done') return this.refused(outcome, 'a look at a thing')
-    if (thing.version !== version || thing.isBusy || thing.isUnsure || outcome.text === thing.place) return
-    this.violated(`${thing.id} is at ${thing.place}, and ${outcome.text} is answered`)
+  private async check(client: Client): Promise<void> {
+    const object = this.all[client.random.below(Math.max(1, this.all.length))]
+    if (object === undefined) return
+    const { version } = object
+    const outcome = await client.read('GEO.GET', [namespace, object.id])
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'a look at a thing')
+    if (object.version !== version || object.isBusy || object.isUnsure || outcome.text === object.point)
+      return
+    this.violated(`${object.id} is at ${object.point}, and ${outcome.text} is answered`)
   }
 
   /** Queries all objects by distance from the South Pole. */
@@ -225,7 +231,7 @@ export class Things {
     const versions = this.all.map(({ version }) => version)
     const outcome = await client.read('GEO.NEAREST', [namespace, '-90', '0', 'COUNT', '1000'])
     if (outcome.kind !== 'done' || outcome.reply.kind !== 'list')
-      return this.refused(outcome, 'the nearest things')
+      return this.rejection(outcome, 'the nearest things')
     const texts = outcome.reply.items.map(({ value }) => toUtf8(value!))
     const meters = texts.map(text => Number(text.split(' ')[2]))
     if (meters.some((each, i) => i > 0 && each < meters[i - 1]!))
@@ -237,7 +243,7 @@ export class Things {
   }
 
   /** Reads all pages of an area or of the whole Earth. */
-  private async ask(client: Client): Promise<boolean> {
+  private async call(client: Client): Promise<boolean> {
     const { random } = client
     const area = random.next() < 0.3 ? wholeEarth : this.road.drawArea(random)
     const versions = this.all.map(({ version }) => version)
@@ -248,7 +254,7 @@ export class Things {
       const args = [namespace, ...shapeWords(area.shape), ...limit, 'CURSOR', cursor]
       const outcome = await client.read('GEO.WITHIN', args)
       if (outcome.kind !== 'done' || outcome.reply.kind !== 'list') {
-        this.refused(outcome, 'an area')
+        this.rejection(outcome, 'an area')
         return false
       }
       for (const { key, value } of outcome.reply.items) {
@@ -273,32 +279,32 @@ export class Things {
   private compare(
     versions: readonly number[],
     found: ReadonlyMap<string, string>,
-    isWanted: (place: string) => boolean,
-    what: string,
+    isWanted: (point: string) => boolean,
+    description: string,
   ): void {
     for (const [i, version] of versions.entries()) {
-      const { id, place, isBusy, isUnsure, version: now } = this.all[i]!
+      const { id, point, isBusy, isUnsure, version: now } = this.all[i]!
       if (isBusy || isUnsure || now !== version) continue
-      const wanted = place !== null && isWanted(place) ? place : undefined
+      const wanted = point !== null && isWanted(point) ? point : undefined
       if (found.get(id) !== wanted)
-        this.violated(`${what} has ${id} at ${found.get(id)}, and it is at ${place}`)
+        this.violated(`${description} has ${id} at ${found.get(id)}, and it is at ${point}`)
     }
   }
 
   /** After healing, checks that every event is present once and in order. */
   async finish(client: Client): Promise<void> {
-    if (this.fence !== 'there') return
-    if (!(await this.ask(client))) this.violated(`an area can't be read at the end: ${client.lastTrouble}`)
+    if (this.fence !== 'created') return
+    if (!(await this.call(client))) this.violated(`an area can't be read at the end: ${client.lastFailure}`)
     const { world } = this.cluster
     const untilMs = world.nowMs + sweepMsMax
-    let told = await this.told(client)
-    const isMissing = () => this.all.some(({ id, events }) => (told.get(id)?.length ?? 0) < events.length)
+    let reported = await this.reported(client)
+    const isMissing = () => this.all.some(({ id, events }) => (reported.get(id)?.length ?? 0) < events.length)
     while (isMissing() && world.nowMs < untilMs) {
       await new Promise<void>(resolve => world.at(1_000, resolve))
-      told = await this.told(client)
+      reported = await this.reported(client)
     }
     for (const { id, events, perhaps } of this.all) {
-      const own = told.get(id) ?? []
+      const own = reported.get(id) ?? []
       const [sure, rest] = [own.slice(0, events.length), own.slice(events.length)]
       // Any of the uncertain events may be missing.
       const isRight = sure.join() === events.join() && rest.every(each => perhaps.includes(each))
@@ -309,14 +315,14 @@ export class Things {
     }
   }
 
-  private async told(client: Client): Promise<ReadonlyMap<string, readonly string[]>> {
-    const told = new Map<string, string[]>()
+  private async reported(client: Client): Promise<ReadonlyMap<string, readonly string[]>> {
+    const reported = new Map<string, string[]>()
     for (let shard = 0; shard < this.cluster.settings.shardCount; shard++)
       for (const { id, text } of await this.eventsOf(client, shard)) {
-        told.set(id, [...(told.get(id) ?? []), text])
-        this.cluster.sightings.see('fenceTold')
+        reported.set(id, [...(reported.get(id) ?? []), text])
+        this.cluster.coverage.see('fenceReported')
       }
-    return told
+    return reported
   }
 
   private async eventsOf(client: Client, shard: number): Promise<{ id: string; text: string }[]> {
@@ -327,7 +333,7 @@ export class Things {
       const args = [key, String(stream), String(partition), String(events.length), String(readBytesMax)]
       const outcome = await client.read('STREAM.READ', args)
       if (outcome.kind !== 'done' || outcome.reply.kind !== 'list') {
-        this.violated(`events of shard ${shard} can't be read at the end: ${client.lastTrouble}`)
+        this.violated(`events of shard ${shard} can't be read at the end: ${client.lastFailure}`)
         return events
       }
       if (outcome.reply.items.length === 0) return events
@@ -343,17 +349,17 @@ export class Things {
     }
   }
 
-  /** The fence events for an object that moves from `was` to `place`. */
-  private eventsOfMove(was: string | null, place: string): string[] {
+  /** The fence events for an object that moves from `was` to `point`. */
+  private eventsOfMove(was: string | null, point: string): string[] {
     const wasInside = was !== null && this.fenced.has(was)
-    if (this.fenced.has(place)) return [`${wasInside ? 'inside' : 'enter'} ${place}`]
-    return wasInside ? [`exit ${place}`] : []
+    if (this.fenced.has(point)) return [`${wasInside ? 'inside' : 'enter'} ${point}`]
+    return wasInside ? [`exit ${point}`] : []
   }
 
-  private refused(outcome: Outcome, what: string): void {
-    if (outcome.kind !== 'refused' || outcome.error === null) return
+  private rejection(outcome: Outcome, description: string): void {
+    if (outcome.kind !== 'rejected' || outcome.error === null) return
     const { code, message } = outcome.error
     if (!code.startsWith('SESSION_') && !['LEVEL_TOO_LOW', 'UNKNOWN_COMMAND'].includes(code))
-      this.violated(`${what} is refused: ${message}`)
+      this.violated(`${description} is refused: ${message}`)
   }
 }

@@ -38,7 +38,7 @@ const lossKinds = [
 /** The probability that a message is duplicated. */
 export const duplicationOf = ({ amount }: Pick<Fault, 'amount'>) => amount * 0.2
 
-export class Trouble {
+export class FaultInjector {
   /** How often each kind was actually injected. */
   readonly counts: Record<string, number> = {}
   private readonly cluster: SimCluster
@@ -69,7 +69,7 @@ export class Trouble {
       const leader = this.cluster.machines.find(each => each.nodeId === node)
       if (this.isOver || leader === undefined || random.next() < 0.8) return
       network.isolate(leader.address)
-      this.later(500 + random.next() * 3_000, () => network.mend([leader.address]))
+      this.later(500 + random.next() * 3_000, () => network.healPartition([leader.address]))
     }
     invariants.onJoint = group => {
       if (random.next() < 0.5) return
@@ -86,7 +86,7 @@ export class Trouble {
         if (random.next() < 0.5) this.crash(leader, forMs)
         else {
           network.isolate(leader.address)
-          this.later(forMs, () => network.mend([leader.address]))
+          this.later(forMs, () => network.healPartition([leader.address]))
         }
       })
     }
@@ -117,13 +117,13 @@ export class Trouble {
 
   /** Starting at boot, crashes nodes after the journal has copied entries forward and before the next checkpoint. */
   crashCopies(random: Prng): void {
-    const { invariants, machines, sightings } = this.cluster
+    const { invariants, machines, coverage } = this.cluster
     if (invariants === null) return
     invariants.onCopied = node => {
       const machine = machines.find(each => each.nodeId === node)
       if (this.isOver || machine === undefined || random.next() > 0.02) return
       this.later(random.next() * 60, () => {
-        if (this.crash(machine, 100 + random.next() * 1_000)) sightings.see('copyCrashed')
+        if (this.crash(machine, 100 + random.next() * 1_000)) coverage.see('copyCrashed')
       })
     }
   }
@@ -132,7 +132,7 @@ export class Trouble {
    * Called before boot. Until it is upgraded, the machine runs a release that lacks `command` or, if that is null, the
    * new envelope format that others write. No feature level guards the difference.
    */
-  makeOlder(machine: SimMachine, command: string | null): void {
+  age(machine: SimMachine, command: string | null): void {
     if (command !== null) machine.release = releaseWithout(machine.release, command)
     else machine.lacksNextVersion = true
     machine.mayMisread = true
@@ -156,7 +156,7 @@ export class Trouble {
         if (machine.release !== this.newest || this.older !== null || !this.canLose(machine)) return
         this.victim = machine
         machine.mayMisread = true
-        if (this.change(machine, thisRelease)) this.cluster.sightings.see('releaseSetBack')
+        if (this.change(machine, thisRelease)) this.cluster.coverage.see('releaseSetBack')
       })
     return true
   }
@@ -184,7 +184,7 @@ export class Trouble {
 
   private upgrade(): void {
     const { older } = this
-    const { sightings, world } = this.cluster
+    const { coverage, world } = this.cluster
     if (older === null) return
     if (this.isSpared(older)) {
       world.at(100, () => this.upgrade())
@@ -196,20 +196,20 @@ export class Trouble {
     for (const replica of older.node?.host.all() ?? [])
       if (replica.halted !== null && !older.node!.host.quarantined.has(replica.id))
         waiting.set(replica.id, replica.appliedIndex)
-    if (waiting.size > 0) sightings.see('entryNotUnderstood')
+    if (waiting.size > 0) coverage.see('entryNotUnderstood')
     older.release = this.newest
     older.lacksNextVersion = false
     if (older.node !== null) older.crash()
     this.start(older)
-    const look = () => {
+    const check = () => {
       for (const [id, index] of waiting) {
         if ((older.node?.host.replica(id)?.appliedIndex ?? 0) <= index) continue
-        sightings.see('upgraded')
+        coverage.see('upgraded')
         waiting.delete(id)
       }
-      if (waiting.size > 0) world.at(250, look)
+      if (waiting.size > 0) world.at(250, check)
     }
-    look()
+    check()
   }
 
   private older: SimMachine | null = null
@@ -219,7 +219,7 @@ export class Trouble {
   /** Called when a leader has been left with a minority for `forMs`. */
   onStranded: (machine: SimMachine, forMs: number) => void = () => {}
 
-  begin(faults: readonly Fault[]): void {
+  startOperation(faults: readonly Fault[]): void {
     for (const fault of faults) this.cluster.world.at(fault.atMs, () => this.happen(fault))
   }
 
@@ -234,8 +234,8 @@ export class Trouble {
       machine.setWall(0)
       Object.assign(machine.clockFaults, goodClock)
       machine.diskDelay.meanMs = 0.5
-      this.mendDisk(machine)
-      machine.log.mend()
+      this.repairDisk(machine)
+      machine.log.repair()
       machine.clock.resume()
       this.downUntilMs.delete(machine)
       // It may be calling addresses that all nodes have left, so its supervisor restarts it with the current ones.
@@ -261,13 +261,13 @@ export class Trouble {
 
   /** Restarts an exited process after a delay, as systemd does. */
   private supervise(): void {
-    const { world, machines, sightings } = this.cluster
+    const { world, machines, coverage } = this.cluster
     world.at(supervisorMs, () => {
       for (const machine of machines) {
-        if (machine.ended === 'left') sightings.see('left')
-        else if (machine.ended !== null && /EIO|STORAGE/.test(machine.ended)) sightings.see('diskFailed')
-        if (machine.ended?.startsWith('the release of')) sightings.see('releaseRefused')
-        if (machine.node?.isServing() && this.joiners.has(machine)) sightings.see('joined')
+        if (machine.ended === 'left') coverage.see('left')
+        else if (machine.ended !== null && /EIO|STORAGE/.test(machine.ended)) coverage.see('diskFailed')
+        if (machine.ended?.startsWith('the release of')) coverage.see('releaseRejected')
+        if (machine.node?.isServing() && this.joiners.has(machine)) coverage.see('joined')
         // The operator does what the message says.
         if (machine.ended?.includes('run "roundhouse replace') && !this.emptied.has(machine)) {
           machine.wipe()
@@ -316,7 +316,7 @@ export class Trouble {
       via.replace(machine.nodeId, machine.nodeId).then(
         () => {
           if (!this.emptied.delete(machine)) return
-          this.cluster.sightings.see('wiped')
+          this.cluster.coverage.see('wiped')
           if (machine.node !== null) machine.crash()
           this.start(machine)
         },
@@ -421,7 +421,7 @@ export class Trouble {
           this.restart(machine)
           this.later(amount ** 3 * 100, () => {
             const isRecovering = machine.node?.isServing() === false
-            if (this.crash(machine, forMs) && isRecovering) cluster.sightings.see('crashInRecovery')
+            if (this.crash(machine, forMs) && isRecovering) cluster.coverage.see('crashInRecovery')
           })
         })
         return true
@@ -442,7 +442,7 @@ export class Trouble {
       // The network.
       case 'isolate':
         network.isolate(machine.address)
-        this.later(forMs, () => network.mend([machine.address]))
+        this.later(forMs, () => network.healPartition([machine.address]))
         return true
       case 'crash-leader': {
         const leader = this.leader(pick)
@@ -452,7 +452,7 @@ export class Trouble {
         const leader = this.leader(pick)
         if (leader === null) return false
         network.isolate(leader.address)
-        this.later(forMs, () => network.mend([leader.address]))
+        this.later(forMs, () => network.healPartition([leader.address]))
         return true
       }
       case 'strand-leader':
@@ -461,12 +461,12 @@ export class Trouble {
         const side = machines.filter((_, i) => ((pick >> i) & 1) === 1).map(each => each.address)
         if (side.length === 0 || side.length === machines.length) return false
         network.partition(side)
-        this.later(forMs, () => network.mend(side))
+        this.later(forMs, () => network.healPartition(side))
         return true
       }
       case 'one-way':
         if (other === machine) return false
-        network.cut(machine.address, other.address)
+        network.disconnect(machine.address, other.address)
         this.later(forMs, () => network.uncut(machine.address, other.address))
         return true
       case 'clog':
@@ -506,7 +506,7 @@ export class Trouble {
         const sizes = isFollowed ? [20_000, 60_000, 240_000] : [20_000, hourMs * 2, dayMs, 365 * dayMs * 2]
         const offMs = sizes[pick % sizes.length]! * (amount < 0.7 ? 1 : -1)
         this.stepAll(offMs)
-        cluster.sightings.see(isFollowed ? 'clocksStayedOff' : 'clocksStepped')
+        cluster.coverage.see(isFollowed ? 'clocksStayedOff' : 'clocksStepped')
         this.later(forMs, () => this.stepAll(0))
         return true
       }
@@ -515,16 +515,16 @@ export class Trouble {
       case 'log-stuck':
         if (machine.log.hadErrors) return false
         machine.log.fail(amount < 0.5 ? 'full' : 'hung')
-        this.later(forMs, () => machine.log.mend())
+        this.later(forMs, () => machine.log.repair())
         return true
       case 'disk-stall':
         if (machine.node === null || !this.stall(machine, forMs)) return false
-        if (forMs > 2_000) cluster.sightings.see('diskStalled')
+        if (forMs > 2_000) cluster.coverage.see('diskStalled')
         return true
       case 'disk-full':
         if (this.fullDisks.has(machine)) return false
         this.fullDisks.set(machine, machine.disk.fill(Math.floor(amount * 4_096)))
-        this.later(forMs, () => this.makeRoom(machine))
+        this.later(forMs, () => this.freeSpace(machine))
         return true
       case 'disk-error': {
         if (machine.node === null || machine.disk.fault !== null) return false
@@ -536,13 +536,13 @@ export class Trouble {
         if (machine.disk.fault !== null) return false
         machine.disk.fault = (operation, path) =>
           operation === 'read' ? null : Object.assign(new Error(`EIO: ${path}`), { code: 'EIO' })
-        this.later(forMs, () => this.mendDisk(machine))
+        this.later(forMs, () => this.repairDisk(machine))
         return true
       case 'read-errors':
         if (machine.node === null || machine.disk.fault !== null || this.isSpared(machine)) return false
         machine.disk.fault = (operation, path) => {
           if (operation !== 'read') return null
-          cluster.sightings.see('readFailed')
+          cluster.coverage.see('readFailed')
           return Object.assign(new Error(`EIO: ${path}`), { code: 'EIO' })
         }
         this.later(forMs, () => {
@@ -550,7 +550,7 @@ export class Trouble {
         })
         return true
       case 'row-rot':
-        return this.rotRows(machine, draw.uint32(), amount)
+        return this.corruptRows(machine, draw.uint32(), amount)
       case 'rot':
       case 'misdirected':
         return this.damage(kind, machine, draw.uint32(), amount)
@@ -606,7 +606,7 @@ export class Trouble {
    * addresses that are current at its start as seeds.
    */
   private move(pick: number, downMs: number): boolean {
-    const { machines, sightings, world } = this.cluster
+    const { machines, coverage, world } = this.cluster
     const stays = pick % 3 === 0 ? machines[Math.floor(pick / 64) % machines.length] : null
     const movers = machines.filter(each => each !== stays && each.ended !== 'left')
     if (movers.length === 0 || movers.some(each => this.isSpared(each) || each.clock.isPaused)) return false
@@ -615,8 +615,8 @@ export class Trouble {
     for (const each of movers) this.crash(each, downMs * world.random.next())
     for (const [i, each] of movers.entries())
       each.moveTo(isSwap ? before[(i + 1) % before.length]! : `${each.nodeId}:${++this.moves}`)
-    if (isSwap) sightings.see('placesChanged')
-    else if (stays === null) sightings.see('allMoved')
+    if (isSwap) coverage.see('addressesSwapped')
+    else if (stays === null) coverage.see('allMoved')
     return true
   }
 
@@ -624,13 +624,13 @@ export class Trouble {
   private moves = 1
 
   private restartCleanly(machine: SimMachine, downMs: number): boolean {
-    const { world, sightings } = this.cluster
+    const { world, coverage } = this.cluster
     const { node } = machine
     if (node === null || machine.clock.isPaused || !node.isServing()) return false
     this.downUntilMs.set(machine, world.nowMs + 10_000)
     void machine.stop().then(() => {
       if (machine.node !== null) return
-      sightings.see('cleanStop')
+      coverage.see('cleanStop')
       this.downUntilMs.delete(machine)
       world.at(downMs, () => this.restart(machine))
     })
@@ -647,15 +647,15 @@ export class Trouble {
     return true
   }
 
-  private makeRoom(machine: SimMachine): void {
+  private freeSpace(machine: SimMachine): void {
     this.fullDisks.get(machine)?.()
     this.fullDisks.delete(machine)
   }
 
-  private mendDisk(machine: SimMachine): void {
+  private repairDisk(machine: SimMachine): void {
     machine.disk.fault = null
     machine.disk.unstall()
-    this.makeRoom(machine)
+    this.freeSpace(machine)
   }
 
   // --- Permanent damage ----------------------------------------------------------------------------------------------
@@ -669,14 +669,14 @@ export class Trouble {
     for (const { configurations, lastConfiguration } of invariants.groups.values()) {
       const its = configurations.get(lastConfiguration)?.voters
       if (its === undefined) continue
-      const isHere = (id: number) => invariants.ledgers.get(id)?.node === machine.nodeId
-      if (![...its.voters, ...its.votersOutgoing].some(isHere)) continue
+      const isLocal = (id: number) => invariants.ledgers.get(id)?.node === machine.nodeId
+      if (![...its.voters, ...its.votersOutgoing].some(isLocal)) continue
       isVoter = true
       if (its.votersOutgoing.length > 0 || its.voters.length < 3) return false
       // A voter uses a joint configuration until it learns that the exit is committed, and so needs the old majority.
-      const heard = Math.min(...its.voters.map(id => invariants.ledgers.get(id)?.commit ?? 0))
-      const isNeeded = (old: readonly number[]) => old.length < 3 && old.some(isHere)
-      const from = Math.max(...[...configurations.keys()].filter(index => index <= heard))
+      const received = Math.min(...its.voters.map(id => invariants.ledgers.get(id)?.commit ?? 0))
+      const isNeeded = (old: readonly number[]) => old.length < 3 && old.some(isLocal)
+      const from = Math.max(...[...configurations.keys()].filter(index => index <= received))
       if ([...configurations].some(([index, { voters }]) => index >= from && isNeeded(voters.votersOutgoing)))
         return false
     }
@@ -744,13 +744,13 @@ export class Trouble {
   }
 
   /** Makes rows unreadable, and then usually restarts the node so that its replicas start from the remaining rows. */
-  private rotRows(machine: SimMachine, where: number, amount: number): boolean {
+  private corruptRows(machine: SimMachine, where: number, amount: number): boolean {
     if (machine.clock.isPaused || this.emptied.has(machine) || !this.canLose(machine)) return false
-    if (machine.rotRow() === null) return false
-    for (let i = where % 8; i > 0; i--) machine.rotRow()
+    if (machine.corruptRow() === null) return false
+    for (let i = where % 8; i > 0; i--) machine.corruptRow()
     this.victim = machine
     machine.isDamaged = true
-    this.cluster.sightings.see('rowRotten')
+    this.cluster.coverage.see('rowCorrupted')
     if (where % 4 > 0) this.later(amount * 3_000, () => this.crash(machine, 500 * amount))
     return true
   }
@@ -759,7 +759,7 @@ export class Trouble {
     if (this.emptied.has(machine) || !this.canLose(machine)) return false
     this.victim = machine
     machine.isDamaged = true
-    this.mendDisk(machine)
+    this.repairDisk(machine)
     machine.wipe()
     this.emptied.add(machine)
     // The operator starts it without notifying the cluster, which must reject it.
@@ -799,11 +799,11 @@ export class Trouble {
     this.transfer(leader, others.at(-1)!)
     this.later(200, () => this.transfer(others.at(-1)!, leader))
     this.later(300 + 400 * amount, () => {
-      const company = others.slice(0, Math.floor((machines.length - 3) / 2))
-      const side = [leader, ...company].map(each => each.address)
+      const minority = others.slice(0, Math.floor((machines.length - 3) / 2))
+      const side = [leader, ...minority].map(each => each.address)
       network.partition(side)
       this.onStranded(leader, forMs)
-      this.later(forMs, () => network.mend(side))
+      this.later(forMs, () => network.healPartition(side))
     })
     return true
   }

@@ -59,37 +59,37 @@ export function sessionsOf(replica: Replica): SessionTable {
 }
 
 /** Runs a read of rows that is exempt from injected faults. */
-type Look = <Seen>(read: () => Seen) => Seen
+type Inspect = <Seen>(read: () => Seen) => Seen
 
 /** Observes each row that is written, and its previous value. */
 export type RowWatcher = (key: string, value: Bytes, before: () => Bytes | undefined) => void
 
-/** `look` exempts the observer's own reads from injected faults. */
+/** `inspect` exempts the observer's own reads from injected faults. */
 export function watchStates(
   store: StateStore,
-  look: Look,
+  inspect: Inspect,
   seen: RowWatcher,
-  violated: (what: string) => void,
+  violated: (description: string) => void,
 ): void {
   const open = store.open.bind(store)
   store.open = replica => {
     const state = open(replica)
     if (!watched.has(state)) {
-      watched.set(state, new RowsWatch(state, look, seen))
-      watchKeyIndex(state, look, violated)
+      watched.set(state, new RowsWatch(state, inspect, seen))
+      watchKeyIndex(state, inspect, violated)
     }
     return state
   }
 }
 
 /** Compares the key index with the rows before each write of a header, whichever command makes it. */
-function watchKeyIndex(state: ReplicaState, look: Look, violated: (what: string) => void): void {
+function watchKeyIndex(state: ReplicaState, inspect: Inspect, violated: (description: string) => void): void {
   const shapeOf = (row: Bytes | undefined) =>
     row === undefined ? 'missing' : isPlainString(row) ? 'plain' : 'other'
   const put = state.put.bind(state)
   state.put = (key, value) => {
     if (rowInDatabase(key)[0] === prefixes.header)
-      look(() => {
+      inspect(() => {
         const indexed = shapeOf(state.getReplaced!(key))
         // Unlike `get`, a range does not consult the index.
         const [row] = state.range(key, `${key}\0`)
@@ -106,17 +106,17 @@ class RowsWatch {
   private digest = 0
   private readonly hashes = new Map<string, number>()
 
-  private readonly look: Look
+  private readonly inspect: Inspect
 
-  constructor(state: ReplicaState, look: Look, seen: RowWatcher) {
-    this.look = look
+  constructor(state: ReplicaState, inspect: Inspect, seen: RowWatcher) {
+    this.inspect = inspect
     const put = state.put.bind(state)
     const remove = state.delete.bind(state)
     const stage = state.stage.bind(state)
     this.readAll(state)
     state.put = (key, value) => {
       this.note(key, value)
-      seen(key, value, () => look(() => state.get(key)))
+      seen(key, value, () => inspect(() => state.get(key)))
       put(key, value)
     }
     state.delete = key => {
@@ -147,7 +147,7 @@ class RowsWatch {
   private readAll(state: ReplicaState): void {
     this.hashes.clear()
     this.digest = 0
-    this.look(() => {
+    this.inspect(() => {
       for (const [key, value] of state.range('', '\u00ff'.repeat(8))) this.note(key, value)
     })
   }

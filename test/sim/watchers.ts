@@ -25,8 +25,8 @@ export class Watchers {
   private readonly random = new Prng(11)
   /** The changes seen, by shard and then by entry and number. */
   private readonly seen = new Map<number, Map<string, string>>()
-  private readonly begun = new Map<number, number>()
-  private readonly places = new Map<number, number>()
+  private readonly started = new Map<number, number>()
+  private readonly positions = new Map<number, number>()
   private readonly gaps = new Map<number, { readonly after: number; readonly to: number }[]>()
   private isRunning = true
 
@@ -51,7 +51,7 @@ export class Watchers {
     const { world } = this.cluster
     const untilMs = world.nowMs + 500 + this.random.below(8_000)
     const isOver = () => !this.isRunning || machine.node !== node || world.nowMs > untilMs
-    const from = this.places.size === 0 ? null : new Map(this.places)
+    const from = this.positions.size === 0 ? null : new Map(this.positions)
     const opened = await this.unless(isOver, node.watches.open({ key: null, prefix: emptyBytes, from }))
     if (opened instanceof Error) {
       if (/of another cluster/.test(opened.message)) this.violated(`${machine.nodeId}: ${opened.message}`)
@@ -60,18 +60,18 @@ export class Watchers {
     if ('kind' in opened) return
     const watch: OpenWatch = opened
     if (from === null)
-      for (const [shard, place] of watch.cursor) {
-        this.begun.set(shard, place)
-        this.places.set(shard, place)
+      for (const [shard, position] of watch.cursor) {
+        this.started.set(shard, position)
+        this.positions.set(shard, position)
       }
     while (!isOver()) {
-      const news = await this.unless(isOver, watch.next(readBytes, 1_000))
-      if (news instanceof Error) {
-        if ((news as { code?: string }).code === 'COMPACTED') this.compacted(watch)
+      const update = await this.unless(isOver, watch.next(readBytes, 1_000))
+      if (update instanceof Error) {
+        if ((update as { code?: string }).code === 'COMPACTED') this.compacted(watch)
         break
       }
-      if (news.kind === 'changes') this.take(machine, news)
-      else if (news.kind === 'ended') break
+      if (update.kind === 'changes') this.take(machine, update)
+      else if (update.kind === 'ended') break
       else this.advance(machine, watch)
     }
     watch.close()
@@ -79,10 +79,10 @@ export class Watchers {
 
   private take(
     { nodeId }: SimMachine,
-    news: { readonly shard: number; readonly changes: readonly Change[]; readonly place: number },
+    update: { readonly shard: number; readonly changes: readonly Change[]; readonly position: number },
   ): void {
-    const { shard, changes, place } = news
-    const before = this.places.get(shard)!
+    const { shard, changes, position } = update
+    const before = this.positions.get(shard)!
     let last = { index: before, number: Number.POSITIVE_INFINITY }
     for (const change of changes) {
       const { index, number } = change
@@ -94,8 +94,8 @@ export class Watchers {
       last = { index, number }
       this.note(shard, change, nodeId)
     }
-    if (place < last.index) this.violated(`${nodeId}: a watch is at ${place} and showed ${last.index}`)
-    this.places.set(shard, place)
+    if (position < last.index) this.violated(`${nodeId}: a watch is at ${position} and showed ${last.index}`)
+    this.positions.set(shard, position)
   }
 
   private note(shard: number, change: Change, by: string): void {
@@ -109,18 +109,18 @@ export class Watchers {
   }
 
   private advance({ nodeId }: SimMachine, watch: OpenWatch): void {
-    for (const [shard, place] of watch.cursor) {
-      if (place < this.places.get(shard)!)
-        this.violated(`${nodeId}: the cursor of shard ${shard} went back to ${place}`)
-      this.places.set(shard, place)
+    for (const [shard, position] of watch.cursor) {
+      if (position < this.positions.get(shard)!)
+        this.violated(`${nodeId}: the cursor of shard ${shard} went back to ${position}`)
+      this.positions.set(shard, position)
     }
   }
 
   private compacted(watch: OpenWatch): void {
     for (const [shard, to] of watch.cursor) {
-      const after = this.places.get(shard)!
+      const after = this.positions.get(shard)!
       if (to > after) this.gaps.set(shard, [...(this.gaps.get(shard) ?? []), { after, to }])
-      this.places.set(shard, to)
+      this.positions.set(shard, to)
     }
   }
 
@@ -128,10 +128,12 @@ export class Watchers {
   async finish(): Promise<void> {
     const { world, machines } = this.cluster
     const untilMs = world.nowMs + finishMs
-    const isBehind = () => this.ends().filter(([shard, end]) => (this.places.get(shard) ?? 0) < end)
+    const isBehind = () => this.ends().filter(([shard, end]) => (this.positions.get(shard) ?? 0) < end)
     while (isBehind().length > 0 && world.nowMs < untilMs) await this.pause(pauseMs)
     for (const [shard, end] of isBehind())
-      this.violated(`a watch of shard ${shard} is at ${this.places.get(shard)} at the end, ${end} is applied`)
+      this.violated(
+        `a watch of shard ${shard} is at ${this.positions.get(shard)} at the end, ${end} is applied`,
+      )
     this.isRunning = false
     for (const { node, nodeId } of machines)
       for (const { group, changes, revision } of node?.host.all() ?? []) {
@@ -144,7 +146,7 @@ export class Watchers {
 
   private check(shard: number, change: Change, nodeId: string): void {
     const { index, number } = change
-    if (index <= (this.begun.get(shard) ?? Number.POSITIVE_INFINITY) || index > this.places.get(shard)!)
+    if (index <= (this.started.get(shard) ?? Number.POSITIVE_INFINITY) || index > this.positions.get(shard)!)
       return
     if (this.gaps.get(shard)?.some(({ after, to }) => index > after && index <= to)) return
     const known = this.seen.get(shard)?.get(`${index}.${number}`)
@@ -160,7 +162,7 @@ export class Watchers {
     for (const { node } of this.cluster.machines)
       for (const { group, revision } of node?.host.all() ?? [])
         if (group !== metaGroup) ends.set(group, Math.max(revision, ends.get(group) ?? 0))
-    return this.begun.size === 0 ? [] : [...ends]
+    return this.started.size === 0 ? [] : [...ends]
   }
 
   /** Returns a rejection as a value, and stops waiting on `isOver`, because a dead node settles nothing. */
@@ -172,12 +174,12 @@ export class Watchers {
         resolve(value)
       }
       promise.then(settle, (error: Error) => settle(error))
-      const look = () => {
+      const check = () => {
         if (isSettled) return
         if (isOver()) settle({ kind: 'ended' })
-        else this.cluster.world.at(pauseMs, look)
+        else this.cluster.world.at(pauseMs, check)
       }
-      look()
+      check()
     })
   }
 

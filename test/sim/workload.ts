@@ -25,7 +25,7 @@ import { StreamKey } from './redis-streams.ts'
 import { nextCommand, nextRelease } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import { Streams } from './streams.ts'
-import { Things } from './things.ts'
+import { GeoObjects } from './things.ts'
 import type { CoordinatorFaults } from './transactions/coordinators.ts'
 import { Transactions } from './transactions/transactions.ts'
 import { Watchers } from './watchers.ts'
@@ -41,7 +41,7 @@ export interface LoadOptions {
   /** The mean pause of a client between two calls. */
   readonly thinkMs: number
   /** Load and silence alternate in phases of this length. Zero means continuous load. */
-  readonly lullMs: number
+  readonly loadPhaseMs: number
   /** Whether all clocks are correct and all nodes receive each other's readings. Expiry is exact in that case. */
   readonly isTimely: boolean
   /** Whether the run includes the next release, which has a new command. */
@@ -67,7 +67,7 @@ const transactionsWeight = 50
 /** A key that expires, as its owner knows it. */
 interface Lease {
   readonly value: string
-  readonly begunMs: number
+  readonly startedMs: number
   /** The earliest time at which the key may be gone. */
   readonly untilMs: number
   /** The time by which the key must be gone, if clocks are correct. */
@@ -84,7 +84,7 @@ const staleReadsMax = 8
 const readEveryMs = 40
 
 export class Workload {
-  readonly counters: CallCounters = { writes: 0, reads: 0, acknowledged: 0, unknown: 0, refused: 0 }
+  readonly counters: CallCounters = { writes: 0, reads: 0, acknowledged: 0, unknown: 0, rejected: 0 }
   /** Responses that no correct cluster would give. */
   readonly violations: string[] = []
   readonly history = new History()
@@ -99,7 +99,7 @@ export class Workload {
   private readonly backups: Backups
   private readonly groups: ConsumerGroups
   private readonly kafkaGroup: KafkaGroup
-  private readonly things: Things
+  private readonly objects: GeoObjects
   private readonly watchers: Watchers
   private readonly databases = new Databases(text => this.violated(text))
   private readonly streamKey = new StreamKey(text => this.violated(text))
@@ -119,7 +119,7 @@ export class Workload {
     this.backups = new Backups(cluster, text => this.violated(text))
     this.groups = new ConsumerGroups(cluster, options.isTimely, text => this.violated(text))
     this.kafkaGroup = new KafkaGroup(cluster, options.isTimely, text => this.violated(text))
-    this.things = new Things(cluster, options.isTimely, text => this.violated(text))
+    this.objects = new GeoObjects(cluster, options.isTimely, text => this.violated(text))
     this.watchers = new Watchers(cluster, text => this.violated(text))
     const pipelines = new Pipelines(cluster, text => this.violated(text))
     const all: readonly Act[] = [
@@ -138,7 +138,7 @@ export class Workload {
       client => this.compacted.act(client),
       client => this.groups.act(client),
       client => this.kafkaGroup.act(client),
-      client => this.things.act(client),
+      client => this.objects.act(client),
       client => this.backups.act(client),
       client => pipelines.act(client),
       client => this.streamKey.act(client),
@@ -165,7 +165,7 @@ export class Workload {
       if (draw < 0.5 || session === null) session = new Session(cluster, ackLag)
       const client: Client = new Client(cluster, `c${i}`, {
         session: draw < 0.8 ? session : null,
-        asksOnce: this.random.next() < 0.25,
+        requestsOnce: this.random.next() < 0.25,
         counters: this.counters,
         violations: this.violations,
       })
@@ -185,10 +185,10 @@ export class Workload {
 
   private next(client: Client): void {
     const { world } = this.cluster
-    const { thinkMs, lullMs } = this.options
+    const { thinkMs, loadPhaseMs } = this.options
     // No call starts during a lull, so shards go idle once the calls in flight finish.
-    const phaseMs = lullMs === 0 ? 0 : world.nowMs % (2 * lullMs)
-    const restMs = phaseMs < lullMs ? 0 : 2 * lullMs - phaseMs
+    const phaseMs = loadPhaseMs === 0 ? 0 : world.nowMs % (2 * loadPhaseMs)
+    const restMs = phaseMs < loadPhaseMs ? 0 : 2 * loadPhaseMs - phaseMs
     world.at(restMs + 0.5 - thinkMs * Math.log(1 - client.random.next()), () => {
       if (!this.isRunning) return
       this.active++
@@ -226,7 +226,7 @@ export class Workload {
   // --- Single-key history: registers with compare-and-set, counters, strings -----------------------------------------
 
   /** The values that were ever sent for each key. No read, stale or not, may return any other. */
-  private readonly begun = new Map<string, Set<string>>()
+  private readonly started = new Map<string, Set<string>>()
   /** The last value that clients saw, which they use for compare-and-set. */
   private readonly seen = new Map<string, string | null>()
 
@@ -244,16 +244,16 @@ export class Workload {
       return
     }
     const value = this.token(client)
-    const values = this.begun.get(key) ?? new Set()
-    this.begun.set(key, values.add(value))
+    const values = this.started.get(key) ?? new Set()
+    this.started.set(key, values.add(value))
     const expected = this.seen.get(key) ?? null
     if (draw < 0.7 || expected === null) {
       const done = await this.noted(client, 'set', key, 'SET', [value], () => undefined)
       if (done !== undefined) this.seen.set(key, value)
       return
     }
-    const { sightings } = this.cluster
-    const answer = await this.noted(
+    const { coverage } = this.cluster
+    const response = await this.noted(
       client,
       'cas',
       key,
@@ -262,10 +262,10 @@ export class Workload {
       outcome => outcome.text,
       [expected, value],
     )
-    if (answer === 'true') {
+    if (response === 'true') {
       this.seen.set(key, value)
-      sightings.see('compareMet')
-    } else if (answer === 'false') sightings.see('compareFailed')
+      coverage.see('compareMet')
+    } else if (response === 'false') coverage.see('compareFailed')
   }
 
   /** Returns null for a completed call without a value, and undefined for a call that did not complete. */
@@ -276,9 +276,9 @@ export class Workload {
     command: string,
     args: readonly string[],
     resultOf: (outcome: Outcome & { kind: 'done' }) => Value | undefined,
-    said: readonly string[] = args,
+    output: readonly string[] = args,
   ): Promise<Value | undefined> {
-    const call = { process: client.process, f, key, args: said, calledAt: this.history.begin() }
+    const call = { process: client.process, f, key, args: output, calledAt: this.history.start() }
     const isScripted = f === 'incr' && client.random.next() < 0.2 && command !== nextCommand
     const outcome = isScripted
       ? await this.run(
@@ -296,8 +296,8 @@ export class Workload {
   private async staleRead(client: Client, key: string): Promise<void> {
     const outcome = await client.read('GET', [key], 'stale')
     if (outcome.kind !== 'done') return
-    this.cluster.sightings.see('staleServed')
-    if (outcome.text !== null && this.begun.get(key)?.has(outcome.text) !== true)
+    this.cluster.coverage.see('staleServed')
+    if (outcome.text !== null && this.started.get(key)?.has(outcome.text) !== true)
       this.violated(`a stale read of ${key} answered ${outcome.text}, which nobody wrote`)
   }
 
@@ -336,24 +336,24 @@ export class Workload {
   private async counter(client: Client): Promise<void> {
     const key = this.key(client, 'c')
     const draw = client.random.next()
-    const answered = (outcome: Outcome & { kind: 'done' }) => outcome.text
-    if (draw < 0.3) await this.noted(client, 'get', key, 'GET', [], answered)
-    else if (draw < 0.7) await this.noted(client, 'incr', key, 'INCR', [], answered)
-    else if (draw < 0.85) await this.noted(client, 'decr', key, 'DECR', [], answered)
-    else await this.noted(client, 'incr', key, 'INCRBY', [String(client.random.below(1_000))], answered)
+    const responded = (outcome: Outcome & { kind: 'done' }) => outcome.text
+    if (draw < 0.3) await this.noted(client, 'get', key, 'GET', [], responded)
+    else if (draw < 0.7) await this.noted(client, 'incr', key, 'INCR', [], responded)
+    else if (draw < 0.85) await this.noted(client, 'decr', key, 'DECR', [], responded)
+    else await this.noted(client, 'incr', key, 'INCRBY', [String(client.random.below(1_000))], responded)
   }
 
   /** A counter that only the next release has. No increment may be acknowledged before all members support it. */
-  private async young(client: Client, isAsked = false): Promise<boolean> {
-    const { sightings } = this.cluster
+  private async young(client: Client, isRequested = false): Promise<boolean> {
+    const { coverage } = this.cluster
     const key = 'n'
-    if (!isAsked && client.random.next() < 0.3) {
+    if (!isRequested && client.random.next() < 0.3) {
       await this.noted(client, 'get', key, 'GET', [], outcome => outcome.text)
       return true
     }
     const done = await this.noted(client, 'incr', key, nextCommand, [], outcome => outcome.text)
     if (done === undefined) return false
-    sightings.see('nextApplied')
+    coverage.see('nextApplied')
     if (this.cluster.level < nextRelease.level)
       this.violated(`${nextCommand} was applied at feature level ${this.cluster.level}`)
     return true
@@ -376,20 +376,20 @@ export class Workload {
     isRead: boolean,
   ): Promise<Outcome> {
     const outcome = isRead ? await client.read(command, args) : await client.write(command, args)
-    if (outcome.kind !== 'refused' || outcome.error === null) return outcome
+    if (outcome.kind !== 'rejected' || outcome.error === null) return outcome
     const { code, message } = outcome.error
     // This may also happen later, because a leader that has just started may have stale cluster metadata.
-    if (code === 'LEVEL_TOO_LOW' && command === nextCommand) this.cluster.sightings.see('levelRefused')
+    if (code === 'LEVEL_TOO_LOW' && command === nextCommand) this.cluster.coverage.see('levelRejected')
     else if (!isExpected(code)) this.violated(`${command} ${args.join(' ')}: ${message}`)
     return outcome
   }
 
   // --- A set that only grows ------------------------------------------------------------------------------------------
 
-  private readonly members = { begun: new Set<string>(), acknowledged: new Set<string>() }
+  private readonly members = { started: new Set<string>(), acknowledged: new Set<string>() }
 
   private async member(client: Client): Promise<void> {
-    const { begun, acknowledged } = this.members
+    const { started, acknowledged } = this.members
     const known = [...acknowledged]
     if (known.length > 0 && client.random.next() < 0.4) {
       const member = known[client.random.below(known.length)]!
@@ -399,21 +399,21 @@ export class Workload {
       return
     }
     const member = this.token(client)
-    begun.add(member)
+    started.add(member)
     const outcome = await this.run(client, 'SADD', ['s', member], false)
     if (outcome.kind === 'done') acknowledged.add(member)
   }
 
   // --- A queue: each element comes out once --------------------------------------------------------------------------
 
-  private readonly pushed = { begun: new Set<string>(), acknowledged: new Set<string>() }
+  private readonly pushed = { started: new Set<string>(), acknowledged: new Set<string>() }
   private readonly popped = new Set<string>()
   private popsUnknown = 0
 
   private async queue(client: Client): Promise<void> {
     if (client.random.next() < 0.55) {
       const element = this.token(client)
-      this.pushed.begun.add(element)
+      this.pushed.started.add(element)
       const outcome = await this.run(client, 'RPUSH', ['q', element], false)
       if (outcome.kind === 'done') this.pushed.acknowledged.add(element)
       return
@@ -424,14 +424,14 @@ export class Workload {
   }
 
   private taken(element: string): void {
-    if (!this.pushed.begun.has(element)) this.violated(`the queue gave ${element}, which nobody pushed`)
+    if (!this.pushed.started.has(element)) this.violated(`the queue gave ${element}, which nobody pushed`)
     if (this.popped.has(element)) this.violated(`the queue gave ${element} twice`)
     this.popped.add(element)
   }
 
   // --- Sums in a hash and in a sorted set -----------------------------------------------------------------------------
 
-  private readonly sums = new Map<string, { least: number; most: number }>()
+  private readonly sums = new Map<string, { min: number; max: number }>()
 
   private async field(client: Client): Promise<void> {
     const field = `f${client.random.below(3)}`
@@ -445,8 +445,8 @@ export class Workload {
     await this.addTo(client, `z ${member}`, 'ZINCRBY', by => ['z', by, member])
   }
 
-  private sumOf(name: string): { least: number; most: number } {
-    const known = this.sums.get(name) ?? { least: 0, most: 0 }
+  private sumOf(name: string): { min: number; max: number } {
+    const known = this.sums.get(name) ?? { min: 0, max: 0 }
     this.sums.set(name, known)
     return known
   }
@@ -459,10 +459,10 @@ export class Workload {
   ): Promise<void> {
     const by = 1 + client.random.below(9)
     const sum = this.sumOf(name)
-    sum.most += by
+    sum.max += by
     const outcome = await this.run(client, command, argsOf(String(by)), false)
-    if (outcome.kind === 'done') sum.least += by
-    if (outcome.kind === 'refused') sum.most -= by
+    if (outcome.kind === 'done') sum.min += by
+    if (outcome.kind === 'rejected') sum.max -= by
   }
 
   private async readSum(
@@ -472,15 +472,14 @@ export class Workload {
     args: readonly string[],
   ): Promise<void> {
     const sum = this.sumOf(name)
-    const { least } = sum
-    let most = sum.most
+    const { min } = sum
+    let max = sum.max
     const outcome = await this.run(client, command, args, true)
     if (outcome.kind !== 'done') return
-    // The sum may include increments that started meanwhile. Those rejected meanwhile are in neither it nor `most`.
-    most = Math.max(most, sum.most)
+    // The sum may include increments that started meanwhile. Those rejected meanwhile are in neither it nor `max`.
+    max = Math.max(max, sum.max)
     const seen = Number(outcome.text ?? '0')
-    if (!(seen >= least && seen <= most))
-      this.violated(`${name}: ${seen}, and it is between ${least} and ${most}`)
+    if (!(seen >= min && seen <= max)) this.violated(`${name}: ${seen}, and it is between ${min} and ${max}`)
   }
 
   // --- Keys that expire: each has one owner ---------------------------------------------------------------------------
@@ -503,45 +502,45 @@ export class Workload {
       const isShort = client.random.next() < 0.4
       const ttlMs = isShort ? 20 + client.random.below(300) : 300 + client.random.below(6_000)
       const value = this.token(client)
-      const mine = { value, begunMs: world.nowMs, untilMs: 0, lastMs: 0, state: 'setting' as const }
+      const mine = { value, startedMs: world.nowMs, untilMs: 0, lastMs: 0, state: 'setting' as const }
       this.leases.set(key, mine)
       const outcome = await this.run(client, 'SET', [key, value, 'PX', String(ttlMs)], false)
       const isDone = outcome.kind === 'done'
-      const untilMs = mine.begunMs + ttlMs
+      const untilMs = mine.startedMs + ttlMs
       const lastMs = world.nowMs + ttlMs + roundingMs
-      const made = { ...mine, untilMs, lastMs, state: isDone ? 'set' : 'unsure' } as const
-      this.leases.set(key, made)
+      const created = { ...mine, untilMs, lastMs, state: isDone ? 'set' : 'unsure' } as const
+      this.leases.set(key, created)
       if (!isShort || !isDone) return
       // Reads right at the expiry. The key is gone by the wall clock, but perhaps not by the log clock, which only
       // writes advance.
       await new Promise<void>(resolve => world.at(ttlMs + client.random.below(60), resolve))
-      if (client.random.next() < 0.5) await this.readStaleLease(client, key, made)
-      else await this.readLease(client, key, made)
+      if (client.random.next() < 0.5) await this.readStaleLease(client, key, created)
+      else await this.readLease(client, key, created)
       return
     }
     await this.readLease(client, key, lease)
   }
 
   private async readLease(client: Client, key: string, lease: Lease): Promise<void> {
-    const { world, sightings } = this.cluster
-    const { begunMs, untilMs, lastMs, state, value } = lease
-    const askedMs = world.nowMs
+    const { world, coverage } = this.cluster
+    const { startedMs, untilMs, lastMs, state, value } = lease
+    const sentMs = world.nowMs
     const outcome = await this.run(client, 'GET', [key], true)
     if (outcome.kind !== 'done' || this.leases.get(key) !== lease) return
     if (outcome.text === null) {
       // Timestamps may be half a second ahead of the median clock, and clocks drift.
       const followedMs = this.cluster.clockSteps.aheadMsMax(world.nowMs)
-      const slackMs = 600 + 0.05 * (world.nowMs - begunMs) + 0.05 * world.nowMs + followedMs
+      const slackMs = 600 + 0.05 * (world.nowMs - startedMs) + 0.05 * world.nowMs + followedMs
       if (state === 'set' && world.nowMs < untilMs - slackMs)
         this.violated(`${key} is gone ${Math.round(untilMs - world.nowMs)} ms before it may expire`)
       if (state !== 'set') return
-      sightings.see('keyExpired')
+      coverage.see('keyExpired')
       this.leases.set(key, { ...lease, state: 'gone' })
       await this.readExpired(client, key, outcome.revision)
       return
     }
-    if (state === 'set' && this.options.isTimely && askedMs > lastMs)
-      this.violated(`${key} is read ${Math.round(askedMs - lastMs)} ms after its time`)
+    if (state === 'set' && this.options.isTimely && sentMs > lastMs)
+      this.violated(`${key} is read ${Math.round(sentMs - lastMs)} ms after its time`)
     if (state === 'set' && outcome.text !== value)
       this.violated(`${key} holds ${outcome.text}, its owner wrote ${value}`)
   }
@@ -551,13 +550,13 @@ export class Workload {
    * staleness that it reports.
    */
   private async readStaleLease(client: Client, key: string, lease: Lease): Promise<void> {
-    const { world, sightings } = this.cluster
+    const { world, coverage } = this.cluster
     for (let i = 0; i < staleReadsMax; i++) {
       await new Promise<void>(resolve => world.at(client.random.below(600), resolve))
       const overMs = world.nowMs - lease.lastMs
       const outcome = await client.read('GET', [key], 'stale')
       if (outcome.kind !== 'done' || this.leases.get(key) !== lease) return
-      if (outcome.text === null) sightings.see('staleExpired')
+      if (outcome.text === null) coverage.see('staleExpired')
       else if (this.options.isTimely && overMs > outcome.lagMs)
         this.violated(
           `${key} is read ${Math.round(overMs)} ms after its time, in a state that is said to be ${outcome.lagMs} ms old`,
@@ -570,7 +569,7 @@ export class Workload {
    * whatever the reader's clock.
    */
   private async readExpired(client: Client, key: string, revision: number): Promise<void> {
-    const { machines, sightings, settings } = this.cluster
+    const { machines, coverage, settings } = this.cluster
     const lease = this.leases.get(key)
     const group = shardOfSlot(slotOf(fromUtf8(key)), settings.shardCount)
     const leader = machines.find(({ node }) => node?.host.group(group)?.isLeader === true)
@@ -578,7 +577,7 @@ export class Workload {
     const again = await client.read('GET', [key], 'stale')
     client.through = null
     if (again.kind !== 'done' || again.revision < revision || this.leases.get(key) !== lease) return
-    sightings.see('readAgainExpired')
+    coverage.see('readAgainExpired')
     if (again.text !== null)
       this.violated(
         `${key} had expired as of ${revision}, and holds ${again.text} in rows as of ${again.revision}`,
@@ -601,26 +600,26 @@ export class Workload {
     if (a?.value !== b?.value) this.violated(`${tag}: half of an MSET, ${a?.value} and ${b?.value}`)
   }
 
-  private isTokenMade = false
+  private isTokenCreated = false
 
   private async moving(client: Client): Promise<void> {
-    const places = ['{m}a', '{m}b'] as const
-    if (!this.isTokenMade) {
-      this.isTokenMade = true
-      const made = await this.run(client, 'SET', [places[0], 'token'], false)
+    const keys = ['{m}a', '{m}b'] as const
+    if (!this.isTokenCreated) {
+      this.isTokenCreated = true
+      const created = await this.run(client, 'SET', [keys[0], 'token'], false)
       // With an unknown outcome, the token might still be created later, while the other one moves.
-      this.isTokenMade = made.kind !== 'refused'
-      this.isMoving = made.kind === 'done'
+      this.isTokenCreated = created.kind !== 'rejected'
+      this.isMoving = created.kind === 'done'
       return
     }
     if (!this.isMoving) return
     if (client.random.next() < 0.5) {
-      const outcome = await this.run(client, 'EXISTS', places, true)
+      const outcome = await this.run(client, 'EXISTS', keys, true)
       if (outcome.kind === 'done' && outcome.text !== '1')
         this.violated(`the token that is only renamed is at ${outcome.text} places`)
       return
     }
-    const [from, to] = client.random.next() < 0.5 ? places : [places[1], places[0]]
+    const [from, to] = client.random.next() < 0.5 ? keys : [keys[1], keys[0]]
     // A rejection for a missing source is expected here.
     await client.write('RENAME', [from, to])
   }
@@ -683,7 +682,7 @@ export class Workload {
         for (let i = 0; i < keys; i++) {
           const seen = await this.noted(client, 'get', `${name}${i}`, 'GET', [], ({ text }) => text)
           if (seen === undefined)
-            this.violated(`${name}${i} can't be read through ${nodeId} at the end: ${client.lastTrouble}`)
+            this.violated(`${name}${i} can't be read through ${nodeId} at the end: ${client.lastFailure}`)
         }
       for (const [name] of this.sums) {
         const [key, field] = name.split(' ') as [string, string]
@@ -695,14 +694,14 @@ export class Workload {
       await this.streamKey.finish(client)
       await this.databases.finish(client)
       await this.compacted.finish(client)
-      await this.things.finish(client)
+      await this.objects.finish(client)
       await this.groups.finish(client)
       await this.kafkaGroup.finish(client)
       // Every member now runs the next release and knows that all others do.
-      const isRefused = this.options.hasNext && !(await this.young(client, true))
+      const isRejected = this.options.hasNext && !(await this.young(client, true))
       // A shard at its session limit accepts no new session, whatever the command.
-      if (isRefused && !client.lastTrouble.startsWith('SESSION_FULL'))
-        this.violated(`${nextCommand} is refused through ${nodeId} at the end: ${client.lastTrouble}`)
+      if (isRejected && !client.lastFailure.startsWith('SESSION_FULL'))
+        this.violated(`${nextCommand} is refused through ${nodeId} at the end: ${client.lastFailure}`)
       if (set.kind === 'done') this.finishSet(new Set(itemsOf(set.reply).map(({ key }) => key ?? '')))
     }
     const rest = await this.run(client, 'LRANGE', ['q', '0', '-1'], true)
@@ -715,7 +714,7 @@ export class Workload {
     for (const member of this.members.acknowledged)
       if (!members.has(member)) this.violated(`the set lacks ${member} at the end`)
     for (const member of members)
-      if (!this.members.begun.has(member)) this.violated(`the set has ${member}, which nobody added`)
+      if (!this.members.started.has(member)) this.violated(`the set has ${member}, which nobody added`)
   }
 
   private finishQueue(rest: readonly string[]): void {
@@ -735,8 +734,8 @@ export class Workload {
       timeoutMs: searchStepsMax,
       windowMs: searchStepsMax,
     })
-    if (verdict.kind === 'linearizable' && verdict.figures.unknown > 0)
-      this.cluster.sightings.see('historyChecked')
+    if (verdict.kind === 'linearizable' && verdict.stats.unknown > 0)
+      this.cluster.coverage.see('historyChecked')
     if (verdict.kind !== 'not-linearizable') return
     const { key, operations } = verdict.window
     const lines = operations.map(

@@ -11,7 +11,7 @@ interface Event {
   readonly run: () => void
 }
 
-const askAgainMs = 25
+const retryMs = 25
 const tickMs = 50
 
 /** Each turn of the Node.js event loop costs a system call, but signals and uncaught errors are seen only there. */
@@ -102,7 +102,7 @@ export class World {
     let nextMs = this.nowMs
     const isEnded = await this.run(untilMs, () => {
       if (this.nowMs < nextMs) return false
-      nextMs = this.nowMs + askAgainMs
+      nextMs = this.nowMs + retryMs
       return isDone()
     })
     await this.run(this.nowMs + this.random.next() * tickMs)
@@ -184,12 +184,12 @@ export class ProcessClock implements Clock {
   }
 
   after(ms: number, run: () => void): () => void {
-    let isCancelled = false
+    let isCanceled = false
     this.soon(ms / this.faults.rate + this.lateness(), () => {
-      if (!isCancelled) run()
+      if (!isCanceled) run()
     })
     return () => {
-      isCancelled = true
+      isCanceled = true
     }
   }
 

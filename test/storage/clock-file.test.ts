@@ -23,30 +23,30 @@ describe('the cluster time of a process that exited', () => {
     Object.assign(machine, { boot: 'first', awake: 1_000_000, slept: 0 })
     rmSync(path, { force: true })
     const file = open()
-    assert.equal(file.recall(), null)
+    assert.equal(file.load(), null)
     file.keep(nowMs)
   })
   after(() => rmSync(directory, { recursive: true }))
 
   it('continues in the next process', () => {
     machine.awake += 5_000
-    assert.equal(open().recall(), nowMs + 5_000)
+    assert.equal(open().load(), nowMs + 5_000)
   })
 
   it('includes the hours that the machine slept', () => {
     machine.slept = 8 * hourMs
-    assert.equal(open().recall(), nowMs + 8 * hourMs)
+    assert.equal(open().load(), nowMs + 8 * hourMs)
   })
 
   it('does not mistake a container’s new uptime for sleep', () => {
     machine.slept = -machine.awake
     machine.awake += 5_000
-    assert.equal(open().recall(), nowMs + 5_000)
+    assert.equal(open().load(), nowMs + 5_000)
   })
 
   it('is discarded after a reboot or if the file is corrupt', () => {
     machine.boot = 'second'
-    assert.equal(open().recall(), null)
+    assert.equal(open().load(), null)
     machine.boot = 'first'
     for (const text of [
       '',
@@ -55,7 +55,7 @@ describe('the cluster time of a process that exited', () => {
       readFileSync(path, 'utf8').slice(1),
     ]) {
       writeFileSync(path, text)
-      assert.equal(open().recall(), null, text)
+      assert.equal(open().load(), null, text)
     }
   })
 

@@ -13,32 +13,32 @@ import { type DataDirectory, openDataDirectory } from '../../src/storage/data-di
  *     count PATH    opens and closes forever    {"opened": startCount}, repeatedly
  */
 const random = { next: Math.random, below: () => 0, bytes: (length: number) => randomBytes(length) }
-const say = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)
+const print = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)
 const open = (path: string) => openDataDirectory({ path, nodeId: 'node1', random })
 let held: DataDirectory | null = null
 
-say({ ready: true })
+print({ ready: true })
 for await (const line of createInterface({ input: process.stdin })) {
-  const [verb, argument] = line.split(' ') as [string, string]
-  if (verb === 'open') {
+  const [subcommand, argument] = line.split(' ') as [string, string]
+  if (subcommand === 'open') {
     try {
       held = await open(argument)
-      say({ opened: held.identity.startCount })
+      print({ opened: held.identity.startCount })
     } catch (error) {
       if (!isError(error, 'DATA_DIR')) throw error
-      say({ refused: error.message })
+      print({ refused: error.message })
     }
-  } else if (verb === 'close') {
+  } else if (subcommand === 'close') {
     held?.close()
     held = null
-    say({ closed: true })
-  } else if (verb === 'user') {
+    print({ closed: true })
+  } else if (subcommand === 'user') {
     process.setuid!(Number(argument))
-    say({ user: Number(argument) })
+    print({ user: Number(argument) })
   } else {
     for (;;) {
       const directory = await open(argument)
-      say({ opened: directory.identity.startCount })
+      print({ opened: directory.identity.startCount })
       directory.close()
     }
   }

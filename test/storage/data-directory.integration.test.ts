@@ -28,7 +28,7 @@ import { programArguments } from '../lib/program.ts'
 const root = mkdtempSync(join(tmpdir(), 'data-'))
 const random = { next: Math.random, below: () => 0, bytes: (length: number) => randomBytes(length) }
 const children: Child[] = []
-let made = 0
+let count = 0
 
 after(() => {
   for (const child of children) child.process.kill('SIGKILL')
@@ -36,7 +36,7 @@ after(() => {
 })
 
 /** Returns a path that does not exist yet. */
-const newPath = () => join(root, `d${made++}`)
+const newPath = () => join(root, `d${count++}`)
 const open = (path: string, nodeId: string | null = 'node1') => openDataDirectory({ path, nodeId, random })
 const nodeFile = (path: string) => join(path, 'node.json')
 
@@ -55,11 +55,11 @@ async function usedDirectory(): Promise<string> {
   return path
 }
 
-async function refused(path: string, why: RegExp, nodeId: string | null = 'node1'): Promise<void> {
+async function rejection(path: string, reason: RegExp, nodeId: string | null = 'node1'): Promise<void> {
   await assert.rejects(open(path, nodeId), error => {
     assert.ok(isError(error, 'DATA_DIR'), String(error))
     assert.equal(error.facts.path, path)
-    assert.match(error.facts.why, why)
+    assert.match(error.facts.why, reason)
     return true
   })
 }
@@ -81,7 +81,7 @@ async function leaveDeadSocket(path: string): Promise<void> {
 
 interface Child {
   readonly process: ChildProcess
-  ask(command: string): Promise<Record<string, unknown>>
+  call(command: string): Promise<Record<string, unknown>>
   next(): Promise<Record<string, unknown>>
   kill(): Promise<void>
 }
@@ -100,7 +100,7 @@ async function start(wrapper: readonly string[] = []): Promise<Child> {
   const child: Child = {
     process: spawned,
     next,
-    ask: command => {
+    call: command => {
       spawned.stdin.write(`${command}\n`)
       return next()
     },
@@ -152,9 +152,9 @@ describe('a data directory', () => {
     const directory = await open(path, null)
     assert.equal(directory.identity.nodeId, 'node1')
     directory.close()
-    await refused(newDirectory(), /empty and holds no node/, null)
+    await rejection(newDirectory(), /empty and holds no node/, null)
     const absent = newPath()
-    await refused(absent, /does not exist/, null)
+    await rejection(absent, /does not exist/, null)
     assert.equal(existsSync(absent), false)
   })
 
@@ -186,21 +186,21 @@ describe('a data directory', () => {
   })
 
   it('of another node is rejected, and the error names both nodes', async () => {
-    await refused(await usedDirectory(), /belongs to node node1, not to node2/, 'node2')
+    await rejection(await usedDirectory(), /belongs to node node1, not to node2/, 'node2')
   })
 
   it('of a newer format is rejected, and the error names both formats', async () => {
     const path = newDirectory()
     const text = '{"format":7,"somethingNew":true}'
     writeFileSync(nodeFile(path), text)
-    await refused(path, /format 7, but this release supports format 1/)
+    await rejection(path, /format 7, but this release supports format 1/)
     assert.equal(readFileSync(nodeFile(path), 'utf8'), text)
   })
 
   it('that is not empty and has no node.json is rejected and left unchanged', async () => {
     const path = newDirectory()
     for (const name of ['d', 'c', 'b', 'a']) writeFileSync(join(path, name), name)
-    await refused(path, /no node\.json and is not empty \(a, b, c, …\)/)
+    await rejection(path, /no node\.json and is not empty \(a, b, c, …\)/)
     assert.deepEqual(readdirSync(path), ['a', 'b', 'c', 'd'])
   })
 
@@ -220,11 +220,11 @@ describe('a data directory', () => {
   it('is rejected with the reason if it or one of its parents is not a directory', async () => {
     const file = newPath()
     writeFileSync(file, 'x')
-    await refused(file, /not a directory/)
-    await refused(join(file, 'below'), /ENOTDIR: not a directory/)
+    await rejection(file, /not a directory/)
+    await rejection(join(file, 'below'), /ENOTDIR: not a directory/)
     const loop = newPath()
     symlinkSync(loop, loop)
-    await refused(loop, /ELOOP/)
+    await rejection(loop, /ELOOP/)
     assert.equal(readFileSync(file, 'utf8'), 'x')
   })
 
@@ -234,22 +234,22 @@ describe('a data directory', () => {
     // Root bypasses permissions, so the child switches to another user now that it has loaded its program.
     if (process.getuid!() === 0) {
       chmodSync(root, 0o755)
-      await child.ask('user 65534')
+      await child.call('user 65534')
     }
     chmodSync(path, 0o555)
     assert.match(
-      String((await child.ask(`open ${path}`)).refused),
+      String((await child.call(`open ${path}`)).refused),
       /can't be written: EACCES: permission denied/,
     )
     chmodSync(path, 0o000)
     assert.match(
-      String((await child.ask(`open ${path}`)).refused),
+      String((await child.call(`open ${path}`)).refused),
       /can't be read: EACCES: permission denied/,
     )
     chmodSync(path, 0o777)
     chmodSync(nodeFile(path), 0o000)
-    const { refused } = await child.ask(`open ${path}`)
-    assert.match(String(refused), /node\.json can't be read: EACCES: permission denied/)
+    const { refused: rejected } = await child.call(`open ${path}`)
+    assert.match(String(rejected), /node\.json can't be read: EACCES: permission denied/)
     assert.deepEqual(readdirSync(path), ['node.json'])
     await child.kill()
   })
@@ -259,7 +259,7 @@ describe('a data directory', () => {
     let counted = 0
     for (const starts of [1, 7, 20, 40]) {
       const child = await start()
-      let last = (await child.ask(`count ${path}`)).opened as number
+      let last = (await child.call(`count ${path}`)).opened as number
       for (let i = 1; i < starts; i++) last = (await child.next()).opened as number
       await child.kill()
       assert.ok(last > counted)
@@ -306,12 +306,12 @@ describe('node.json', () => {
       [text.replace('{', '{ "toString": 1,'), /"toString" is an unknown field/],
       [text.padEnd(5000), /longer than 4096 bytes/],
     ]
-    for (const [content, why] of cases) {
+    for (const [content, reason] of cases) {
       const bytes = Buffer.from(content as string)
       assert.notEqual(bytes.toString(), text)
       writeFileSync(nodeFile(path), bytes)
-      await refused(path, why)
-      await refused(path, /^node\.json is damaged: .*; nothing was changed/)
+      await rejection(path, reason)
+      await rejection(path, /^node\.json is damaged: .*; nothing was changed/)
       assert.deepEqual(readFileSync(nodeFile(path)), bytes)
       assert.deepEqual(readdirSync(path), ['node.json'])
     }
@@ -354,28 +354,28 @@ describe('the lock of a data directory', () => {
     const directory = await open(path)
     const before = readFileSync(nodeFile(path))
     const child = await start()
-    const { refused: message } = await child.ask(`open ${path}`)
+    const { refused: message } = await child.call(`open ${path}`)
     assert.equal(message, `data directory ${path}: another process holds it`)
-    await refused(path, /another process holds it/)
+    await rejection(path, /another process holds it/)
     assert.deepEqual(readFileSync(nodeFile(path)), before)
     assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'node.json'])
     directory.close()
     directory.close()
-    assert.deepEqual(await child.ask(`open ${path}`), { opened: 2 })
-    assert.deepEqual(await child.ask('close'), { closed: true })
+    assert.deepEqual(await child.call(`open ${path}`), { opened: 2 })
+    assert.deepEqual(await child.call('close'), { closed: true })
     await child.kill()
   })
 
   it('is held by a stopped process and freed by kill -9', async () => {
     const path = newPath()
     const child = await start()
-    assert.deepEqual(await child.ask(`open ${path}`), { opened: 1 })
+    assert.deepEqual(await child.call(`open ${path}`), { opened: 1 })
     child.process.kill('SIGSTOP')
     // These are more connections than the kernel queues for a process that accepts none.
     for (let i = 0; i < 300; i++) {
       assert.deepEqual(await lockDirectory(path, random), {
-        kind: 'refused',
-        why: 'another process holds it',
+        kind: 'rejected',
+        reason: 'another process holds it',
       })
     }
     await child.kill()
@@ -389,19 +389,19 @@ describe('the lock of a data directory', () => {
     const path = newPath()
     const starters = await Promise.all(Array.from({ length: 5 }, () => start()))
     let holder = await start()
-    assert.deepEqual(await holder.ask(`open ${path}`), { opened: 1 })
+    assert.deepEqual(await holder.call(`open ${path}`), { opened: 1 })
     await holder.kill()
     for (let round = 0; round < 40; round++) {
-      const answers = await Promise.all(starters.map(starter => starter.ask(`open ${path}`)))
-      const winners = starters.filter((_, i) => 'opened' in answers[i]!)
-      assert.equal(winners.length, 1, JSON.stringify(answers))
-      assert.equal(answers.find(answer => 'opened' in answer)!.opened, round + 2)
-      for (const { refused } of answers) {
-        if (refused !== undefined) assert.match(String(refused), /another process/)
+      const responses = await Promise.all(starters.map(starter => starter.call(`open ${path}`)))
+      const winners = starters.filter((_, i) => 'opened' in responses[i]!)
+      assert.equal(winners.length, 1, JSON.stringify(responses))
+      assert.equal(responses.find(response => 'opened' in response)!.opened, round + 2)
+      for (const { refused: rejected } of responses) {
+        if (rejected !== undefined) assert.match(String(rejected), /another process/)
       }
       holder = winners[0]!
       assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'node.json'])
-      await holder.ask('close')
+      await holder.call('close')
       await leaveDeadSocket(join(path, 'LOCK'))
     }
     await Promise.all(starters.map(starter => starter.kill()))
@@ -423,14 +423,14 @@ describe('the lock of a data directory', () => {
     const path = newDirectory()
     const lower = await listening(join(path, `LOCK.${'0'.repeat(32)}`))
     assert.deepEqual(await lockDirectory(path, random), {
-      kind: 'refused',
-      why: 'another process is opening it',
+      kind: 'rejected',
+      reason: 'another process is opening it',
     })
     lower.close()
     const higher = await listening(join(path, `LOCK.${'f'.repeat(32)}`))
     assert.deepEqual(await lockDirectory(path, random, { waitMsMax: 50 }), {
-      kind: 'refused',
-      why: 'another process is opening it and has stalled',
+      kind: 'rejected',
+      reason: 'another process is opening it and has stalled',
     })
     higher.close()
   })
@@ -465,7 +465,7 @@ describe('the lock of a data directory', () => {
   it('that is not a socket is rejected and left in place', async () => {
     const path = await usedDirectory()
     writeFileSync(join(path, 'LOCK'), 'somebody’s')
-    await refused(path, /LOCK in it is not a socket/)
+    await rejection(path, /LOCK in it is not a socket/)
     assert.equal(readFileSync(join(path, 'LOCK'), 'utf8'), 'somebody’s')
     assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'node.json'])
   })
@@ -482,11 +482,11 @@ describe('the lock of a data directory', () => {
   it('works under a path that is longer than a socket address', async () => {
     const path = join(newPath(), 'x'.repeat(150), 'é'.repeat(100))
     const directory = await open(path)
-    await refused(path, /another process holds it/)
+    await rejection(path, /another process holds it/)
     const child = await start()
-    assert.match(String((await child.ask(`open ${path}`)).refused), /another process holds it/)
+    assert.match(String((await child.call(`open ${path}`)).refused), /another process holds it/)
     directory.close()
-    assert.deepEqual(await child.ask(`open ${path}`), { opened: 2 })
+    assert.deepEqual(await child.call(`open ${path}`), { opened: 2 })
     await child.kill()
     const again = await open(path)
     assert.equal(again.identity.startCount, 3)
@@ -498,7 +498,7 @@ describe('the lock of a data directory', () => {
     const directory = await open(path)
     const link = newPath()
     symlinkSync(path, link)
-    await refused(link, /another process holds it/)
+    await rejection(link, /another process holds it/)
     directory.close()
   })
 
@@ -508,12 +508,12 @@ describe('the lock of a data directory', () => {
   it('works across containers that share a volume', { skip: !canUnshare && 'needs unshare' }, async () => {
     const path = newPath()
     const container = await start(unshare)
-    assert.deepEqual(await container.ask(`open ${path}`), { opened: 1 })
-    await refused(path, /another process holds it/)
+    assert.deepEqual(await container.call(`open ${path}`), { opened: 1 })
+    await rejection(path, /another process holds it/)
     await container.kill()
     const directory = await open(path)
     assert.match(
-      String((await (await start(unshare)).ask(`open ${path}`)).refused),
+      String((await (await start(unshare)).call(`open ${path}`)).refused),
       /another process holds it/,
     )
     directory.close()
@@ -535,7 +535,7 @@ describe('the lock of a data directory', () => {
     const count = () => readdirSync('/proc/self/fd').length
     const once = async () => {
       const directory = await open(path)
-      await refused(path, /holds it/)
+      await rejection(path, /holds it/)
       directory.close()
       await new Promise(settle => setImmediate(settle))
     }
@@ -559,7 +559,7 @@ describe('the clean shutdown flag of a data directory', () => {
     assert.equal(third.wasClean, false)
     third.close(true)
     const child = await start()
-    await child.ask(`open ${path}`)
+    await child.call(`open ${path}`)
     await child.kill()
     assert.equal((await open(path)).wasClean, false, 'kill -9 of its last user')
   })

@@ -10,7 +10,7 @@ const mebibyte = 2 ** 20
 const reserveBytes = 8 * mebibyte
 
 /** A disk that has `freeBytes` free before the reserve is filled. */
-function make(freeBytes: number, dataBytes?: () => number, reusableBytes = () => 0) {
+function create(freeBytes: number, dataBytes?: () => number, reusableBytes = () => 0) {
   const world = new World(1)
   const clock = new ProcessClock(world)
   const disk = new SimDisk({ schedule: run => clock.soon(0.2, run), capacityBytes: freeBytes })
@@ -22,7 +22,7 @@ function make(freeBytes: number, dataBytes?: () => number, reusableBytes = () =>
 
 describe('disk space', () => {
   it('has a reserve that is filled after startup and counts as free', async () => {
-    const { disk, open, run } = make(30 * mebibyte)
+    const { disk, open, run } = create(30 * mebibyte)
     const space = open()
     assert.equal(space.state, 'ok')
     assert.equal(space.reservedBytes, 0)
@@ -37,7 +37,7 @@ describe('disk space', () => {
 
   it('has a reserve of incompressible bytes that grows with the data', async () => {
     let dataBytes = 0
-    const { disk, open, run } = make(200 * mebibyte, () => dataBytes)
+    const { disk, open, run } = create(200 * mebibyte, () => dataBytes)
     const space = open()
     const held: number[] = []
     for (const mebibytes of [1, 20, 100]) {
@@ -51,7 +51,7 @@ describe('disk space', () => {
   })
 
   it('goes from ok to nearly full to full, which releases the reserve, and recovers automatically', async () => {
-    const { disk, open, run } = make(40 * mebibyte)
+    const { disk, open, run } = create(40 * mebibyte)
     const space = open()
     await run(60_000)
     const seen: string[] = []
@@ -74,10 +74,10 @@ describe('disk space', () => {
   })
 
   it('is full while writes fail for lack of space, whatever the file system reports', async () => {
-    const { open, run } = make(60 * mebibyte)
+    const { open, run } = create(60 * mebibyte)
     const space = open()
     await run(60_000)
-    space.refused()
+    space.noteNoSpace()
     assert.equal(space.state, 'full')
     assert.equal(space.reservedBytes, 0)
     await run(1_000)
@@ -86,12 +86,12 @@ describe('disk space', () => {
   })
 
   it('is full at the first check if the node starts on a full disk', () => {
-    const { open } = make(1 * mebibyte)
+    const { open } = create(1 * mebibyte)
     assert.equal(open().state, 'full')
   })
 
   it('works without a reserve if none can be created', async () => {
-    const { disk, open, run } = make(60 * mebibyte)
+    const { disk, open, run } = create(60 * mebibyte)
     disk.fault = (operation, path) =>
       operation === 'open' && path === 'reserve' ? Object.assign(new Error('no'), { code: 'EDQUOT' }) : null
     const space = open()
@@ -102,7 +102,7 @@ describe('disk space', () => {
 
   it('counts reusable pages as free, as long as the journal has some real space', async () => {
     let reusableBytes = 0
-    const { disk, open, run } = make(40 * mebibyte, undefined, () => reusableBytes)
+    const { disk, open, run } = create(40 * mebibyte, undefined, () => reusableBytes)
     const space = open()
     await run(60_000)
     disk.fill(1 * mebibyte)

@@ -12,7 +12,7 @@ import { scrubState } from '../../src/storage/state/state-scrub.ts'
 import { SmallDisk } from '../lib/small-disk.ts'
 import { MemoryDisk, MemoryStateStore } from './state/memory-state.ts'
 
-const disk = SmallDisk.make(24 * 2 ** 20)
+const disk = SmallDisk.create(24 * 2 ** 20)
 after(() => disk?.remove())
 const skip = disk === null ? 'this process may not mount a small file system' : false
 
@@ -40,13 +40,13 @@ async function fullAndBack(store: LayeredStateStore, fill: () => void, empty: ()
     seeds[row] = 2
   }
   state.delete(key(10))
-  const refused = state.checkpoint(meta(2))
+  const rejected = state.checkpoint(meta(2))
   // This put happens during the checkpoint, so it is newer than the rows that the failed checkpoint returns.
   state.put(key(0), value(3))
   state.put(key(10), value(3))
   state.delete(key(2))
   Object.assign(seeds, { 0: 3, 2: null, 10: 3 })
-  await assert.rejects(refused, { code: 'NO_SPACE' })
+  await assert.rejects(rejected, { code: 'NO_SPACE' })
   assertRows(state, seeds)
   assert.equal(state.checkpointed?.index, 1)
   await assert.rejects(state.checkpoint(meta(2)), { code: 'NO_SPACE' })
@@ -69,7 +69,7 @@ describe('a checkpoint on a full disk', () => {
     )
     await store.close()
     assert.deepEqual(await scrubState({ directory: disk!.path, replicas: [1] }), [
-      { replica: 1, trouble: null },
+      { replica: 1, failure: null },
     ])
     const again = new LmdbStateStore({ directory: disk!.path })
     assert.equal(again.open(1).checkpointed?.index, 3)
@@ -90,7 +90,7 @@ describe('a checkpoint on a full disk', () => {
       await state.checkpoint(meta(round))
     }
     await store.close()
-    assert.deepEqual(await scrubState({ directory, replicas: [1] }), [{ replica: 1, trouble: null }])
+    assert.deepEqual(await scrubState({ directory, replicas: [1] }), [{ replica: 1, failure: null }])
     const again = new LmdbStateStore({ directory })
     assertRows(again.open(1), new Array(400).fill(20))
     await again.close()
@@ -163,7 +163,7 @@ describe("a node's directory on a disk that filled up while the node was down", 
 
   it('also gets its lock by using the reserve, even if no inode is free', { skip }, async () => {
     // The root, the directory, node.json, its draft, LOCK, and the reserve.
-    const names = SmallDisk.make(2 ** 20, 6)!
+    const names = SmallDisk.create(2 ** 20, 6)!
     after(() => names.remove())
     const path = join(names.path, 'node')
     const options = { path, nodeId: 'node1', random: systemRandom }

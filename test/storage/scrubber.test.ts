@@ -83,16 +83,16 @@ describe('a journal check', () => {
 })
 
 describe('the scrub', () => {
-  const make = (more: Partial<ScrubberOptions> = {}) => {
+  const create = (more: Partial<ScrubberOptions> = {}) => {
     const world = new World(1)
     const rounds: { atMs: number; bytesPerSecond: number | null }[] = []
-    const told: unknown[] = []
+    const reported: unknown[] = []
     const journal = {
       replicas: () => [1, 2],
       check: (replica: number, from: number) => ({
         next: from < 3 ? from + 1 : null,
         bytes: 1000,
-        broken: replica === 2 && from === 1 ? { index: 7, why: 'a wrong checksum' } : null,
+        broken: replica === 2 && from === 1 ? { index: 7, reason: 'a wrong checksum' } : null,
       }),
     }
     const scrubber = new Scrubber({
@@ -104,12 +104,12 @@ describe('the scrub', () => {
       isSuspect: false,
       replicas: () => [1, 2],
       journal,
-      onBrokenState: (replica, why) => told.push(['state', replica, why]),
-      onBrokenEntry: (replica, index, why) => told.push(['entry', replica, index, why]),
-      onReaderGone: () => told.push(['reader gone']),
+      onBrokenState: (replica, reason) => reported.push(['state', replica, reason]),
+      onBrokenEntry: (replica, index, reason) => reported.push(['entry', replica, index, reason]),
+      onReaderGone: () => reported.push(['reader gone']),
       scrub: async ({ bytesPerSecond = null, onFinding, replicas }) => {
         rounds.push({ atMs: world.nowMs, bytesPerSecond })
-        const findings = replicas.map(replica => ({ replica, trouble: replica === 1 ? 'rows' : null }))
+        const findings = replicas.map(replica => ({ replica, failure: replica === 1 ? 'rows' : null }))
         for (const finding of findings) onFinding?.(finding)
         return findings
       },
@@ -120,11 +120,11 @@ describe('the scrub', () => {
       await new Promise(resolve => setImmediate(resolve))
       return world.run(world.nowMs + ms)
     }
-    return { scrubber, rounds, told, run, world }
+    return { scrubber, rounds, reported, run, world }
   }
 
   it('runs at once and at full speed after an unclean stop, and then once per interval at its rate', async () => {
-    const { scrubber, rounds, run } = make({ isSuspect: true })
+    const { scrubber, rounds, run } = create({ isSuspect: true })
     scrubber.start()
     await run(2.5 * 3_600_000)
     assert.equal(rounds.length, 3)
@@ -139,24 +139,24 @@ describe('the scrub', () => {
   })
 
   it('waits one interval after a clean stop, and forever if no interval is set', async () => {
-    const { scrubber, rounds, run } = make()
+    const { scrubber, rounds, run } = create()
     scrubber.start()
     await run(3_599_000)
     assert.equal(rounds.length, 0)
     await run(2_000)
     assert.equal(rounds.length, 1)
     await scrubber.close()
-    const never = make({ intervalMs: 0 })
+    const never = create({ intervalMs: 0 })
     never.scrubber.start()
     await never.run(1e9)
     assert.equal(never.rounds.length, 0)
   })
 
   it('reports its findings and clears the stale readers of its child process', async () => {
-    const { scrubber, told, run } = make({ isSuspect: true })
+    const { scrubber, reported, run } = create({ isSuspect: true })
     scrubber.start()
     await run(60_000)
-    assert.deepEqual(told, [
+    assert.deepEqual(reported, [
       ['state', 1, 'scrub: rows'],
       ['reader gone'],
       ['entry', 2, 7, 'scrub: a wrong checksum'],
@@ -166,18 +166,18 @@ describe('the scrub', () => {
   })
 
   it('stops in mid-round when it is closed', async () => {
-    const { scrubber, told, run } = make({ isSuspect: true })
+    const { scrubber, reported, run } = create({ isSuspect: true })
     scrubber.start()
     await run(2_000)
     await scrubber.close()
     await run(60_000)
     assert.equal(scrubber.counters.rounds, 0)
-    assert.ok(told.length <= 3)
+    assert.ok(reported.length <= 3)
   })
 
   it('continues after a failed round', async () => {
     let failures = 0
-    const { scrubber, run } = make({
+    const { scrubber, run } = create({
       isSuspect: true,
       scrub: () => {
         failures++

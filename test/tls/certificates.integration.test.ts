@@ -8,9 +8,9 @@ import { nodeOfUri, nodeUri } from '../../src/net/tls/node-uri.ts'
 import { CertificateDirectory, openssl } from './certificates.ts'
 
 describe('certificates of a node', () => {
-  let home: CertificateDirectory
+  let certificates: CertificateDirectory
   before(() => {
-    home = new CertificateDirectory('node1', 'node2', 'client:root')
+    certificates = new CertificateDirectory('node1', 'node2', 'client:root')
   })
 
   /** Returns the errors that prevent `serve` from starting. */
@@ -28,7 +28,7 @@ describe('certificates of a node', () => {
     'tls-key-path': key,
     'tls-ca-path': ca,
   })
-  const own = () => home.of('node1')
+  const own = () => certificates.of('node1')
 
   it('are accepted by flag, by variable, and by the names of other systems', () => {
     const { cert, key, ca } = own()
@@ -46,21 +46,21 @@ describe('certificates of a node', () => {
 
   it('from an intermediate CA need its root in the CA file, and a valid path to it', () => {
     const intermediate = (name: string, days: string) => {
-      const [cert, key] = [home.file(`${name}.crt`), home.file(`${name}.key`)]
-      const request = home.file(`${name}.csr`)
-      writeFileSync(home.file('ca.ext'), 'basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign\n')
+      const [cert, key] = [certificates.file(`${name}.crt`), certificates.file(`${name}.key`)]
+      const request = certificates.file(`${name}.csr`)
+      writeFileSync(certificates.file('ca.ext'), 'basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign\n')
       openssl('genpkey', '-algorithm', 'EC', '-pkeyopt', 'ec_paramgen_curve:P-256', '-out', key)
       openssl('req', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', request)
       openssl(
-        ...['x509', '-req', '-in', request, '-CA', own().ca, '-CAkey', home.file('ca.key')],
-        ...['-set_serial', '7', '-days', days, '-extfile', home.file('ca.ext'), '-out', cert],
+        ...['x509', '-req', '-in', request, '-CA', own().ca, '-CAkey', certificates.file('ca.key')],
+        ...['-set_serial', '7', '-days', days, '-extfile', certificates.file('ca.ext'), '-out', cert],
       )
-      const below = new CertificateDirectory(home)
+      const below = new CertificateDirectory(certificates)
       below.replace('ca', { cert, key, ca: '' })
       return below.issue({ name: 'leaf', subject: '/CN=node1', alternatives: `URI:${nodeUri('node1')}` })
     }
     const withCas = (files: CertificateFiles, ...others: string[]) => {
-      const ca = home.file('bundle.crt')
+      const ca = certificates.file('bundle.crt')
       writeFileSync(ca, [files.ca, ...others].map(path => readFileSync(path, 'utf8')).join(''))
       return problems(flagsOf({ ...files, ca })).join()
     }
@@ -91,33 +91,33 @@ describe('certificates of a node', () => {
   })
 
   it('are rejected if unusable, with the file and the reason, together with all other errors', () => {
-    const garbage = home.file('garbage.pem')
+    const garbage = certificates.file('garbage.pem')
     writeFileSync(garbage, 'no PEM')
     const found = problems({
       port: 'eighty',
-      'tls-cert-path': home.file('missing.crt'),
+      'tls-cert-path': certificates.file('missing.crt'),
       'tls-key-path': garbage,
       'tls-ca-path': own().key,
     })
     assert.deepEqual(found, [
       '--port: "eighty" is not an integer from 1 to 65535',
-      `TLS: ${home.file('missing.crt')}: cannot be read: ENOENT: no such file or directory`,
+      `TLS: ${certificates.file('missing.crt')}: cannot be read: ENOENT: no such file or directory`,
       `TLS: ${own().key}: holds a private key, not a certificate`,
       `TLS: ${garbage}: is not a PEM private key (no BEGIN PRIVATE KEY block)`,
     ])
   })
 
   it('need a matching, unencrypted key and valid PEM', () => {
-    const wrongKey = { ...own(), key: home.of('node2').key }
+    const wrongKey = { ...own(), key: certificates.of('node2').key }
     assert.deepEqual(problems(flagsOf(wrongKey)), [
       `TLS: ${wrongKey.key}: the key does not match the certificate in ${wrongKey.cert}`,
     ])
-    const encrypted = home.file('encrypted.key')
+    const encrypted = certificates.file('encrypted.key')
     openssl('pkcs8', '-topk8', '-v2', 'aes128', '-passout', 'pass:x', '-in', own().key, '-out', encrypted)
     assert.deepEqual(problems(flagsOf({ ...own(), key: encrypted })), [
       `TLS: ${encrypted}: the key is encrypted; use a key without a passphrase`,
     ])
-    const broken = home.file('broken.crt')
+    const broken = certificates.file('broken.crt')
     writeFileSync(broken, '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n')
     assert.deepEqual(problems(flagsOf({ ...own(), cert: broken })), [
       `TLS: ${broken}: certificate 1 of 1 cannot be parsed`,
@@ -125,7 +125,7 @@ describe('certificates of a node', () => {
   })
 
   it('are rejected if they are expired or not yet valid', () => {
-    const expired = home.issue({
+    const expired = certificates.issue({
       name: 'expired',
       subject: '/CN=node1',
       alternatives: 'URI:roundhouse://node/node1',
@@ -137,33 +137,33 @@ describe('certificates of a node', () => {
   })
 
   it('must belong to this node and be issued by the CA that its peers require', () => {
-    const other = home.of('node2')
+    const other = certificates.of('node2')
     assert.deepEqual(problems(flagsOf(other)), [
       `TLS: ${other.cert}: the certificate of node2 does not identify this node: roundhouse://node/node1 must be among its ` +
         'subject alternative names (found roundhouse://node/node2)',
     ])
     assert.match(
-      problems(flagsOf(home.of('root'))).join(),
+      problems(flagsOf(certificates.of('root'))).join(),
       /certificate of root does not identify this node.*found no URI/,
     )
-    const abroad = new CertificateDirectory('node1')
-    assert.deepEqual(problems(flagsOf({ ...abroad.of('node1'), ca: own().ca })), [
-      `TLS: ${abroad.of('node1').cert}: is not signed by the CA in ${own().ca}`,
+    const foreignCa = new CertificateDirectory('node1')
+    assert.deepEqual(problems(flagsOf({ ...foreignCa.of('node1'), ca: own().ca })), [
+      `TLS: ${foreignCa.of('node1').cert}: is not signed by the CA in ${own().ca}`,
     ])
     // Without client authentication, any certificate that matches its key is accepted.
-    const { cert, key } = home.of('root')
+    const { cert, key } = certificates.of('root')
     assert.deepEqual(problems({ 'tls-cert-path': cert, 'tls-key-path': key }), [])
   })
 
   it('may chain to the CA through intermediates', () => {
     const { cert, key, ca } = own()
-    const extensions = home.file('between.ext')
+    const extensions = certificates.file('between.ext')
     writeFileSync(extensions, 'basicConstraints=critical,CA:true\n')
-    const root = { crt: home.file('top.crt'), key: home.file('top.key') }
+    const root = { crt: certificates.file('top.crt'), key: certificates.file('top.key') }
     const between = {
-      crt: home.file('between.crt'),
-      key: home.file('between.key'),
-      csr: home.file('between.csr'),
+      crt: certificates.file('between.crt'),
+      key: certificates.file('between.key'),
+      csr: certificates.file('between.csr'),
     }
     const newKey = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes']
     openssl(
@@ -186,7 +186,11 @@ describe('certificates of a node', () => {
         ...['-extfile', ext, '-out', out],
       )
     sign(between.csr, root, extensions, between.crt)
-    const leaf = { csr: home.file('leaf.csr'), crt: home.file('leaf.crt'), ext: home.file('leaf.ext') }
+    const leaf = {
+      csr: certificates.file('leaf.csr'),
+      crt: certificates.file('leaf.crt'),
+      ext: certificates.file('leaf.ext'),
+    }
     writeFileSync(leaf.ext, 'subjectAltName=URI:roundhouse://node/node1\n')
     openssl('req', '-new', '-key', key, '-subj', '/CN=node1', '-out', leaf.csr)
     sign(leaf.csr, between, leaf.ext, leaf.crt)
@@ -194,11 +198,11 @@ describe('certificates of a node', () => {
       problems(flagsOf({ cert: leaf.crt, key, ca: root.crt })).join(),
       /leaf\.crt: is not signed by the CA in .*top\.crt/,
     )
-    const chain = home.file('chain.crt')
+    const chain = certificates.file('chain.crt')
     writeFileSync(chain, openssl('x509', '-in', leaf.crt) + openssl('x509', '-in', between.crt))
     assert.deepEqual(problems(flagsOf({ cert: chain, key, ca: root.crt })), [])
     // Two CAs are trusted at once, as during a CA rotation.
-    const twoCas = home.file('two.crt')
+    const twoCas = certificates.file('two.crt')
     writeFileSync(twoCas, openssl('x509', '-in', root.crt) + openssl('x509', '-in', ca))
     assert.deepEqual(problems(flagsOf({ cert, key, ca: twoCas })), [])
   })
@@ -206,8 +210,8 @@ describe('certificates of a node', () => {
 
 describe('a certificate’s names', () => {
   it('are those by which the node may be dialed', () => {
-    const home = new CertificateDirectory('node1=10.0.0.1,n1.lan')
-    const loaded = loadCertificates(home.of('node1'), Date.now())
+    const certificates = new CertificateDirectory('node1=10.0.0.1,n1.lan')
+    const loaded = loadCertificates(certificates.of('node1'), Date.now())
     assert.ok(loaded.ok)
     const own = loaded.value.chain[0]!
     const hosts = ['node1', 'localhost', '127.0.0.1', '10.0.0.1', 'n1.lan', 'node2', '10.0.0.2', '::1']

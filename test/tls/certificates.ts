@@ -38,10 +38,10 @@ export class CertificateDirectory {
   constructor(...from: readonly string[] | [CertificateDirectory]) {
     const [first] = from
     if (first instanceof CertificateDirectory) cpSync(first.path, this.path, { recursive: true })
-    else this.make(...(from as readonly string[]))
+    else this.create(...(from as readonly string[]))
   }
 
-  make(...args: readonly string[]): string {
+  create(...args: readonly string[]): string {
     return execFileSync(certsProgram, ['--dir', this.path, ...args], { encoding: 'utf8' })
   }
 

@@ -17,17 +17,17 @@ const problemsOf = (run: () => unknown): string => {
 }
 
 describe('npm start with TLS', () => {
-  const home = new CertificateDirectory('node1', 'node2', 'client:root', 'admin:admin', 'admin:bob')
+  const certificates = new CertificateDirectory('node1', 'node2', 'client:root', 'admin:admin', 'admin:bob')
   const env = (name: string) => ({
-    TLS_CERT_PATH: home.of(name).cert,
-    TLS_KEY_PATH: home.of(name).key,
-    TLS_CA_PATH: home.of(name).ca,
+    TLS_CERT_PATH: certificates.of(name).cert,
+    TLS_KEY_PATH: certificates.of(name).key,
+    TLS_CA_PATH: certificates.of(name).ca,
   })
 
   it('is off without variables, and on with the CA alone', () => {
     assert.equal(devTlsOf({}), null)
-    const tls = devTlsOf({ TLS_CA_PATH: home.file('ca.crt') })!
-    assert.deepEqual(tls.filesOf('node2'), home.of('node2'))
+    const tls = devTlsOf({ TLS_CA_PATH: certificates.file('ca.crt') })!
+    assert.deepEqual(tls.filesOf('node2'), certificates.of('node2'))
     assert.equal(subjectOf(tls.admin.chain[0]!).commonName, 'admin')
     checkCertificates(tls, ['node1', 'node2'])
   })
@@ -35,7 +35,7 @@ describe('npm start with TLS', () => {
   it('calls its nodes as the configured admin, or else with the admin certificate next to theirs', () => {
     assert.equal(subjectOf(devTlsOf(env('bob'))!.admin.chain[0]!).commonName, 'bob')
     assert.equal(subjectOf(devTlsOf(env('root'))!.admin.chain[0]!).commonName, 'admin')
-    assert.deepEqual(devTlsOf(env('root'))!.filesOf('node1'), home.of('node1'))
+    assert.deepEqual(devTlsOf(env('root'))!.filesOf('node1'), certificates.of('node1'))
   })
 
   it('does not start if a certificate is missing, and shows the command that creates it', () => {
@@ -48,7 +48,7 @@ describe('npm start with TLS', () => {
     assert.match(missing, /node3\.crt: cannot be read: ENOENT.*\n(.*\n)*.*\.\/certs\.sh node3" to create/)
     assert.match(missing, /\.\/certs\.sh node4" to create/)
     assert.doesNotMatch(missing, /node1/)
-    rmSync(home.file('admin.key'))
+    rmSync(certificates.file('admin.key'))
     assert.match(
       problemsOf(() => devTlsOf(env('root'))),
       /admin\.key: cannot be read.*\n.*an admin certificate.*\.\/certs\.sh/,

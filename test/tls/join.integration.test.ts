@@ -14,12 +14,12 @@ import { type LogLine, memoryLogger } from './tls-server.ts'
 describe('a node without TLS whose seed uses TLS', () => {
   it('logs one warning while it waits', async () => {
     const { cert, key } = new CertificateDirectory('node1').of('node1')
-    let heard = 0
+    let received = 0
     const seed = createServer({
       ...{ cert: readFileSync(cert), key: readFileSync(key) },
       // Called once for each TLS handshake, and not for plaintext connections.
       ALPNCallback: () => {
-        heard++
+        received++
         return 'h2'
       },
     })
@@ -33,7 +33,7 @@ describe('a node without TLS whose seed uses TLS', () => {
     }
     const node = await startNode(readSettings(flags, {}), memoryLogger(lines), new AbortController().signal)
     try {
-      await until('it has asked three times', () => heard >= 3, 20_000)
+      await until('it has asked three times', () => received >= 3, 20_000)
       const [warning, ...more] = lines.filter(({ level, fields }) => level === 'warn' && 'why' in fields)
       assert.deepEqual(
         [warning?.message, warning?.fields.address],

@@ -129,24 +129,24 @@ function call(
   })
 }
 
-let home: CertificateDirectory | null = null
+let certificates: CertificateDirectory | null = null
 
 /** Returns the certificate files that each caller presents. */
 function filesOfCallers(): Readonly<Record<CallerName, CertificateFiles>> {
-  home ??= new CertificateDirectory()
-  const abroad = new CertificateDirectory('node1')
-  const mighty = {
+  certificates ??= new CertificateDirectory()
+  const foreignCa = new CertificateDirectory('node1')
+  const privileged = {
     subject: '/O=Roundhouse/OU=admin/CN=node1',
     alternatives: 'DNS:node1,URI:roundhouse://node/node1',
   }
-  const ca = home.file('ca.crt')
-  const own = home
+  const ca = certificates.file('ca.crt')
+  const own = certificates
   const of = (...names: CallerName[]) => Object.fromEntries(names.map(name => [name, own.of(name)]))
   return {
     ...(of('root', 'nobody', 'admin', 'node1', 'node2') as Record<CallerName, CertificateFiles>),
     none: { cert: '', key: '', ca },
-    expired: home.issue({ name: 'expired', ...mighty, days: -1 }),
-    stranger: { ...abroad.issue({ name: 'stranger', ...mighty }), ca },
+    expired: certificates.issue({ name: 'expired', ...privileged, days: -1 }),
+    stranger: { ...foreignCa.issue({ name: 'stranger', ...privileged }), ca },
   }
 }
 
@@ -179,17 +179,17 @@ describe('a port with TLS and a CA', () => {
         code === status.UNAUTHENTICATED ? 'U' : code === status.PERMISSION_DENIED ? 'D' : '+',
       )
       assert.deepEqual(marks, matrix[rowOf(method)], callers.join(' '))
-      for (const [place, { code, error }] of found.entries()) {
-        if (marks[place] === '+') {
+      for (const [index, { code, error }] of found.entries()) {
+        if (marks[index] === '+') {
           // Some requests are too empty to succeed. It only matters that the server read them.
-          const answers = [
+          const responses = [
             ...[status.OK, status.INVALID_ARGUMENT, status.NOT_FOUND, status.FAILED_PRECONDITION],
             status.OUT_OF_RANGE,
           ]
-          assert.ok(answers.includes(code), `${callers[place]}: ${error?.message}`)
+          assert.ok(responses.includes(code), `${callers[index]}: ${error?.message}`)
         } else {
-          const refusal = remoteErrorOf(error!)
-          assert.ok(refusal !== null && isErrorCode(refusal.code), error!.message)
+          const rejection = remoteErrorOf(error!)
+          assert.ok(rejection !== null && isErrorCode(rejection.code), error!.message)
         }
       }
       assert.deepEqual(server.unexpected, [])
@@ -203,7 +203,7 @@ describe('a port with TLS and a CA', () => {
 
   it('gives the reason: a missing, expired or foreign certificate, or one that is not for this node, any node or an admin', async () => {
     const run = '/clusterpb.ClusterNode/RunCommand'
-    const ask = '/roundhouse.v1.Peer/Ask'
+    const request = '/roundhouse.v1.Peer/Ask'
     const none = await errorOf('none', run)
     assert.equal(none.code, 'UNAUTHENTICATED')
     assert.match(
@@ -215,13 +215,13 @@ describe('a port with TLS and a CA', () => {
       (await errorOf('stranger', run)).text,
       /for node1 is not signed by this node's CA \(UNABLE_TO/,
     )
-    const root = await errorOf('root', ask)
+    const root = await errorOf('root', request)
     assert.equal(root.code, 'DENIED')
     assert.equal(
       root.text,
       'NOPERM client root may not speak as a peer: it needs the certificate of a node, with the URI roundhouse://node/ID',
     )
-    const other = await errorOf('node2', ask)
+    const other = await errorOf('node2', request)
     assert.equal(other.code, 'WRONG_IDENTITY')
     assert.equal(
       other.text,
@@ -235,8 +235,8 @@ describe('a port with TLS and a CA', () => {
 
   it('logs who was denied what, at most ten times in ten seconds', () => {
     const windows = Math.ceil((performance.now() - startedMs) / 10_000)
-    assert.ok(server.refusals.length > 0 && server.refusals.length <= 10 * windows)
-    const { method, from, why } = server.refusals[0]!
+    assert.ok(server.rejections.length > 0 && server.rejections.length <= 10 * windows)
+    const { method, from, why } = server.rejections[0]!
     assert.match(method, /^\/[a-z0-9.]+\.[A-Za-z]+\/[A-Za-z]+$/)
     assert.match(from, /^127\.0\.0\.1:\d+$/)
     assert.match(why, /^NO(AUTH|PERM) /)
@@ -266,11 +266,11 @@ describe('a port with TLS and a CA', () => {
     })
   const stream = (name: CallerName, ...sent: Partial<CommandRequest>[]) =>
     new Promise<CommandResponse[]>((resolve, reject) => {
-      const answers: CommandResponse[] = []
+      const responses: CommandResponse[] = []
       const opened = clusters.get(name)!.streamCommand()
-      opened.on('data', (answer: CommandResponse) => answers.push(answer))
+      opened.on('data', (response: CommandResponse) => responses.push(response))
       opened.on('error', reject)
-      opened.on('end', () => resolve(answers))
+      opened.on('end', () => resolve(responses))
       for (const request of sent) opened.write(CommandRequest.fromPartial(request))
       opened.end()
     })
@@ -292,8 +292,8 @@ describe('a port with TLS and a CA', () => {
       ['admin', 'DENIED'],
       ['node2', ''],
     ] as const) {
-      const [answer] = await stream(name, { transfer })
-      assert.equal(answer?.code, code, name)
+      const [response] = await stream(name, { transfer })
+      assert.equal(response?.code, code, name)
     }
   })
 
@@ -343,7 +343,7 @@ describe('a port with TLS and a CA', () => {
         const socket: TLSSocket = connect({ ...options, ...(session === undefined ? {} : { session }) }, () =>
           resolve({ socket, session: ticket }),
         )
-        const ticket = new Promise<Buffer>(give => socket.once('session', give))
+        const ticket = new Promise<Buffer>(resolve => socket.once('session', resolve))
         socket.on('error', reject)
       })
     const first = await open()
@@ -358,7 +358,7 @@ describe('a port with TLS and a CA', () => {
       'content-type': 'application/grpc',
       te: 'trailers',
     })
-    const answered = new Promise<unknown>((resolve, reject) => {
+    const responded = new Promise<unknown>((resolve, reject) => {
       request.on(
         'response',
         headers => headers['grpc-status'] !== undefined && resolve(headers['grpc-status']),
@@ -368,16 +368,16 @@ describe('a port with TLS and a CA', () => {
     })
     request.resume()
     request.end(Buffer.from([0, 0, 0, 0, 0]))
-    assert.equal(Number(await answered), status.UNAUTHENTICATED)
+    assert.equal(Number(await responded), status.UNAUTHENTICATED)
     session.destroy()
   })
 })
 
 describe('a port with TLS', () => {
   it('closes connections that stall before or after the handshake, and leaves others open', async () => {
-    const home = new CertificateDirectory('node1', 'client:root')
-    const server = await startTlsServer('node1', home.of('node1'), { handshakeMsMax: 300 })
-    const client = new Client(server.address, callerCredentials(home.of('root')), {
+    const certificates = new CertificateDirectory('node1', 'client:root')
+    const server = await startTlsServer('node1', certificates.of('node1'), { handshakeMsMax: 300 })
+    const client = new Client(server.address, callerCredentials(certificates.of('root')), {
       'grpc.use_local_subchannel_pool': 1,
     })
     const ping = methods.find(each => each.path === '/clusterpb.ClusterNode/RunCommand')!
@@ -393,8 +393,8 @@ describe('a port with TLS', () => {
     const early = connect(tls, () => early.destroy())
     await Promise.all(closed)
     // A silent connection is a load balancer's probe or a browser's spare connection.
-    assert.equal(server.refusals.length, 1)
-    assert.match(server.refusals[0]!.why, /sent no complete request/)
+    assert.equal(server.rejections.length, 1)
+    assert.match(server.rejections[0]!.why, /sent no complete request/)
     assert.equal((await call(client, ping)).code, status.OK)
     client.close()
     await server.close()
@@ -403,10 +403,10 @@ describe('a port with TLS', () => {
 
 describe('a port with TLS and no CA', () => {
   it('serves every client over an encrypted connection', async () => {
-    const home = new CertificateDirectory('node1')
-    const server = await startTlsServer('node1', { ...home.of('node1'), ca: '' })
-    const nobody = callerCredentials({ cert: '', key: '', ca: home.file('ca.crt') })
-    const client = new Client(server.address, nobody, { 'grpc.use_local_subchannel_pool': 1 })
+    const certificates = new CertificateDirectory('node1')
+    const server = await startTlsServer('node1', { ...certificates.of('node1'), ca: '' })
+    const anonymous = callerCredentials({ cert: '', key: '', ca: certificates.file('ca.crt') })
+    const client = new Client(server.address, anonymous, { 'grpc.use_local_subchannel_pool': 1 })
     const codes = await Promise.all(methods.map(async method => (await call(client, method)).code))
     client.close()
     await server.close()
@@ -426,7 +426,7 @@ const policy = ['key', 'stream', 'geo', 'channel']
   .join('\n')
 
 /**
- * The same matrix with rules: root has full access to data, the user `nobody` may view the cluster, and no rule names
+ * The same matrix with rules: root has full access to data, the user `anonymous` may view the cluster, and no rule names
  * the others.
  */
 const matrixOfRules = {

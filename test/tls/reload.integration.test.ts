@@ -49,18 +49,18 @@ const reloaded = 'info certificates reloaded'
 const unusable = 'warn the changed certificates are invalid; keeping the old ones'
 
 describe('certificates that change on disk', () => {
-  let home: CertificateDirectory
+  let certificates: CertificateDirectory
   let server: TlsServer
   let serial: string
   before(async () => {
-    home = new CertificateDirectory('node1', 'node2', 'client:root')
-    server = await startTlsServer('node1', home.of('node1'))
+    certificates = new CertificateDirectory('node1', 'node2', 'client:root')
+    server = await startTlsServer('node1', certificates.of('node1'))
     serial = await serialOf(server.port)
   })
   after(() => server.close())
 
   const fresh = (name: string) =>
-    home.issue({
+    certificates.issue({
       name,
       subject: '/O=Roundhouse/OU=node/CN=node1',
       alternatives: 'DNS:node1,IP:127.0.0.1,URI:roundhouse://node/node1',
@@ -69,28 +69,28 @@ describe('certificates that change on disk', () => {
 
   it('are presented to new connections, and open streams continue', async () => {
     const options = { 'grpc.use_local_subchannel_pool': 1 }
-    const client = new ClusterNodeClient(server.address, callerCredentials(home.of('root')), options)
+    const client = new ClusterNodeClient(server.address, callerCredentials(certificates.of('root')), options)
     const stream = client.streamCommand()
-    let answers = 0
+    let responses = 0
     let failure: Error | null = null
-    stream.on('data', () => answers++)
+    stream.on('data', () => responses++)
     stream.on('error', error => {
       failure = error
     })
-    const say = () => stream.write(CommandRequest.fromPartial({ command: 'PING' }))
-    say()
-    await until('the first answer', () => answers === 1)
+    const print = () => stream.write(CommandRequest.fromPartial({ command: 'PING' }))
+    print()
+    await until('the first answer', () => responses === 1)
     const from = next()
-    home.replace('node1', fresh('next'))
+    certificates.replace('node1', fresh('next'))
     await until('the reload', () => next() > from)
     const { level, message, fields } = server.log[from]!
     assert.equal(`${level} ${message}`, reloaded)
     const [described] = fields.certificates as { file: string; of: string; serial: string }[]
-    assert.deepEqual([described?.file, described?.of], [home.file('node1.crt'), 'node1'])
+    assert.deepEqual([described?.file, described?.of], [certificates.file('node1.crt'), 'node1'])
     assert.notEqual(await serialOf(server.port), serial)
     assert.equal(await serialOf(server.port), described?.serial)
-    say()
-    await until('the second answer', () => answers === 2)
+    print()
+    await until('the second answer', () => responses === 2)
     assert.equal(failure, null)
     stream.end()
     client.close()
@@ -99,18 +99,18 @@ describe('certificates that change on disk', () => {
   it('are ignored if they are unusable, and the reason is logged', async () => {
     const used = await serialOf(server.port)
     const from = next()
-    home.replace('node1', home.of('node2'))
+    certificates.replace('node1', certificates.of('node2'))
     await until('the warning', () => next() > from)
     assert.deepEqual(levels(server.log.slice(from)), [unusable])
     assert.match(String(server.log[from]!.fields.why), /certificate of node2 does not identify this node/)
-    writeFileSync(home.file('node1.key'), 'half a k')
+    writeFileSync(certificates.file('node1.key'), 'half a k')
     await until('the next warning', () => next() > from + 1)
     assert.match(String(server.log[from + 1]!.fields.why), /node1\.key: is not a PEM private key/)
-    rmSync(home.file('node1.crt'))
+    rmSync(certificates.file('node1.crt'))
     await until('one more', () => next() > from + 2)
     assert.match(String(server.log[from + 2]!.fields.why), /node1\.crt: cannot be read: ENOENT/)
     assert.equal(await serialOf(server.port), used)
-    home.replace('node1', fresh('healed'))
+    certificates.replace('node1', fresh('healed'))
     await until('the reload', () => next() > from + 3)
     assert.deepEqual(levels(server.log.slice(from + 3)), [reloaded])
     assert.notEqual(await serialOf(server.port), used)
@@ -119,7 +119,7 @@ describe('certificates that change on disk', () => {
   it('may be nested symlinks, as mounted secrets are', async () => {
     const linked = new CertificateDirectory('node1')
     const [first, second] = ['v1', 'v2'].map(name => linked.file(name))
-    for (const directory of [first!, second!]) linked.make('--dir', directory, 'node1')
+    for (const directory of [first!, second!]) linked.create('--dir', directory, 'node1')
     symlinkSync(first!, linked.file('now'))
     const files = {
       cert: linked.file('now/node1.crt'),
@@ -137,24 +137,28 @@ describe('certificates that change on disk', () => {
   })
 
   it('decide which new callers are admitted, and existing connections stay open', async () => {
-    const abroad = new CertificateDirectory('node1', 'client:root')
-    const at = await startTlsServer('node1', home.of('node1'))
+    const foreignCa = new CertificateDirectory('node1', 'client:root')
+    const at = await startTlsServer('node1', certificates.of('node1'))
     const options = { 'grpc.use_local_subchannel_pool': 1 }
-    const inside = new ClusterNodeClient(at.address, callerCredentials(home.of('root')), options)
+    const inside = new ClusterNodeClient(at.address, callerCredentials(certificates.of('root')), options)
     assert.equal(await ping(inside), status.OK)
-    home.replace('node1', abroad.of('node1'))
-    renameSync(abroad.file('ca.crt'), home.file('ca.crt'))
+    certificates.replace('node1', foreignCa.of('node1'))
+    renameSync(foreignCa.file('ca.crt'), certificates.file('ca.crt'))
     await until('the reload', () => levels(at.log).includes(reloaded))
     assert.equal(await ping(inside), status.OK)
     const late = new ClusterNodeClient(
       at.address,
-      callerCredentials({ cert: home.file('root.crt'), key: home.file('root.key'), ca: home.file('ca.crt') }),
+      callerCredentials({
+        cert: certificates.file('root.crt'),
+        key: certificates.file('root.key'),
+        ca: certificates.file('ca.crt'),
+      }),
       options,
     )
     assert.equal(await ping(late), status.UNAUTHENTICATED)
     const welcome = new ClusterNodeClient(
       at.address,
-      callerCredentials({ ...abroad.of('root'), ca: home.file('ca.crt') }),
+      callerCredentials({ ...foreignCa.of('root'), ca: certificates.file('ca.crt') }),
       options,
     )
     assert.equal(await ping(welcome), status.OK)
@@ -165,9 +169,9 @@ describe('certificates that change on disk', () => {
 
 describe('links between nodes with TLS', () => {
   it('survive a certificate change, redial with the new certificates, and report why a connection fails', async () => {
-    const home = new CertificateDirectory('node1', 'node2')
-    const server = await startTlsServer('node1', home.of('node1'))
-    const files = { nodeId: 'node2', server: home.of('node2'), peer: home.of('node2') }
+    const certificates = new CertificateDirectory('node1', 'node2')
+    const server = await startTlsServer('node1', certificates.of('node1'))
+    const files = { nodeId: 'node2', server: certificates.of('node2'), peer: certificates.of('node2') }
     const log: LogLine[] = []
     const watch = await CertificateWatch.start(
       {
@@ -180,44 +184,44 @@ describe('links between nodes with TLS', () => {
       problems => new Error(problems.join()),
     )
     const lost: string[] = []
-    const makePeers = (nodeId: string) =>
+    const createPeers = (nodeId: string) =>
       new GrpcPeers({
         identity: () => ({ clusterId: 'c1', nodeId, storeId: 's' }),
         addressOf: () => server.address,
         clock: systemClock,
         random: new Prng(1),
         credentials: nodeCredentials(watch).channel,
-        onLost: (node, _address, why) => lost.push(`${node}: ${why}`),
+        onLost: (node, _address, reason) => lost.push(`${node}: ${reason}`),
       })
-    const peers = makePeers('node2')
+    const peers = createPeers('node2')
     const terms = () =>
       server.peerService.received.flatMap(each => each.messages).map(each => each.message.term)
-    const say = (term: number) =>
+    const print = (term: number) =>
       peers.send('node1', 'control', [{ group: 1, message: draft('MsgHeartbeat', 1, 2, term) }])
-    say(1)
+    print(1)
     await until('the first message', () => terms().includes(1))
-    home.replace(
+    certificates.replace(
       'node2',
-      home.issue({
+      certificates.issue({
         name: 'renewed',
         subject: '/O=Roundhouse/OU=node/CN=node2',
         alternatives: 'DNS:node2,IP:127.0.0.1,URI:roundhouse://node/node2',
       }),
     )
     await until('the reload', () => levels(log).includes(reloaded))
-    say(2)
+    print(2)
     await until('the second message', () => terms().includes(2))
     assert.equal(peers.stats().connects, 1)
     assert.deepEqual(lost, [])
-    assert.equal(await peers.ask(server.address, 'cluster', '{}', 2_000), '{}')
+    assert.equal(await peers.request(server.address, 'cluster', '{}', 2_000), '{}')
 
-    const liar = makePeers('node3')
+    const liar = createPeers('node3')
     liar.send('node1', 'control', [{ group: 1, message: draft('MsgHeartbeat', 1, 2, 3) }])
     await until('the refusal', () => lost.length > 0)
     assert.match(lost[0]!, /^node1: NOPERM wrong identity: the caller claims to be node node3/)
     await until('it has tried again', () => Number(liar.stats().connects) > 2)
     assert.equal(lost.length, 1)
-    await assert.rejects(liar.ask(server.address, 'cluster', '{}', 2_000), { code: 'WRONG_IDENTITY' })
+    await assert.rejects(liar.request(server.address, 'cluster', '{}', 2_000), { code: 'WRONG_IDENTITY' })
     await assert.rejects(
       liar.heartbeat(server.address, { clusterId: 'c1', view: [], wallMs: 0, clusterMs: 0 }, 2_000),
       {
@@ -233,11 +237,11 @@ describe('links between nodes with TLS', () => {
 
 describe('a forwarded call', () => {
   it('counts as undelivered, not as a client error, if the peer rejects the forwarding node', async () => {
-    const home = new CertificateDirectory('node1', 'client:root')
-    const server = await startTlsServer('node1', home.of('node1'))
-    const none = { cert: '', key: '', ca: home.file('ca.crt') }
-    for (const [files, why] of [
-      [home.of('root'), /NOPERM client root may not forward calls/],
+    const certificates = new CertificateDirectory('node1', 'client:root')
+    const server = await startTlsServer('node1', certificates.of('node1'))
+    const none = { cert: '', key: '', ca: certificates.file('ca.crt') }
+    for (const [files, reason] of [
+      [certificates.of('root'), /NOPERM client root may not forward calls/],
       [none, /NOAUTH/],
     ] as const) {
       const peers = new GrpcPeers({
@@ -257,7 +261,7 @@ describe('a forwarded call', () => {
       } as const
       await assert.rejects(peers.execute(server.address, { ...call, shard: null, timeoutMs: 2_000 }), {
         code: 'UNREACHABLE',
-        message: why,
+        message: reason,
       })
       await peers.close()
     }
@@ -268,8 +272,8 @@ describe('a forwarded call', () => {
 
 describe('an expiring certificate', () => {
   it('causes a daily warning for its last 14 days, and an error once it has expired', async () => {
-    const home = new CertificateDirectory('--days', '20', 'node1')
-    const files = home.of('node1')
+    const certificates = new CertificateDirectory('--days', '20', 'node1')
+    const files = certificates.of('node1')
     const day = 24 * 3_600_000
     const startMs = Date.now()
     let nowMs = 0

@@ -40,7 +40,7 @@ export interface TlsServer {
   readonly address: string
   readonly port: number
   readonly log: readonly LogLine[]
-  readonly refusals: readonly Rejection[]
+  readonly rejections: readonly Rejection[]
   readonly unexpected: readonly unknown[]
   /** Opens an additional port that serves only this protocol. */
   listen(protocol: string): Promise<number>
@@ -56,7 +56,7 @@ export async function startTlsServer(
   const service = new FakeService()
   const peerService = new FakePeerService()
   const log: LogLine[] = []
-  const refusals: Rejection[] = []
+  const rejections: Rejection[] = []
   const unexpected: unknown[] = []
   const all = { nodeId, server: files, peer: files }
   const watch = await CertificateWatch.start(
@@ -77,7 +77,7 @@ export async function startTlsServer(
     clock: systemClock,
     onUnexpected: error => unexpected.push(error),
     certificates: watch,
-    onRejected: refusal => refusals.push(refusal),
+    onRejected: rejection => rejections.push(rejection),
     limits,
     ...(access === undefined ? {} : { access }),
   })
@@ -89,7 +89,7 @@ export async function startTlsServer(
     address: `127.0.0.1:${port}`,
     port,
     log,
-    refusals,
+    rejections,
     unexpected,
     listen: protocol => server.listen('127.0.0.1', 0, protocol),
     close: async () => {

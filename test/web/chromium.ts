@@ -7,8 +7,8 @@ const names = ['chromium', 'chromium-browser', 'google-chrome', 'google-chrome-s
 
 export function findChromium(): string | null {
   const { CHROMIUM, PATH = '' } = process.env
-  const places = PATH.split(delimiter).flatMap(folder => names.map(name => join(folder, name)))
-  return [...(CHROMIUM ? [CHROMIUM] : []), ...places].find(isProgram) ?? null
+  const locations = PATH.split(delimiter).flatMap(folder => names.map(name => join(folder, name)))
+  return [...(CHROMIUM ? [CHROMIUM] : []), ...locations].find(isProgram) ?? null
 }
 
 function isProgram(path: string): boolean {

@@ -36,8 +36,8 @@ function summaryOf(status: StatusResponse): string {
   const down = downNodes(status)
   const available = shards.filter(shard => isAvailable(shardState(shard, down))).length
   const voters = shards.map(shard => shard.voters.filter(node => !down.has(node)).length)
-  const [fewest, most] = [Math.min(...voters), Math.max(...voters)]
-  const range = `${fewest === most ? '' : `${fewest} to `}${amount(most, down.size > 0 ? 'live voter' : 'voter')}`
+  const [fewest, max] = [Math.min(...voters), Math.max(...voters)]
+  const range = `${fewest === max ? '' : `${fewest} to `}${amount(max, down.size > 0 ? 'live voter' : 'voter')}`
   return [
     `${nodes.length - down.size} of ${amount(nodes.length, 'node')} up`,
     `${available} of ${amount(shards.length, 'shard')} available`,

@@ -36,10 +36,10 @@ export function ignoredFieldWarner(write: (text: string) => void): OnIgnoredFiel
   return (name, line) => {
     if (seen.has(name) || seen.size > warningsMax) return
     seen.add(name)
-    const what =
+    const description =
       seen.size > warningsMax
         ? 'more fields are ignored without a warning'
         : `ignoring the field ${JSON.stringify(name.slice(0, 100))}, here and on later lines`
-    write(`warning: line ${line}: ${what}\n`)
+    write(`warning: line ${line}: ${description}\n`)
   }
 }

@@ -29,8 +29,8 @@ export class JsonError extends Error {
   override readonly name = 'JsonError'
   readonly line: number
 
-  constructor(line: number, column: number, why: string) {
-    super(`column ${column}: invalid JSON: ${why}`)
+  constructor(line: number, column: number, reason: string) {
+    super(`column ${column}: invalid JSON: ${reason}`)
     this.line = line
   }
 }
@@ -55,7 +55,7 @@ export function parseJson(text: string, onField?: (name: string, source: string)
   const finish = (end: number) => {
     if (open.length === 2) onField?.(outer.name, text.slice(outer.offset, end))
   }
-  const begin = (value: JsonObject | JsonValue[], offset: number, line: number, column: number) => {
+  const start = (value: JsonObject | JsonValue[], offset: number, line: number, column: number) => {
     if (open.length > depthMax)
       throw new JsonError(line + 1, column + 1, `more than ${depthMax} levels of nesting`)
     add(value, offset)
@@ -66,8 +66,8 @@ export function parseJson(text: string, onField?: (name: string, source: string)
     finish(offset + length)
   }
   const visitor: JSONVisitor = {
-    onObjectBegin: (offset, _, line, column) => begin(new JsonObject(line + 1), offset, line, column),
-    onArrayBegin: (offset, _, line, column) => begin([], offset, line, column),
+    onObjectBegin: (offset, _, line, column) => start(new JsonObject(line + 1), offset, line, column),
+    onArrayBegin: (offset, _, line, column) => start([], offset, line, column),
     onObjectEnd: end,
     onArrayEnd: end,
     onObjectProperty(property) {

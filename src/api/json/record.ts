@@ -31,11 +31,11 @@ export interface ReadRecord {
 /** A line is not a valid record. The message says why and what is expected. */
 export class NoRecord extends Error {
   override readonly name = 'NoRecord'
-  readonly why: string
+  readonly reason: string
 
-  constructor(why: string) {
-    super(`${why}; expected ${recordForm}`)
-    this.why = why
+  constructor(reason: string) {
+    super(`${reason}; expected ${recordForm}`)
+    this.reason = reason
   }
 }
 
@@ -55,8 +55,8 @@ export const recordForm =
   '{"value": …, "key": …, "headers": {"name": "…"}, "type": 0}, of which only value is required'
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-const reject = (why: string): never => {
-  throw new NoRecord(why)
+const reject = (reason: string): never => {
+  throw new NoRecord(reason)
 }
 
 const isObject = (given: unknown): given is Record<string, unknown> =>
@@ -91,8 +91,8 @@ export function recordOf(given: unknown): GivenRecord {
   if (typeof type !== 'number' || !Number.isInteger(type) || type < 0 || type > 0xffff_ffff)
     return reject('its type is not an unsigned 32-bit integer')
   if (typeof headers !== 'object' || headers === null) return reject('its headers are not an object')
-  const bytesOf = (each: unknown, what: string): Buffer =>
-    bytesOfJson(each) ?? reject(`its ${what} is neither a string nor valid {"base64": "…"}`)
+  const bytesOf = (each: unknown, description: string): Buffer =>
+    bytesOfJson(each) ?? reject(`its ${description} is neither a string nor valid {"base64": "…"}`)
   const {
     producer_timestamp_ms: producerTimestampMs,
     null_value: isNull = value === null ? true : undefined,

@@ -51,9 +51,9 @@ export function withoutBlock<Arg>(
   { options, keys }: ReadArguments<Arg>,
   ids: readonly Arg[],
 ): (Arg | Buffer)[] {
-  const kept = options.filter(([name]) => name !== 'BLOCK')
+  const retained = options.filter(([name]) => name !== 'BLOCK')
   return [
-    ...kept.flatMap(([name, ...values]) => [Buffer.from(name), ...values]),
+    ...retained.flatMap(([name, ...values]) => [Buffer.from(name), ...values]),
     Buffer.from('STREAMS'),
     ...keys,
     ...ids,

@@ -48,8 +48,8 @@ export function readPolicy(text: string, shape: PolicyShape | null): Read<Policy
   for (const [i, line] of text.split(/\r?\n/).entries()) {
     if (ignoredLine.test(line)) continue
     const [kind, ...fields] = cellsOf(line.trim()) ?? []
-    const why = kind === undefined ? 'a quote is unclosed or misplaced' : errorIn(kind, fields, shape)
-    if (why !== null) problems.push(`line ${i + 1}: ${why}`)
+    const reason = kind === undefined ? 'a quote is unclosed or misplaced' : errorIn(kind, fields, shape)
+    if (reason !== null) problems.push(`line ${i + 1}: ${reason}`)
     else if (kind === 'p') rules.set(fields.join('\n'), fields)
     else members.set(fields.join('\n'), [fields[0]!, fields[1]!])
   }

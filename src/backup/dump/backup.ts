@@ -27,9 +27,9 @@ export interface BackupSource {
   readonly clusterId: string
   readonly shardCount: number
   /** Holds writes briefly to find one consistent point in all shards. */
-  cut(): Promise<{ readonly shards: readonly ShardCut[]; readonly heldMs: number }>
-  /** The copy contains every write acknowledged before the call. With `cut`, it is the shard as of that barrier. */
-  copy(shard: number, cut: ShardCut | null): Promise<CopyOfShard>
+  takeBarrier(): Promise<{ readonly shards: readonly ShardBarrier[]; readonly heldMs: number }>
+  /** The copy contains every write acknowledged before the call. With `barrier`, it is the shard as of that barrier. */
+  copy(shard: number, barrier: ShardBarrier | null): Promise<CopyOfShard>
   readonly read: ReadCopy
   /** The revision of the shard's last entry of any kind. It covers every write acknowledged before the call. */
   revisionOf(shard: number): Promise<number>
@@ -38,7 +38,7 @@ export interface BackupSource {
 }
 
 /** A shard's position at a barrier. */
-interface ShardCut {
+interface ShardBarrier {
   readonly node: string
   readonly index: number
 }
@@ -51,7 +51,7 @@ export interface BackupRun {
    * Copies all shards as of one moment. Writes are held briefly, and an interrupted backup starts over. A backup that
    * meets a transaction across shards does this in any case.
    */
-  readonly isCut: boolean
+  readonly hasBarrier: boolean
   /** An earlier complete backup, from which unchanged shards and record files are reused. */
   readonly since: string | null
   /** A local directory for the shard copies being read. Defaults to a subdirectory of `directory`. */
@@ -83,7 +83,7 @@ class SplitTransaction extends Error {}
  * backup that meets one starts over with a barrier.
  */
 export async function backUp(source: BackupSource, run: BackupRun): Promise<Manifest> {
-  if (!run.isCut)
+  if (!run.hasBarrier)
     try {
       return await writeBackup(source, run)
     } catch (error) {
@@ -91,7 +91,7 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
     }
   for (let barriers = 1; ; barriers++)
     try {
-      return await writeBackup(source, { ...run, isCut: true })
+      return await writeBackup(source, { ...run, hasBarrier: true })
     } catch (error) {
       const isLost = hasCode(error, 'NO_SUCH_TRANSFER')
       if (!isLost && !(error instanceof SplitTransaction)) throw error
@@ -110,9 +110,9 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
 async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manifest> {
   const { directory, signal } = run
   const earlier = run.since === null ? null : await earlierOf(source, run.since)
-  const { started, shards, start_revisions: resumed } = await begin(source, directory, run.isCut)
-  const cut = run.isCut ? await source.cut() : null
-  const start_revisions = cut === null ? (resumed ?? (await revisionsOf(source))) : null
+  const { started, shards, start_revisions: resumed } = await start(source, directory, run.hasBarrier)
+  const barrier = run.hasBarrier ? await source.takeBarrier() : null
+  const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
   const facts = {
     format: 2,
@@ -120,7 +120,7 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
     cluster_id,
     shard_count,
     started,
-    held_ms: cut?.heldMs ?? null,
+    held_ms: barrier?.heldMs ?? null,
     ...(start_revisions === null ? {} : { start_revisions }),
   } as const
   const done = new Map(shards.map(each => [each.shard, each]))
@@ -140,9 +140,12 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
     const take = async () => {
       for (let shard = waiting.shift(); shard !== undefined; shard = waiting.shift()) {
         either.throwIfAborted()
-        const moment = { cut: cut?.shards[shard] ?? null, startRevision: start_revisions?.[shard] ?? null }
+        const moment = {
+          barrier: barrier?.shards[shard] ?? null,
+          startRevision: start_revisions?.[shard] ?? null,
+        }
         const entry =
-          (cut === null ? await unchanged(source, earlier, shard, ofAll) : null) ??
+          (barrier === null ? await unchanged(source, earlier, shard, ofAll) : null) ??
           (await backUpShard(source, puller, ofAll, shard, moment, earlier))
         done.set(shard, entry)
         run.onProgress(inOrder())
@@ -167,9 +170,9 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
   const finished = new Date().toISOString()
   const manifest = { ...facts, finished, streams: await source.streams(), shards: inOrder() }
   // An interrupted run may have split a shard's records at different offsets.
-  const kept = new Set([unfinishedName, ...manifest.shards.flatMap(filesOf).map(({ file }) => file)])
+  const retained = new Set([unfinishedName, ...manifest.shards.flatMap(filesOf).map(({ file }) => file)])
   for (const name of await readdir(directory))
-    if (isOurs(name) && !kept.has(name)) await rm(join(directory, name))
+    if (isOurs(name) && !retained.has(name)) await rm(join(directory, name))
   await writeManifest(directory, manifestName, manifest)
   await run.onFile?.(manifestName)
   await rm(join(directory, unfinishedName), { force: true })
@@ -203,18 +206,18 @@ async function unchanged(
 }
 
 /** Accepts a new directory, or one with an interrupted backup of this cluster, which is resumed if it is recent. */
-async function begin(
+async function start(
   { clusterId, shardCount }: BackupSource,
   directory: string,
-  isCut: boolean,
+  hasBarrier: boolean,
 ): Promise<Pick<Manifest, 'started' | 'shards' | 'start_revisions'>> {
-  const refuse = (why: string) => new RoundhouseError('BACKUP', { directory, why })
+  const reject = (why: string) => new RoundhouseError('BACKUP', { directory, why })
   await mkdir(directory, { recursive: true, mode: 0o700 }).catch((error: Error) => {
-    throw refuse(error.message)
+    throw reject(error.message)
   })
   const names = await readdir(directory)
   if (names.includes(manifestName))
-    throw refuse('it already contains a complete backup; choose a new directory')
+    throw reject('it already contains a complete backup; choose a new directory')
   const unfinished = await readManifest(directory, unfinishedName).catch((error: unknown) => {
     if (isError(error, 'CORRUPT')) return null
     throw error
@@ -222,23 +225,23 @@ async function begin(
   const fresh = { started: new Date().toISOString(), shards: [] }
   if (unfinished === null) {
     if (names.some(name => name !== workName && !isOurs(name)))
-      throw refuse('it contains other files; choose a new directory')
+      throw reject('it contains other files; choose a new directory')
     return fresh
   }
   if (unfinished.cluster_id !== clusterId || unfinished.shard_count !== shardCount)
-    throw refuse('it contains an unfinished backup of another cluster; choose a new directory')
+    throw reject('it contains an unfinished backup of another cluster; choose a new directory')
   const isOld = Date.now() - Date.parse(unfinished.started) > resumeMsMax
   const { started, start_revisions } = unfinished
-  if (isOld || isCut || start_revisions === undefined) return fresh
+  if (isOld || hasBarrier || start_revisions === undefined) return fresh
   const signal = new AbortController().signal
-  const kept: ShardEntry[] = []
+  const retained: ShardEntry[] = []
   for (const shard of unfinished.shards)
     await checkFiles(directory, shard, signal).then(
-      () => kept.push(shard),
+      () => retained.push(shard),
       // A damaged shard is written again.
       () => undefined,
     )
-  return { started, shards: kept, start_revisions }
+  return { started, shards: retained, start_revisions }
 }
 
 /** Whether a file with this name can be part of a backup. */
@@ -250,11 +253,14 @@ async function backUpShard(
   puller: Puller,
   { directory, signal, pace }: BackupRun,
   shard: number,
-  { cut, startRevision }: { readonly cut: ShardCut | null; readonly startRevision: number | null },
+  {
+    barrier,
+    startRevision,
+  }: { readonly barrier: ShardBarrier | null; readonly startRevision: number | null },
   since: Earlier | null,
 ): Promise<ShardEntry> {
   await pace(0)
-  const copy = await source.copy(shard, cut)
+  const copy = await source.copy(shard, barrier)
   await pace(0)
   // The catalog is read after the copy, so it includes the stream of every partition in the copy.
   const streams = new Map((await source.streams()).map(({ id, name }) => [id, name]))

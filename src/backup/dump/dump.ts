@@ -78,7 +78,7 @@ export function* dump(
 ): Generator<string> {
   const nowMs = clockOf(rows)
   const keyspace = new Keyspace(rows)
-  keyspace.beginRead(0, nowMs, null)
+  keyspace.startRead(0, nowMs, null)
   const isLive = (expiresAtMs: number | null) => expiresAtMs === null || expiresAtMs > nowMs
 
   for (const { database, rows: own } of keyspace.everyDatabase()) {
@@ -240,7 +240,7 @@ export interface DumpedPartition {
 /** The partitions that were never compacted. In the others, existing ranges can change. */
 export function densePartitions(rows: RowStore, streams: ReadonlyMap<number, string>): DumpedPartition[] {
   const keyspace = new Keyspace(rows)
-  keyspace.beginRead(0, clockOf(rows), null)
+  keyspace.startRead(0, clockOf(rows), null)
   return [...keyspace.partitions.all()].flatMap(found => {
     const { stream: streamId, partition, start, end, compacted } = found
     const stream = streams.get(streamId)

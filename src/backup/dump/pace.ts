@@ -56,14 +56,14 @@ const restMsMax = 500
 export function sharingMachine(machine = thisMachine): Pace {
   /** The number of CPUs that the backup would use at full speed. */
   const wanted = Math.min(1.5, 0.75 * machine.processors)
-  const look = () => ({ atMs: machine.now(), freeMs: machine.idleMs() + machine.ownMs() })
-  let seen = look()
+  const sample = () => ({ atMs: machine.now(), freeMs: machine.idleMs() + machine.ownMs() })
+  let seen = sample()
   let isBusy = true
   let last = { atMs: machine.now(), ownMs: machine.ownMs() }
   const rest = async () => {
     if (machine.now() - seen.atMs >= pollMs) {
       const before = seen
-      seen = look()
+      seen = sample()
       isBusy = seen.freeMs - before.freeMs < wanted * (seen.atMs - before.atMs)
     }
     const ownMs = machine.ownMs()

@@ -51,9 +51,9 @@ export class Puller {
       for (let wanted = staged.next(); wanted !== null; wanted = staged.next()) {
         const { part, position, length } = wanted
         await this.pace.turn(length)
-        const beganMs = systemClock.now()
+        const startedMs = systemClock.now()
         staged.write(part, position, await read(copy, part, position, length))
-        this.pace.note(systemClock.now() - beganMs)
+        this.pace.note(systemClock.now() - startedMs)
       }
       await staged.verify()
       await staged.install()

@@ -32,7 +32,7 @@ export interface ScheduleOptions {
   readonly latest: () => { readonly startedMs: number; readonly error: string } | null
   readonly source: () => BackupSource
   /** Records a backup in the cluster metadata. */
-  readonly note: (made: Omit<BackupRecord, 'nodeId'>) => Promise<void>
+  readonly note: (created: Omit<BackupRecord, 'nodeId'>) => Promise<void>
 }
 
 const pollMs = 10_000
@@ -93,7 +93,7 @@ export class BackupSchedule {
           work,
           openState,
           signal: this.stop.signal,
-          isCut: false,
+          hasBarrier: false,
           pace: sharingThread(),
           onProgress: () => {},
         },
@@ -109,8 +109,8 @@ export class BackupSchedule {
     const sums = { keys: sum('keys'), records: sum('records'), bytes: bytesOf(manifest?.shards ?? []) }
     if (error === '') log.info('backup completed', { path, ...sums })
     else log.error('backup failed', { path, why: error })
-    const made = { directory: path, startedMs, finishedMs: Math.floor(clock.wall()), ...sums, error }
-    await note(made).catch((cause: Error) =>
+    const created = { directory: path, startedMs, finishedMs: Math.floor(clock.wall()), ...sums, error }
+    await note(created).catch((cause: Error) =>
       log.warn('cannot record the backup in the cluster metadata', { why: cause.message }),
     )
   }
@@ -144,12 +144,12 @@ export class BackupSchedule {
   private async removeOld(latest: string, clusterId: string): Promise<void> {
     const { directory, keep } = this.options
     const complete = (await this.complete(clusterId)).map(({ name }) => name)
-    const kept = new Set(complete.slice(-keep))
+    const retained = new Set(complete.slice(-keep))
     for (const name of await readdir(directory)) {
       if (!ownName.test(name) || name >= latest) continue
       // A stopped node can leave an unfinished backup. Another cluster may share the directory, so its backups are kept.
       const unfinished = await readManifest(join(directory, name), unfinishedName).catch(() => null)
-      const isOld = complete.includes(name) && !kept.has(name)
+      const isOld = complete.includes(name) && !retained.has(name)
       if (isOld || unfinished?.cluster_id === clusterId)
         await rm(join(directory, name), { recursive: true, force: true })
     }

@@ -22,12 +22,12 @@ interface Note extends ExportProgress {
 export class ExportFile {
   private readonly path: string
   private readonly file: FileHandle
-  readonly begun: Note
+  readonly started: Note
 
-  private constructor(path: string, file: FileHandle, begun: Note) {
+  private constructor(path: string, file: FileHandle, started: Note) {
     this.path = path
     this.file = file
-    this.begun = begun
+    this.started = started
   }
 
   /**
@@ -35,23 +35,23 @@ export class ExportFile {
    * created.
    */
   static async open(path: string, subject: string): Promise<ExportFile> {
-    const refuse = (why: string) =>
+    const reject = (reason: string) =>
       new RoundhouseError('INVALID_ARGUMENT', {
-        what: `file ${path} (${why})`,
+        what: `file ${path} (${reason})`,
         accepted: 'the path of a new file',
       })
-    if (existsSync(path)) throw refuse('it exists')
+    if (existsSync(path)) throw reject('it exists')
     const file = await open(`${path}.part`, 'a', 0o600).catch((error: Error) => {
-      throw refuse(error.message)
+      throw reject(error.message)
     })
     const note = await readFile(`${path}.part.json`, 'utf8')
       .then(text => JSON.parse(text) as Note | null)
       .catch(() => null)
     const isResumed = note?.subject === subject && note.bytes <= (await file.stat()).size
     if (!isResumed) await rm(`${path}.part.json`, { force: true })
-    const begun = isResumed ? note : { subject, bytes: 0, shard: 0, streams: [] }
-    await file.truncate(begun.bytes)
-    return new ExportFile(path, file, begun)
+    const started = isResumed ? note : { subject, bytes: 0, shard: 0, streams: [] }
+    await file.truncate(started.bytes)
+    return new ExportFile(path, file, started)
   }
 
   write(text: string): Promise<void> {
@@ -61,7 +61,7 @@ export class ExportFile {
   /** The lines are synced before the note that refers to them. A torn note is unreadable, and the export then starts over. */
   async reached(progress: ExportProgress): Promise<void> {
     await this.file.datasync()
-    const note: Note = { ...this.begun, ...progress, bytes: (await this.file.stat()).size }
+    const note: Note = { ...this.started, ...progress, bytes: (await this.file.stat()).size }
     await writeFile(`${this.path}.part.json`, JSON.stringify(note), { mode: 0o600 })
   }
 

@@ -11,7 +11,14 @@ import { Malformed } from '../../lib/byte-reader.ts'
  * The lines of a backup, one JSON object each. `export` prints the same lines, and `import` reads them. Bytes are a string
  * or `{"base64": "…"}`. A record's line is the output of `consume -o json` plus the stream name.
  */
-export type Line = KeyLine | GeoObjectLine | StreamLine | PartitionLine | RecordLine | GroupLine | FenceLine
+export type BackupLine =
+  | KeyLine
+  | GeoObjectLine
+  | StreamLine
+  | PartitionLine
+  | RecordLine
+  | GroupLine
+  | FenceLine
 
 export type Element = JsonBytes | readonly JsonBytes[] | readonly [JsonBytes, JsonBytes, number]
 
@@ -124,9 +131,9 @@ const count: Form = [isCount, 'a non-negative integer']
 const bytes: Form = [isBytes, 'a string or {"base64": "…"}']
 const degrees: Form = [Number.isFinite, 'a number']
 const flag = optional([each => each === true, 'true'])
-const listOf = (isElement: (each: unknown) => boolean, what: string): Form => [
+const listOf = (isElement: (each: unknown) => boolean, description: string): Form => [
   each => Array.isArray(each) && each.length > 0 && each.every(isElement),
-  `a non-empty list of ${what}`,
+  `a non-empty list of ${description}`,
 ]
 /** For the fields that `recordOf` and `applyTtl` check. */
 const checkedElsewhere: Form = [() => true, '']
@@ -206,7 +213,7 @@ function formsOf(line: Record<string, unknown>): Forms | null {
 }
 
 /** Throws INVALID_ARGUMENT with the line's number. Fields that have no effect are removed and passed to `onIgnored`. */
-export function lineOf(text: string, number: number, onIgnored?: OnIgnoredField): Line {
+export function lineOf(text: string, number: number, onIgnored?: OnIgnoredField): BackupLine {
   const reject = (accepted: string, detail = ''): never => {
     throw new RoundhouseError('INVALID_ARGUMENT', { what: `line ${number}${detail}`, accepted })
   }
@@ -236,7 +243,7 @@ export function lineOf(text: string, number: number, onIgnored?: OnIgnoredField)
       ', field "ttl"',
     )
   if (database !== 0) line.database = database
-  return line as unknown as Line
+  return line as unknown as BackupLine
 }
 
 /** Turns the line of a key in another database into an ordinary one, and returns the database. Returns 0 for any other line. */

@@ -56,15 +56,15 @@ async function syncFile(path: string): Promise<void> {
 /** Groups lines into blocks, because a stream chunk per line would cost more than the line itself. */
 async function* blocks(lines: Iterable<string>, pace: Pace): AsyncGenerator<string> {
   let block = ''
-  let beganMs = performance.now()
+  let startedMs = performance.now()
   for (const line of lines) {
     block += `${line}\n`
     if (block.length < blockChars) continue
-    const tookMs = performance.now() - beganMs
+    const tookMs = performance.now() - startedMs
     yield block
     block = ''
     await pace(tookMs)
-    beganMs = performance.now()
+    startedMs = performance.now()
   }
   if (block !== '') yield block
 }

@@ -34,7 +34,7 @@ interface Pipeline {
 
 /** A connection to the source Redis. Only one pipeline is in flight at a time, so the server can serve others in between. */
 export class RedisConnection {
-  readonly place: RedisEndpoint
+  readonly endpoint: RedisEndpoint
   private readonly socket: Socket
   private readonly parser = new ReplyParser(reply => this.take(reply))
   private readonly signal: AbortSignal
@@ -45,20 +45,20 @@ export class RedisConnection {
   private hasResponded = false
   private failure: unknown = null
 
-  private constructor(place: RedisEndpoint, signal: AbortSignal) {
-    this.place = place
+  private constructor(endpoint: RedisEndpoint, signal: AbortSignal) {
+    this.endpoint = endpoint
     this.signal = signal
-    this.socket = dial(place)
+    this.socket = dial(endpoint)
     this.socket.on('data', bytes => this.receive(bytes))
-    this.socket.on('error', error => this.fail(this.troubleOf(error)))
+    this.socket.on('error', error => this.fail(this.failureOf(error)))
     this.socket.on('close', () => this.fail(this.unreachable(`it closed the connection${this.hint}`)))
     signal.addEventListener('abort', this.onAbort, { once: true })
   }
 
   /** Logs in and selects the database. Throws UNREACHABLE, TLS, UNAUTHENTICATED, DENIED, NOT_READY or IMPORT. */
-  static async open(place: RedisEndpoint, signal: AbortSignal): Promise<RedisConnection> {
+  static async open(endpoint: RedisEndpoint, signal: AbortSignal): Promise<RedisConnection> {
     signal.throwIfAborted()
-    const connection = new RedisConnection(place, signal)
+    const connection = new RedisConnection(endpoint, signal)
     try {
       await connection.logIn()
       return connection
@@ -70,12 +70,12 @@ export class RedisConnection {
 
   /** host:port */
   get address(): string {
-    const { host, port } = this.place
+    const { host, port } = this.endpoint
     return `${host.includes(':') ? `[${host}]` : host}:${port}`
   }
 
   /** Sends the commands as one pipeline. Error replies are returned. Throws UNREACHABLE or IMPORT if the connection fails. */
-  ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
+  send(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
     if (commands.length === 0) return Promise.resolve([])
     return new Promise((resolve, reject) => {
       if (this.failure !== null) return reject(this.failure)
@@ -90,8 +90,8 @@ export class RedisConnection {
   }
 
   /** Throws if the reply is an error. */
-  async askOne(...command: RedisCommand): Promise<Exclude<RedisReply, ErrorReply>> {
-    const [reply] = await this.ask([command])
+  async sendOne(...command: RedisCommand): Promise<Exclude<RedisReply, ErrorReply>> {
+    const [reply] = await this.send([command])
     if (reply instanceof ErrorReply) throw this.rejection(reply)
     return reply as Exclude<RedisReply, ErrorReply>
   }
@@ -132,10 +132,10 @@ export class RedisConnection {
   }
 
   private async logIn(): Promise<void> {
-    const { user, password, database } = this.place
+    const { user, password, database } = this.endpoint
     if (password !== null) {
       const words = user === null || user === 'default' ? [password] : [user, password]
-      const [reply] = await this.ask([['AUTH', ...words.map(word => Buffer.from(word))]])
+      const [reply] = await this.send([['AUTH', ...words.map(word => Buffer.from(word))]])
       // A password that the server does not require is harmless.
       const isNeedless =
         reply instanceof ErrorReply && /no password is set|without any password configured/.test(reply.text)
@@ -144,7 +144,7 @@ export class RedisConnection {
           /invalid password/.test(reply.text) ? new ErrorReply(`WRONGPASS ${reply.text}`) : reply,
         )
     }
-    if (database !== 0) await this.askOne('SELECT', String(database))
+    if (database !== 0) await this.sendOne('SELECT', String(database))
   }
 
   private receive(bytes: Buffer): void {
@@ -175,13 +175,13 @@ export class RedisConnection {
   /** Suggests causes if the server has never replied. */
   private get hint(): string {
     if (this.hasResponded) return ''
-    return this.place.tls === null
+    return this.endpoint.tls === null
       ? '; it may not be Redis, or may require TLS (rediss://)'
       : '; it may not support TLS (redis://)'
   }
 
-  private troubleOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
-    const why = this.place.tls === null ? null : tlsTrouble(error)
+  private failureOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
+    const why = this.endpoint.tls === null ? null : tlsFailure(error)
     if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
     // A host name with several addresses produces one error per address.
     const reason = systemReason(error.errors?.[0] ?? error)
@@ -221,7 +221,7 @@ function dial({ host, port, tls }: RedisEndpoint): Socket {
 }
 
 /** Returns null if the error is not related to TLS. */
-function tlsTrouble({ code = '', message }: NodeJS.ErrnoException): string | null {
+function tlsFailure({ code = '', message }: NodeJS.ErrnoException): string | null {
   if (/wrong version number/i.test(message))
     return 'the server does not use TLS; use redis:// instead of rediss://'
   if (/SELF_SIGNED|UNABLE_TO_(GET|VERIFY)/.test(code))

@@ -27,11 +27,11 @@ export interface LeftOut {
 
 /** The COUNT of each SCAN, which Redis treats as a hint. */
 const pageKeys = 1_000
-const unaskedPages = 9
+const uncheckedPages = 9
 
 /** What a server reports about itself. A user with only read access learns less. */
 interface Server {
-  readonly place: RedisEndpoint
+  readonly endpoint: RedisEndpoint
   /**
    * Identifies the server for as long as its cursors are valid: it changes when the process restarts or slots move within
    * its cluster. Null if unknown.
@@ -61,7 +61,7 @@ export class RedisImport {
   private marks: { readonly number: number; readonly from: string }[] = []
   private seen = 0
   /** The number of pages to read without checking whether their keys exist, because none did in the last check. */
-  private unasked = 0
+  private uncheckedPagesLeft = 0
 
   constructor(target: ImportTarget, options: ImportOptions) {
     this.target = target
@@ -78,7 +78,7 @@ export class RedisImport {
   async run(seed: RedisEndpoint): Promise<void> {
     const { from, signal } = this.options
     const owners = await ownersOf(seed, signal)
-    const masters = new Map(owners.map(({ place }) => [`${place.host} ${place.port}`, place]))
+    const masters = new Map(owners.map(({ endpoint }) => [`${endpoint.host} ${endpoint.port}`, endpoint]))
     const servers: Server[] = []
     for (const name of [...masters.keys()].sort())
       servers.push(await serverAt(masters.get(name)!, textOf(owners), signal))
@@ -118,18 +118,18 @@ export class RedisImport {
 
   private async copy(server: Server, from: string, total: number): Promise<void> {
     const { existing, signal, onProgress } = this.options
-    const connection = await RedisConnection.open(server.place, signal)
+    const connection = await RedisConnection.open(server.endpoint, signal)
     const reader = new RedisReader(connection, server, {
       hasAll: async names => {
         if (existing === 'replace') return false
-        if (names.length > 1 && this.unasked > 0) {
-          this.unasked--
+        if (names.length > 1 && this.uncheckedPagesLeft > 0) {
+          this.uncheckedPagesLeft--
           return false
         }
-        const there = await this.target.countOf(names)
-        if (there === 0) this.unasked = unaskedPages
-        if (there < names.length) return false
-        this.counts.kept += there
+        const present = await this.target.countOf(names)
+        if (present === 0) this.uncheckedPagesLeft = uncheckedPages
+        if (present < names.length) return false
+        this.counts.kept += present
         return true
       },
       add: part => {
@@ -140,9 +140,9 @@ export class RedisImport {
         await this.writer.abandon()
         this.calls.release(this.number)
       },
-      leaveOut: (key, why) => {
-        const known = this.leftOut.get(why)
-        if (known === undefined) this.leftOut.set(why, { keys: 1, example: Buffer.from(key) })
+      leaveOut: (key, reason) => {
+        const known = this.leftOut.get(reason)
+        if (known === undefined) this.leftOut.set(reason, { keys: 1, example: Buffer.from(key) })
         else known.keys++
       },
     })
@@ -151,7 +151,7 @@ export class RedisImport {
       do {
         const isBeginning = cursor === '0' && this.seen === 0
         if (server.id !== null && !isBeginning) this.mark(`${server.id}:${cursor}`)
-        const reply = await connection.askOne('SCAN', cursor, 'COUNT', String(pageKeys))
+        const reply = await connection.sendOne('SCAN', cursor, 'COUNT', String(pageKeys))
         const [next, names] = reply as [Buffer, Buffer[]]
         await reader.read(names)
         if (this.calls.failure !== null) throw this.calls.failure
@@ -175,7 +175,7 @@ export class RedisImport {
 
 /** The owner of a slot range in a Redis Cluster, with a text form for comparison. A standalone server owns all slots. */
 interface Owner {
-  readonly place: RedisEndpoint
+  readonly endpoint: RedisEndpoint
   readonly text: string
 }
 
@@ -188,30 +188,30 @@ const textOf = (owners: readonly Owner[]) =>
 async function ownersOf(seed: RedisEndpoint, signal: AbortSignal): Promise<readonly Owner[]> {
   const connection = await RedisConnection.open(seed, signal)
   try {
-    const [slots] = await connection.ask([['CLUSTER', 'SLOTS']])
+    const [slots] = await connection.send([['CLUSTER', 'SLOTS']])
     if (slots instanceof ErrorReply && slots.code === 'NOPERM') {
       // The user cannot list the nodes. If this is a cluster, fail instead of missing the other nodes' keys.
       const names = Array.from({ length: 64 }, (_, i) => `{${tagOfSlot((i * slotCount) / 64)}}`)
-      const replies = await connection.ask(names.map(name => ['TYPE', name]))
+      const replies = await connection.send(names.map(name => ['TYPE', name]))
       if (replies.some(reply => reply instanceof ErrorReply && reply.code === 'MOVED'))
         throw connection.rejection(slots)
     } else if (slots instanceof ErrorReply && slots.code !== 'ERR') throw connection.rejection(slots)
     // Standalone servers reject the command with varying messages.
-    if (!Array.isArray(slots) || slots.length === 0) return [{ place: seed, text: 'all' }]
+    if (!Array.isArray(slots) || slots.length === 0) return [{ endpoint: seed, text: 'all' }]
     return (slots as [number, number, [Buffer | null, number]][]).map(([from, to, [host, port]]) => {
       // A node that does not know its own host name is the one that was queried.
       const name = host === null || host.length === 0 ? seed.host : String(host)
-      return { place: { ...seed, host: name, port }, text: `${from}-${to} ${name} ${port}` }
+      return { endpoint: { ...seed, host: name, port }, text: `${from}-${to} ${name} ${port}` }
     })
   } finally {
     connection.close()
   }
 }
 
-async function serverAt(place: RedisEndpoint, slots: string, signal: AbortSignal): Promise<Server> {
-  const connection = await RedisConnection.open(place, signal)
+async function serverAt(endpoint: RedisEndpoint, slots: string, signal: AbortSignal): Promise<Server> {
+  const connection = await RedisConnection.open(endpoint, signal)
   try {
-    const [info, expiry, fieldExpiry] = await connection.ask([
+    const [info, expiry, fieldExpiry] = await connection.send([
       ['INFO'],
       ['PEXPIRETIME', 'roundhouse'],
       ['HPEXPIRETIME', 'roundhouse', 'FIELDS', '1', 'roundhouse'],
@@ -229,8 +229,8 @@ async function serverAt(place: RedisEndpoint, slots: string, signal: AbortSignal
         Number(keys),
       ]),
     )
-    const keys = databases.get(place.database) ?? 0
-    databases.delete(place.database)
+    const keys = databases.get(endpoint.database) ?? 0
+    databases.delete(endpoint.database)
     const runId = /^run_id:(\w+)/m.exec(text)?.[1]
     const id = runId && createHash('sha256').update(`${runId} ${slots}`).digest('hex').slice(0, 12)
     // Redis 7.4 and Valkey 9 count the hashes that have field expiries, but `+@read` does not include INFO. The count matters
@@ -238,7 +238,7 @@ async function serverAt(place: RedisEndpoint, slots: string, signal: AbortSignal
     const isDenied = fieldExpiry instanceof ErrorReply && fieldExpiry.code === 'NOPERM'
     const hasNone = text !== '' && !/(subexpiry|keys_with_volatile_items)=[1-9]/.test(text)
     return {
-      place,
+      endpoint,
       keys,
       others: databases,
       id: id ?? null,

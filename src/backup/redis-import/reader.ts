@@ -16,8 +16,8 @@ export interface KeySink {
   add(part: KeyPart): Promise<void>
   /** Discards the parts of the current key. */
   abandon(): Promise<void>
-  /** Reports a key that cannot be imported. `why` completes "keys …", as in "with an empty name". */
-  leaveOut(key: Buffer, why: string): void
+  /** Reports a key that cannot be imported. `reason` completes "keys …", as in "with an empty name". */
+  leaveOut(key: Buffer, reason: string): void
 }
 
 /** Optional commands that the server supports. */
@@ -65,7 +65,7 @@ const types: Readonly<Record<LoadedType, TypeFacts>> = {
 }
 const isKnown = (type: string): type is LoadedType => Object.hasOwn(types, type)
 
-type Source = Pick<RedisConnection, 'ask' | 'rejection'>
+type Source = Pick<RedisConnection, 'send' | 'rejection'>
 
 interface Found {
   readonly name: Buffer
@@ -90,8 +90,8 @@ export class RedisReader {
   async read(names: readonly Buffer[]): Promise<void> {
     let left = names.filter(name => {
       if (name.length > 0 && name.length <= limits.keyBytesMax) return true
-      const why = name.length === 0 ? 'with an empty name' : `with a name over ${limits.keyBytesMax} bytes`
-      this.sink.leaveOut(name, why)
+      const reason = name.length === 0 ? 'with an empty name' : `with a name over ${limits.keyBytesMax} bytes`
+      this.sink.leaveOut(name, reason)
       return false
     })
     for (let tries = 0; left.length > 0 && tries < triesMax; tries++) left = await this.readOnce(left)
@@ -101,7 +101,7 @@ export class RedisReader {
   /** Returns the keys whose type changed while they were read. */
   private async readOnce(names: readonly Buffer[]): Promise<Buffer[]> {
     const found: Found[] = []
-    for (const [i, reply] of (await this.ask(names.map(name => ['TYPE', name]))).entries()) {
+    for (const [i, reply] of (await this.send(names.map(name => ['TYPE', name]))).entries()) {
       const [name, type] = [names[i]!, String(reply)]
       if (isKnown(type)) found.push({ name, type })
       else if (type !== 'none') this.sink.leaveOut(name, `of type ${type}`)
@@ -112,7 +112,7 @@ export class RedisReader {
     const long: Found[] = []
     let short: Found[] = []
     let bytes = 0
-    const sizes = await this.ask(found.map(({ name, type }) => [types[type].size, name]))
+    const sizes = await this.send(found.map(({ name, type }) => [types[type].size, name]))
     for (const [i, each] of found.entries()) {
       const size = sizes[i]
       if (typeof size !== 'number') changed.push(each.name)
@@ -138,7 +138,7 @@ export class RedisReader {
   private async readShort(found: readonly Found[]): Promise<Buffer[]> {
     const changed: Buffer[] = []
     // The expiry is read last, so a key that is deleted between the two commands is skipped.
-    const replies = await this.ask(
+    const replies = await this.send(
       found.flatMap(({ name, type }) => [types[type].whole!(name), this.expiryCommand(name)]),
     )
     const fieldExpiries = await this.fieldExpiries(
@@ -208,7 +208,7 @@ export class RedisReader {
         held = part
       }
     }
-    const expiresAtMs = this.expiryOf((await this.ask([this.expiryCommand(name)]))[0]!)
+    const expiresAtMs = this.expiryOf((await this.send([this.expiryCommand(name)]))[0]!)
     if (held === null || expiresAtMs === undefined) await this.sink.abandon()
     else await put(held, expiresAtMs, true)
     return true
@@ -233,7 +233,7 @@ export class RedisReader {
     let count = pageCounts.first
     let cursor = '0'
     do {
-      const [reply] = await this.ask([[scan!, name, cursor, 'COUNT', String(count)]])
+      const [reply] = await this.send([[scan!, name, cursor, 'COUNT', String(count)]])
       if (reply instanceof ErrorReply) return yield null
       const [next, page] = reply as [Buffer, Buffer[]]
       yield page
@@ -255,7 +255,7 @@ export class RedisReader {
     let [elements, bytes, lastLength] = [0, 0, 0]
     for (;;) {
       const range = [elements - overlap.length, elements + count - 1].map(String)
-      const replies = await this.ask([
+      const replies = await this.send([
         ['LRANGE', name, ...range],
         ['LLEN', name],
         ['LINDEX', name, '0'],
@@ -292,7 +292,7 @@ export class RedisReader {
       return fields.length === 0 ? null : ['HPEXPIRETIME', name, 'FIELDS', String(fields.length), ...fields]
     })
     const needed = commands.filter(command => command !== null)
-    const replies = needed.length === 0 ? [] : await this.ask(needed)
+    const replies = needed.length === 0 ? [] : await this.send(needed)
     let next = 0
     return commands.map(command => {
       const reply = command === null ? null : replies[next++]
@@ -312,8 +312,8 @@ export class RedisReader {
   }
 
   /** Throws on every error reply except WRONGTYPE. */
-  private async ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
-    const replies = await this.connection.ask(commands)
+  private async send(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
+    const replies = await this.connection.send(commands)
     for (const reply of replies)
       if (reply instanceof ErrorReply && reply.code !== 'WRONGTYPE') throw this.connection.rejection(reply)
     return replies

@@ -4,7 +4,7 @@ import { itemOf, type StreamItem } from '../../keyspace/redis-streams/items.ts'
 import type { RedisCommand, RedisConnection } from './connection.ts'
 import { ErrorReply, type RedisReply } from './replies.ts'
 
-type Source = Pick<RedisConnection, 'ask' | 'rejection'>
+type Source = Pick<RedisConnection, 'send' | 'rejection'>
 
 /** The key or one of its groups was deleted while it was read. */
 export class StreamChanged extends Error {}
@@ -18,32 +18,32 @@ const pageBytes = 512 * 1024
  * Throws StreamChanged.
  */
 export async function* streamItemsOf(source: Source, key: Buffer): AsyncGenerator<StreamItem[]> {
-  const ask = async (...command: RedisCommand) => {
-    const [reply, type] = await source.ask([command, ['TYPE', key]])
+  const call = async (...command: RedisCommand) => {
+    const [reply, type] = await source.send([command, ['TYPE', key]])
     if (!(reply instanceof ErrorReply)) return reply as RedisReply[]
     const isChanged = ['WRONGTYPE', 'NOGROUP'].includes(reply.code) || String(type) !== 'stream'
     throw isChanged ? new StreamChanged() : source.rejection(reply)
   }
-  const state = fieldsOf(await ask('XINFO', 'STREAM', key))
+  const state = fieldsOf(await call('XINFO', 'STREAM', key))
   const lastId = state.get('last-generated-id')!
   let length = 0
-  for await (const page of pagesOf((from, count) => ask('XRANGE', key, from, lastId, 'COUNT', count))) {
+  for await (const page of pagesOf((from, count) => call('XRANGE', key, from, lastId, 'COUNT', count))) {
     length += page.length
     yield page.map(([id, fields]) => [...itemOf('entry', textOf(id)), ...(fields as Buffer[])])
   }
   // Redis has counted entries only since 7.0.
   const added = Math.max(length, Number(state.get('entries-added') ?? 0))
   yield [itemOf('state', lastId, added, state.get('max-deleted-entry-id') ?? '0-0')]
-  for (const group of (await ask('XINFO', 'GROUPS', key)).map(fieldsOf)) {
+  for (const group of (await call('XINFO', 'GROUPS', key)).map(fieldsOf)) {
     const name = group.get('name')!
     const nameBytes = Buffer.from(name, 'latin1')
     yield [itemOf('group', name, group.get('last-delivered-id')!, group.get('entries-read') ?? null)]
-    yield (await ask('XINFO', 'CONSUMERS', key, nameBytes)).map(fieldsOf).map(consumer => {
+    yield (await call('XINFO', 'CONSUMERS', key, nameBytes)).map(fieldsOf).map(consumer => {
       const inactive = consumer.get('inactive') ?? consumer.get('idle')
       const activeMs = inactive === '-1' ? null : ago(inactive)
       return itemOf('consumer', name, consumer.get('name')!, ago(consumer.get('idle')), activeMs)
     })
-    for await (const page of pagesOf((from, count) => ask('XPENDING', key, nameBytes, from, '+', count)))
+    for await (const page of pagesOf((from, count) => call('XPENDING', key, nameBytes, from, '+', count)))
       yield page.map(([id, consumer, idleMs, deliveries]) =>
         itemOf('pending', name, textOf(id), textOf(consumer), ago(idleMs), textOf(deliveries)),
       )

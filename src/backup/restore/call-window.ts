@@ -27,7 +27,7 @@ export class CallWindow {
   }
 
   /** Resolves once the call has started. It waits while the window is full. */
-  async begin(work: () => Promise<void>, bytes: number, number: number): Promise<void> {
+  async start(work: () => Promise<void>, bytes: number, number: number): Promise<void> {
     while (this.calls.size >= callsMax || (this.calls.size > 0 && this.bytes + bytes > callBytesMax))
       await Promise.race(this.calls)
     this.bytes += bytes

@@ -100,7 +100,7 @@ export class KeyWriter {
       for (const outcome of await this.target.load(keys)) this.counts[outcome]++
       for (const [key] of keys) this.names.delete(key.toString('latin1'))
     }
-    await this.calls.begin(load, bytes, number)
+    await this.calls.start(load, bytes, number)
   }
 
   /** Discards the incomplete large key. Its number stays marked as unwritten. */
@@ -124,9 +124,9 @@ export class KeyWriter {
     if (isFirst) {
       await this.settleName(key)
       this.calls.hold(number)
-      const isKept = staging !== undefined && existing === 'new' && (await staging.has(key))
+      const isRetained = staging !== undefined && existing === 'new' && (await staging.has(key))
       const name = staging === undefined ? key : stagedName(key, this.suffix)
-      this.long = { name, number, outcome: isKept ? 'kept' : 'keys' }
+      this.long = { name, number, outcome: isRetained ? 'kept' : 'keys' }
     }
     const long = this.long!
     if (long.outcome === 'keys') {

@@ -115,7 +115,7 @@ export async function restore(
   const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   await target.run('KEY.RAISE', [String(revision + seconds * entriesASecondMax)])
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
-  const ids = await makeStreams(streams, target, wanted, !hasStreams, leastId)
+  const ids = await createStreams(streams, target, wanted, !hasStreams, leastId)
   hasStreams = true
   await note()
 
@@ -231,20 +231,20 @@ async function requireNoConflicts(
   wanted: Wanted,
   databases: readonly number[],
 ): Promise<void> {
-  const there = await target.streams()
+  const existing = await target.streams()
   const advice = '--overwrite replaces data that is also in the backup'
   if (wanted.isAll) {
     const keys = await target.keyCount()
-    if (keys > 0 || there.size > 0)
+    if (keys > 0 || existing.size > 0)
       throw rejection(
         directory,
-        `not restored because the cluster has ${keys} keys and ${there.size} streams; ${advice}, and --prefix or --stream restores a part`,
+        `not restored because the cluster has ${keys} keys and ${existing.size} streams; ${advice}, and --prefix or --stream restores a part`,
       )
     if (await target.hasGeoObjects())
       throw rejection(directory, `not restored because the cluster has geo objects; ${advice}`)
   }
   for (const { name } of streams)
-    if (there.has(wanted.streamName(name)!))
+    if (existing.has(wanted.streamName(name)!))
       throw rejection(
         directory,
         `not restored because the stream ${wanted.streamName(name)} exists; ${advice}, and --as restores under another name`,
@@ -262,23 +262,23 @@ async function requireNoConflicts(
 }
 
 /** Returns the streams' IDs by their new names. With `isNew`, existing streams with those names are deleted first. */
-async function makeStreams(
+async function createStreams(
   streams: readonly StreamEntry[],
   target: RestoreTarget,
   wanted: Wanted,
   isNew: boolean,
   leastId: number,
 ): Promise<ReadonlyMap<string, number>> {
-  const there = await target.streams()
+  const existing = await target.streams()
   const ids = new Map<string, number>()
   for (const { name: old, partitions, partitioner, compact_after_ms: compactAfterMs } of streams) {
     const name = wanted.streamName(old)!
-    const id = there.get(name)
+    const id = existing.get(name)
     if (id !== undefined && isNew) await target.deleteStream(name)
-    const isThere = id !== undefined && !isNew
+    const exists = id !== undefined && !isNew
     ids.set(
       name,
-      isThere ? id : await target.createStream({ name, partitions, partitioner, compactAfterMs, leastId }),
+      exists ? id : await target.createStream({ name, partitions, partitioner, compactAfterMs, leastId }),
     )
   }
   return ids

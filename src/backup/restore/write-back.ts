@@ -5,12 +5,12 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { pack } from '../../lib/packed.ts'
 import {
+  type BackupLine,
   type Element,
   type FenceLine,
   type GeoObjectLine,
   type GroupLine,
   type KeyLine,
-  type Line,
   lineOf,
   type PartitionLine,
   type RecordLine,
@@ -50,7 +50,7 @@ export interface Selection {
   /** `id` is the stream's ID in the backup. A stream that was deleted and recreated has a different one. */
   stream(name: string, id: number): string | null
   /** Called before the other lines of a stream in an export. */
-  readonly makeStream?: (line: StreamLine) => Promise<void>
+  readonly createStream?: (line: StreamLine) => Promise<void>
   readonly hasGeoObjects: boolean
   /** Existing geo objects are kept. */
   readonly keepsGeoObjects?: boolean
@@ -147,11 +147,11 @@ export class WriteBack {
     if (unreadable !== null) throw unreadable
   }
 
-  private async one(line: Line, number: number, size: number): Promise<void> {
+  private async one(line: BackupLine, number: number, size: number): Promise<void> {
     const isDone = number < this.fromLine
     if (!('stream' in line) && 'key' in line) return isDone ? undefined : await this.key(line, number, size)
-    if ('place' in line) return isDone ? undefined : await this.place(line, number, size)
-    if ('partitions' in line) await this.selection.makeStream?.(line)
+    if ('place' in line) return isDone ? undefined : await this.saveObject(line, number, size)
+    if ('partitions' in line) await this.selection.createStream?.(line)
     else if ('start' in line) await this.open(line)
     else if ('group' in line) this.selection.hasGroups && this.groups.push(line)
     else if ('fence' in line) this.selection.hasGroups && this.fences.push(line)
@@ -198,9 +198,9 @@ export class WriteBack {
     })
   }
 
-  private async place(line: GeoObjectLine, number: number, bytes: number): Promise<void> {
+  private async saveObject(line: GeoObjectLine, number: number, bytes: number): Promise<void> {
     if (!this.selection.hasGeoObjects) return
-    const { namespace, place, latitude, longitude, expires_at_ms: expiresAtMs } = line
+    const { namespace, place: coordinates, latitude, longitude, expires_at_ms: expiresAtMs } = line
     if (expiresAtMs !== undefined && expiresAtMs <= Date.now()) {
       this.counts.expired++
       return
@@ -209,16 +209,16 @@ export class WriteBack {
     const position = [String(latitude), String(longitude)]
     const args = [
       bytesOf(namespace),
-      bytesOf(place),
+      bytesOf(coordinates),
       ...position,
       ...expiry,
       ...(this.selection.keepsGeoObjects ? ['NX'] : []),
     ]
     const save = async () => {
-      const isKept = (await this.target.run('GEO.SAVE', args)) === false
-      this.counts[isKept ? 'kept' : 'places']++
+      const isRetained = (await this.target.run('GEO.SAVE', args)) === false
+      this.counts[isRetained ? 'kept' : 'places']++
     }
-    await this.calls.begin(save, bytes, number)
+    await this.calls.start(save, bytes, number)
   }
 
   // --- Records --------------------------------------------------------------------------------------------------------
@@ -230,10 +230,10 @@ export class WriteBack {
     this.isPassedOver = name === null
     if (name === null) return
     this.ends.set(`${name}/${partition}`, end)
-    const there = await this.target.rangeOf(name, partition)
-    const next = Math.max(start, there.end)
+    const existing = await this.target.rangeOf(name, partition)
+    const next = Math.max(start, existing.end)
     this.partition = { name, partition, next, hasGaps, line: 0, waiting: [], offsets: [], bytes: 0 }
-    if (start < end || there.end >= end) return
+    if (start < end || existing.end >= end) return
     // The partition is empty, but its next record must get the offset that it would have had.
     const last = { value: Buffer.alloc(0), key: undefined, headers: [], type: 0, timestampMs: last_ms }
     await this.target.copy(name, partition, end - 1, [last], null)
@@ -255,7 +255,7 @@ export class WriteBack {
     if (offset === undefined) {
       this.counts.records++
       const work = () => this.target.produce(line.stream, line.partition ?? null, given)
-      await this.calls.begin(async () => void (await work()), size, number)
+      await this.calls.start(async () => void (await work()), size, number)
       return
     }
     if (partition === null) return
@@ -283,7 +283,7 @@ export class WriteBack {
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `line ${number} (${error.why})`,
+        what: `line ${number} (${error.reason})`,
         accepted: recordForm,
       })
     }

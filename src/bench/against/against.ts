@@ -159,7 +159,7 @@ async function fill({ keys, values, signal }: Comparison, side: Side): Promise<v
     while (next < all.length) {
       signal.throwIfAborted()
       const key = all[next++]!
-      await clientOf(side, key).ask(side.path('set'), side.message('set', key, values.next()), callMsMax)
+      await clientOf(side, key).call(side.path('set'), side.message('set', key, values.next()), callMsMax)
     }
   }
   await Promise.all(Array.from({ length: fillInFlight }, work))
@@ -205,7 +205,7 @@ async function byOwnClient(
   try {
     const driven = await drive({
       ...{ inFlight, rate: null, signal, warmUpMs: plan.warmUpMs, durationMs: plan.durationMs },
-      begin: (_slot, done) => {
+      start: (_slot, done) => {
         const key = keys[random.below(keys.length)]!
         const message = side.message(call, key, values.next())
         clientOf(side, key).send(path, message, failure => done(failure, 0))
@@ -252,7 +252,7 @@ async function byH2load(
   const leader = side.leaderOf(h2loadKey)
   if (leader === null) throw new Error(`${name} has no leader`)
   const value = values.next()
-  await clientOf(side, h2loadKey).ask(side.path('set'), side.message('set', h2loadKey, value), callMsMax)
+  await clientOf(side, h2loadKey).call(side.path('set'), side.message('set', h2loadKey, value), callMsMax)
   await assertReads(side, value)
   const from = await momentOf(comparison, name)
   const result = await h2load(
@@ -295,8 +295,12 @@ async function byH2load(
 
 async function assertReads(side: Side, value: Uint8Array): Promise<void> {
   const path = side.path('get')
-  const answer = await clientOf(side, h2loadKey).ask(path, side.message('get', h2loadKey, value), callMsMax)
-  const found = side.valueIn(answer)
+  const response = await clientOf(side, h2loadKey).call(
+    path,
+    side.message('get', h2loadKey, value),
+    callMsMax,
+  )
+  const found = side.valueIn(response)
   if (found === null || Buffer.compare(found, value) !== 0)
     throw new Error(`${side.name}: the h2load key does not hold the value that was written`)
 }
@@ -334,7 +338,7 @@ function idlePercent(from: Moment, to: Moment): number | null {
 class Steps {
   private readonly onProgress: AgainstSetting['onProgress']
   private readonly total: number
-  private made = 0
+  private count = 0
 
   constructor(plan: AgainstPlan, { onProgress }: AgainstSetting) {
     this.onProgress = onProgress
@@ -343,12 +347,12 @@ class Steps {
   }
 
   report(text: string): void {
-    this.onProgress({ text, done: this.made / this.total })
+    this.onProgress({ text, done: this.count / this.total })
   }
 
   /** Starts the next step. */
   next(text: string): void {
     this.report(text)
-    this.made += 1
+    this.count += 1
   }
 }

@@ -20,8 +20,8 @@ const readyMsMax = 60_000
 export function etcdBinary(path?: string): string {
   const binary = inPath('etcd', path)
   if (binary !== null) return binary
-  const mistake = 'etcd is not in PATH: on Debian and Ubuntu, apt install etcd-server etcd-client'
-  throw new RoundhouseError('CONFIG', { mistakes: [mistake] })
+  const message = 'etcd is not in PATH: on Debian and Ubuntu, apt install etcd-server etcd-client'
+  throw new RoundhouseError('CONFIG', { mistakes: [message] })
 }
 
 interface Member {
@@ -89,7 +89,7 @@ export class EtcdSide implements Side {
     const running = this.members.filter(({ process }) => process.isRunning)
     const found = await Promise.all(
       running.map(async member => {
-        const status = statusOf(await member.client.ask(etcdPaths.status, new Uint8Array(), callMsMax))
+        const status = statusOf(await member.client.call(etcdPaths.status, new Uint8Array(), callMsMax))
         member.number = status.memberId
         this.version = status.version
         return status.leaderId

@@ -89,11 +89,17 @@ class Probe {
   }
 }
 
-async function until(holds: () => boolean, msMax: number, what: string, signal: AbortSignal): Promise<void> {
+async function until(
+  holds: () => boolean,
+  msMax: number,
+  description: string,
+  signal: AbortSignal,
+): Promise<void> {
   const untilMs = performance.now() + msMax
   while (!holds()) {
     signal.throwIfAborted()
-    if (performance.now() > untilMs) throw new Error(`${what} did not succeed within ${msMax / 1_000} s`)
+    if (performance.now() > untilMs)
+      throw new Error(`${description} did not succeed within ${msMax / 1_000} s`)
     await new Promise(resolve => setTimeout(resolve, 5))
   }
 }

@@ -3,22 +3,22 @@
  * use it, so only the servers differ. Calls to a killed node fail immediately and are not retried.
  */
 import type { Security } from '../../client/core/tls.ts'
-import { Wire } from '../wire.ts'
+import { NodeConnection } from '../wire.ts'
 
 export type RawCallback = (failure: string | null, response: Uint8Array) => void
 
 const nothing = new Uint8Array()
 
 export class RawClient {
-  private readonly wire: Wire
+  private readonly connection: NodeConnection
 
   constructor(address: string, security: Security) {
-    this.wire = new Wire(address, security)
+    this.connection = new NodeConnection(address, security)
   }
 
   send(path: string, message: Uint8Array, respond: RawCallback, msMax?: number): void {
     let response: Uint8Array = nothing
-    const call = this.wire.call(path, {
+    const call = this.connection.call(path, {
       message: bytes => {
         response = bytes
       },
@@ -37,7 +37,7 @@ export class RawClient {
   }
 
   /** Rejects with the server's error. */
-  ask(path: string, message: Uint8Array, msMax: number): Promise<Uint8Array> {
+  call(path: string, message: Uint8Array, msMax: number): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
       const end: RawCallback = (failure, response) =>
         failure === null ? resolve(response) : reject(new Error(failure))
@@ -46,6 +46,6 @@ export class RawClient {
   }
 
   close(): void {
-    this.wire.close()
+    this.connection.close()
   }
 }

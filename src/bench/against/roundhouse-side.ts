@@ -56,10 +56,10 @@ export class RoundhouseSide implements Side {
     this.map = await this.cluster.map()
   }
 
-  keysLedBy(nodeId: string, most: number): readonly string[] {
+  keysLedBy(nodeId: string, max: number): readonly string[] {
     const byShard = new Map<number, string>()
     const led = this.map.leaders.filter(leader => leader === nodeId).length
-    for (let number = 0; byShard.size < Math.min(most, led); number++) {
+    for (let number = 0; byShard.size < Math.min(max, led); number++) {
       const key = `bench:kill${number}`
       const shard = this.shardOf(key)
       if (this.map.leaders[shard] === nodeId && !byShard.has(shard)) byShard.set(shard, key)
@@ -139,7 +139,7 @@ export class RoundhouseSide implements Side {
       request.command = 'DEL'
       request.key = first!
       request.args = rest.map(key => Buffer.from(key))
-      await this.client(node.id).ask(this.path(), CommandRequest.encode(request).finish(), deleteMsMax)
+      await this.client(node.id).call(this.path(), CommandRequest.encode(request).finish(), deleteMsMax)
     }
   }
 

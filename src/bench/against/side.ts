@@ -10,8 +10,8 @@ export interface Side {
   leaderOf(key: string): string | null
   /** Fetches the current leaders from the cluster. */
   refreshLeaders(): Promise<void>
-  /** Returns up to `most` keys that this node leads, each in a different shard. */
-  keysLedBy(nodeId: string, most: number): readonly string[]
+  /** Returns up to `max` keys that this node leads, each in a different shard. */
+  keysLedBy(nodeId: string, max: number): readonly string[]
   path(call: CallName): string
   message(call: CallName, key: string, value: Uint8Array): Uint8Array
   /** Extracts the value from a get response, or returns null if there is none. */

@@ -23,10 +23,10 @@ export interface Limits {
   /** Milliseconds since an arbitrary start. */
   readonly now: () => number
   /** Called a few times per second during a search. */
-  readonly onProgress: (progress: Progress) => void
+  readonly onProgress: (progress: CheckProgress) => void
 }
 
-export interface Progress {
+export interface CheckProgress {
   readonly phase: 'searching' | 'minimizing the window'
   readonly key: string
   readonly keysDone: number
@@ -47,13 +47,13 @@ export interface CheckStats {
 }
 
 export type Verdict =
-  | { readonly kind: 'linearizable'; readonly figures: CheckStats }
-  | { readonly kind: 'not-linearizable'; readonly figures: CheckStats; readonly window: Window }
+  | { readonly kind: 'linearizable'; readonly stats: CheckStats }
+  | { readonly kind: 'not-linearizable'; readonly stats: CheckStats; readonly window: Window }
   | {
       readonly kind: 'unknown'
-      readonly figures: CheckStats
+      readonly stats: CheckStats
       /** The resource that ran out, and the keys without a verdict. All other keys are linearizable. */
-      readonly why: 'time' | 'memory'
+      readonly reason: 'time' | 'memory'
       readonly undecided: readonly string[]
     }
 
@@ -81,9 +81,9 @@ export function check(
   const unknown = operations.filter(each => each.returnedAt === Number.POSITIVE_INFINITY).length
   const undecided = new Map(keys)
   let configurations = 0
-  let why: 'time' | 'memory' = 'time'
+  let reason: 'time' | 'memory' = 'time'
 
-  const figures = (): CheckStats => ({
+  const currentStats = (): CheckStats => ({
     operations: operations.length,
     unknown,
     keys: keys.length,
@@ -93,7 +93,7 @@ export function check(
   let progressMs = startMs
   const budgetOf = (
     key: string,
-    phase: Progress['phase'],
+    phase: CheckProgress['phase'],
     untilMs: number,
     configurationsMax: number,
   ): Budget => ({
@@ -128,9 +128,9 @@ export function check(
     const outcome = search(problem, budgetOf(key, 'searching', untilMs, configurationsMax))
     configurations += outcome.configurations
     if (outcome.kind === 'ordered') undecided.delete(key)
-    if (outcome.kind === 'gave-up' && outcome.why === 'memory') why = 'memory'
+    if (outcome.kind === 'gave-up' && outcome.reason === 'memory') reason = 'memory'
     if (outcome.kind !== 'impossible') return null
-    const stands = figures()
+    const stats = currentStats()
     const windowUntilMs = limits.now() + limits.windowMs
     const budget = {
       ...budgetOf(key, 'minimizing the window', windowUntilMs, Number.POSITIVE_INFINITY),
@@ -139,8 +139,8 @@ export function check(
     }
     return {
       kind: 'not-linearizable',
-      figures: stands,
-      window: smallestWindow(partition, outcome.suspects, problem.outlooks.size === 0, budget),
+      stats: stats,
+      window: smallestWindow(partition, outcome.suspects, problem.usages.size === 0, budget),
     }
   }
 
@@ -158,16 +158,16 @@ export function check(
     const violation = searchKey(key, its, nowMs + (endMs - nowMs) / left--, Number.POSITIVE_INFINITY)
     if (violation !== null) return violation
   }
-  if (undecided.size === 0) return { kind: 'linearizable', figures: figures() }
-  return { kind: 'unknown', figures: figures(), why, undecided: [...undecided.keys()] }
+  if (undecided.size === 0) return { kind: 'linearizable', stats: currentStats() }
+  return { kind: 'unknown', stats: currentStats(), reason, undecided: [...undecided.keys()] }
 }
 
 /** Groups operations by key, smallest group first. */
 function byKey(operations: readonly Operation[], model: Model): [key: string, its: Operation[]][] {
   const found = new Map<string, Operation[]>()
   for (const each of operations) {
-    const mistake = validationError(model, each.f, each.args, each.result)
-    if (mistake !== null) throw new TypeError(mistake)
+    const error = validationError(model, each.f, each.args, each.result)
+    if (error !== null) throw new TypeError(error)
     const its = found.get(each.key)
     if (its === undefined) found.set(each.key, [each])
     else its.push(each)

@@ -50,7 +50,7 @@ export class Configurations {
     const bucket = this.hash(row, 0) & (this.buckets.length - 1)
     for (let number = this.buckets[bucket]!; number !== -1; ) {
       const block = this.blocks[number >> this.blockShift]!
-      const at = this.placeOf(number)
+      const at = this.indexOf(number)
       if (this.covers(block, at + 1, row)) return -1
       number = block[at]!
     }
@@ -59,7 +59,7 @@ export class Configurations {
       this.blocks.push(new Int32Array(this.stride << this.blockShift))
     }
     const block = this.blocks[number >> this.blockShift]!
-    const at = this.placeOf(number)
+    const at = this.indexOf(number)
     block[at] = this.buckets[bucket]!
     block.set(row, at + 1)
     this.buckets[bucket] = number
@@ -70,11 +70,11 @@ export class Configurations {
   /** Copies row `number` into `row`. */
   load(number: number, row: Int32Array): void {
     const block = this.blocks[number >> this.blockShift]!
-    const at = this.placeOf(number) + 1
+    const at = this.indexOf(number) + 1
     for (let i = 0; i < this.width; i++) row[i] = block[at + i]!
   }
 
-  private placeOf(number: number): number {
+  private indexOf(number: number): number {
     return (number & ((1 << this.blockShift) - 1)) * this.stride
   }
 
@@ -102,7 +102,7 @@ export class Configurations {
     this.buckets = new Int32Array(2 * this.buckets.length).fill(-1)
     for (let number = 0; number < this.count; number++) {
       const block = this.blocks[number >> this.blockShift]!
-      const at = this.placeOf(number)
+      const at = this.indexOf(number)
       const bucket = this.hash(block, at + 1) & (this.buckets.length - 1)
       block[at] = this.buckets[bucket]!
       this.buckets[bucket] = number

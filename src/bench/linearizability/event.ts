@@ -82,8 +82,8 @@ export class HistoryBuilder {
     const draft = this.drafts[index]!
     if (event.type === 'fail') this.drafts[index] = null
     if (event.type !== 'ok') return
-    const mistake = validationError(this.model, draft.f, draft.args, event.value)
-    if (mistake !== null) throw new HistoryError(mistake)
+    const error = validationError(this.model, draft.f, draft.args, event.value)
+    if (error !== null) throw new HistoryError(error)
     draft.result = event.value
     draft.returnedAt = at
     draft.returnedMs = event.timeMs
@@ -107,8 +107,8 @@ export class HistoryBuilder {
       )
     }
     const { f, key, process, args, timeMs } = event
-    const mistake = validationError(this.model, f, args, undefined)
-    if (mistake !== null) throw new HistoryError(mistake)
+    const error = validationError(this.model, f, args, undefined)
+    if (error !== null) throw new HistoryError(error)
     this.open.set(process, this.drafts.length)
     this.drafts.push({
       process: this.known(process),

@@ -22,7 +22,7 @@ function increment(absent: Value, sign: 1n | -1n, name: string): FunctionSpec {
     usage: `${name} [BY] → INTEGER`,
     argsMin: 0,
     argsMax: 1,
-    mistake(args, result) {
+    validate(args, result) {
       if (args.length === 1 && (args[0] === null || int64Of(args[0]!) === null))
         return `${name}'s BY must be an integer`
       if (result !== undefined && (result === null || int64Of(result) === null))
@@ -55,7 +55,7 @@ export function kvModel(absent: Value): Model {
     usage: 'append VALUE (→ LENGTH, ignored)',
     argsMin: 1,
     argsMax: 1,
-    mistake: args => (args[0] === null ? "append's VALUE must be a string" : null),
+    validate: args => (args[0] === null ? "append's VALUE must be a string" : null),
     step: (state, args) => (state ?? '') + args[0]!,
     effect: () => 'changes',
   }
@@ -63,7 +63,7 @@ export function kvModel(absent: Value): Model {
     usage: 'del → 0 | 1, or nothing',
     argsMin: 0,
     argsMax: 0,
-    mistake: (_args, result) =>
+    validate: (_args, result) =>
       result === undefined || result === '0' || result === '1' ? null : 'del must return 0 or 1',
     step: (state, _args, result) =>
       result === undefined || (result === '0') === isAbsent(state) ? absent : undefined,

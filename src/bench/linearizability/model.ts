@@ -22,7 +22,7 @@ export interface FunctionSpec {
   readonly argsMin: number
   readonly argsMax: number
   /** Describes what is wrong with the arguments or the result (undefined if there is none), or returns null. */
-  mistake?(args: readonly Value[], result: Value | undefined): string | null
+  validate?(args: readonly Value[], result: Value | undefined): string | null
   /**
    * Returns the state after the call, or undefined if `result` is impossible in `state`. An undefined result matches
    * anything.
@@ -65,6 +65,6 @@ export function validationError(
   if (args.length < spec.argsMin || args.length > spec.argsMax) {
     return `${f} has ${args.length} arguments: expected ${spec.usage}`
   }
-  const mistake = spec.mistake?.(args, result) ?? null
-  return mistake === null ? null : `${mistake}: expected ${spec.usage}`
+  const error = spec.validate?.(args, result) ?? null
+  return error === null ? null : `${error}: expected ${spec.usage}`
 }

@@ -109,9 +109,9 @@ function eventsOf(operations: readonly Operation[]): Int32Array {
     events.push(index << 1)
     if (returnedAt !== Number.POSITIVE_INFINITY) events.push((index << 1) | 1)
   })
-  const placeOf = (event: number) => {
+  const indexOf = (event: number) => {
     const operation = operations[event >> 1]!
     return event & 1 ? operation.returnedAt : operation.calledAt
   }
-  return Int32Array.from(events).sort((a, b) => placeOf(a) - placeOf(b) || (a & 1) - (b & 1) || a - b)
+  return Int32Array.from(events).sort((a, b) => indexOf(a) - indexOf(b) || (a & 1) - (b & 1) || a - b)
 }

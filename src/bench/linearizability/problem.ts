@@ -33,11 +33,11 @@ export interface Problem {
   /** The states that some operation distinguishes from all others, or null if they are unknown. */
   readonly apart: ReadonlySet<State> | null
   /** The outlook of each state that a required operation needs. Empty if this is unknown or `apart` is null. */
-  readonly outlooks: ReadonlyMap<number, Outlook>
+  readonly usages: ReadonlyMap<number, StateUsage>
 }
 
 /** When a state is needed and produced, as indexes into the problem's events. */
-export interface Outlook {
+export interface StateUsage {
   /** The last call of a required operation that is possible only in this state. */
   neededAt: number
   /** The last call of an operation that can produce this state, or −1 if there is none. */
@@ -102,19 +102,19 @@ export function problemOf(
       classOf[operation] = index
     }
   }
-  const kept = events.slice(0, count)
-  const outlooks = apart === null ? new Map() : outlooksOf(partition, shapeOf, kept, required)
+  const retained = events.slice(0, count)
+  const usages = apart === null ? new Map() : outlooksOf(partition, shapeOf, retained, required)
   return {
     partition,
     shapeOf,
-    events: kept,
+    events: retained,
     slotOf,
     slotCount,
     isOptional,
     classOf,
     classes,
     apart,
-    outlooks,
+    usages,
   }
 }
 
@@ -195,18 +195,18 @@ function outlooksOf(
   shapeOf: Int32Array,
   events: Int32Array,
   required: Uint8Array,
-): Map<number, Outlook> {
+): Map<number, StateUsage> {
   const { shapes, model } = partition
-  const outlooks = new Map<number, Outlook>()
+  const usages = new Map<number, StateUsage>()
   events.forEach((event, index) => {
     if (event & 1 || required[event >> 1] === 0) return
     const { spec, args, result } = shapes[shapeOf[event >> 1]!]!
     const needed = spec.needs?.(args, result)
     if (needed === undefined) return
     const number = partition.stateNumber(needed)
-    const outlook = outlooks.get(number)
-    if (outlook === undefined) outlooks.set(number, { neededAt: index, producedAt: -1, producers: new Set() })
-    else outlook.neededAt = index
+    const usage = usages.get(number)
+    if (usage === undefined) usages.set(number, { neededAt: index, producedAt: -1, producers: new Set() })
+    else usage.neededAt = index
   })
   for (let index = 0; index < events.length; index++) {
     const event = events[index]!
@@ -217,10 +217,10 @@ function outlooksOf(
       effect === 'overwrites' ? spec.step(model.initial, args, result) : spec.leadsTo?.(args, result)
     // This operation could produce any state, so no outlook is known.
     if (produced === undefined) return new Map()
-    const outlook = outlooks.get(partition.stateNumber(produced))
-    if (outlook === undefined) continue
-    outlook.producedAt = index
-    outlook.producers.add(shape)
+    const usage = usages.get(partition.stateNumber(produced))
+    if (usage === undefined) continue
+    usage.producedAt = index
+    usage.producers.add(shape)
   }
-  return outlooks
+  return usages
 }

@@ -48,8 +48,8 @@ export interface History {
 export class LineError extends HistoryError {
   readonly line: number
 
-  constructor(line: number, what: string) {
-    super(`line ${line}: ${what}`)
+  constructor(line: number, description: string) {
+    super(`line ${line}: ${description}`)
     this.line = line
   }
 }
@@ -61,9 +61,9 @@ export async function readHistory(
 ): Promise<History> {
   const reader = new HistoryReader(options)
   for await (const lines of linesOf(chunks)) {
-    for (const { text, number, isCutOff } of lines) {
+    for (const { text, number, isUnterminated } of lines) {
       try {
-        reader.line(text, number, isCutOff)
+        reader.line(text, number, isUnterminated)
       } catch (error) {
         throw error instanceof HistoryError ? new LineError(number, error.message) : error
       }
@@ -83,7 +83,7 @@ class HistoryReader {
     this.options = options
   }
 
-  line(text: string, number: number, isCutOff: boolean): void {
+  line(text: string, number: number, isUnterminated: boolean): void {
     if (text.trim() === '') return
     if (this.builder === null) {
       this.other = otherFormat(text, this.options)
@@ -99,7 +99,7 @@ class HistoryReader {
       const event = other.eventOf(text, process => builder.openCall(process))
       if (event !== null) builder.add(event, number)
       // Ignore a line truncated by a recorder crash. Its event is unknown, like all later ones.
-    } else if (!isCutOff || isJson(text)) builder.add(parseEvent(text), number)
+    } else if (!isUnterminated || isJson(text)) builder.add(parseEvent(text), number)
   }
 
   end(): History {
@@ -136,16 +136,18 @@ function isJson(text: string): boolean {
   }
 }
 
-interface Line {
+interface HistoryLine {
   readonly text: string
   /** The line number, starting at 1. */
   readonly number: number
   /** True for a last line that has no line break. */
-  readonly isCutOff: boolean
+  readonly isUnterminated: boolean
 }
 
 /** Yields the lines that each chunk completes. */
-async function* linesOf(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<Line[]> {
+async function* linesOf(
+  chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+): AsyncGenerator<HistoryLine[]> {
   const decoder = new TextDecoder()
   let rest = ''
   let number = 0
@@ -155,7 +157,7 @@ async function* linesOf(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
     yield parts.map(text => ({
       text: text.endsWith('\r') ? text.slice(0, -1) : text,
       number: ++number,
-      isCutOff: false,
+      isUnterminated: false,
     }))
     if (rest.length > lineCharactersMax) {
       throw new LineError(
@@ -165,5 +167,5 @@ async function* linesOf(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
     }
   }
   rest += decoder.decode()
-  if (rest !== '') yield [{ text: rest, number: number + 1, isCutOff: true }]
+  if (rest !== '') yield [{ text: rest, number: number + 1, isUnterminated: true }]
 }

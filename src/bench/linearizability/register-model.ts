@@ -26,7 +26,7 @@ export const compareAndSet: FunctionSpec = {
   usage: 'cas EXPECTED NEW → true | false',
   argsMin: 2,
   argsMax: 2,
-  mistake: (_args, result) =>
+  validate: (_args, result) =>
     result === undefined || result === 'true' || result === 'false' ? null : 'cas must return true or false',
   step(state, args, result) {
     const isEqual = state === args[0]

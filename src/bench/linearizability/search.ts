@@ -43,7 +43,11 @@ export type SearchOutcome =
    * there under rule 6. The violation is probably near one of them.
    */
   | { readonly kind: 'impossible'; readonly configurations: number; readonly suspects: readonly number[] }
-  | { readonly kind: 'gave-up'; readonly configurations: number; readonly why: 'time' | 'memory' | 'steps' }
+  | {
+      readonly kind: 'gave-up'
+      readonly configurations: number
+      readonly reason: 'time' | 'memory' | 'steps'
+    }
 
 const stepsBetweenChecks = 4096
 const waitingMax = 16
@@ -59,7 +63,7 @@ export function search(problem: Problem, budget: Budget, starts: readonly number
   let outcome: SearchOutcome = { kind: 'impossible', configurations: 0, suspects: [] }
   for (const start of starts) {
     // Check here as well, because a series of short searches would never reach the periodic check.
-    if (budget.isOver(0, 0)) return { kind: 'gave-up', configurations: 0, why: 'time' }
+    if (budget.isOver(0, 0)) return { kind: 'gave-up', configurations: 0, reason: 'time' }
     outcome = search.run(start)
     if (outcome.kind !== 'impossible') break
   }
@@ -136,8 +140,8 @@ class Search {
     this.rewind(0)
     this.row.fill(0)
     this.row[1] = start
-    const { outlooks, events } = this.problem
-    for (const [state, { neededAt, producers }] of outlooks) {
+    const { usages, events } = this.problem
+    for (const [state, { neededAt, producers }] of usages) {
       if (state === start || producers.size > 0) continue
       // A required operation needs a state that no operation produces.
       return { kind: 'impossible', configurations: this.seen.size, suspects: [events[neededAt]! >> 1] }
@@ -147,10 +151,10 @@ class Search {
     while (this.path.length > 0) {
       const kind = this.advance()
       if (kind === 'ordered') return { kind, configurations: this.seen.size }
-      if (kind !== 'on') return { kind: 'gave-up', configurations: this.seen.size, why: kind }
+      if (kind !== 'on') return { kind: 'gave-up', configurations: this.seen.size, reason: kind }
     }
-    const places = [this.deepest, ...this.waiting]
-    const suspects = places.map(each => this.problem.events[each]! >> 1)
+    const positions = [this.deepest, ...this.waiting]
+    const suspects = positions.map(each => this.problem.events[each]! >> 1)
     return { kind: 'impossible', configurations: this.seen.size, suspects }
   }
 
@@ -285,20 +289,19 @@ class Search {
    * `cursor`.
    */
   private isNeeded(state: number, cursor: number): boolean {
-    const { outlooks, slotCount, shapeOf, classes } = this.problem
-    const outlook = outlooks.get(state)
-    if (outlook === undefined || outlook.neededAt < this.event || outlook.producedAt > this.event)
-      return false
+    const { usages, slotCount, shapeOf, classes } = this.problem
+    const usage = usages.get(state)
+    if (usage === undefined || usage.neededAt < this.event || usage.producedAt > this.event) return false
     const taken = cursor > slotCount ? none : this.slotAt(cursor)
     for (let slot = 0; slot < slotCount; slot++) {
       const operation = this.owner[slot]!
       if (operation === none || slot === taken || this.hasBit(slot)) continue
-      if (outlook.producers.has(shapeOf[operation]!)) return false
+      if (usage.producers.has(shapeOf[operation]!)) return false
     }
     for (let index = 0; index < classes.length; index++) {
-      if (outlook.producers.has(classes[index]!.shape) && this.used(index) < this.called[index]!) return false
+      if (usage.producers.has(classes[index]!.shape) && this.used(index) < this.called[index]!) return false
     }
-    if (this.event === this.deepest && this.waiting.size < waitingMax) this.waiting.add(outlook.neededAt)
+    if (this.event === this.deepest && this.waiting.size < waitingMax) this.waiting.add(usage.neededAt)
     return true
   }
 

@@ -52,14 +52,14 @@ function timesText({ calledMs, returnedMs }: Operation): string {
 }
 
 function barsOf(operations: readonly Operation[], columns: number): string[] {
-  const places = [...new Set(operations.flatMap(each => [each.calledAt, each.returnedAt]))].sort(
+  const positions = [...new Set(operations.flatMap(each => [each.calledAt, each.returnedAt]))].sort(
     (a, b) => a - b,
   )
   const gap = Math.min(
     gapMax,
-    Math.max(1, Math.floor(Math.max(columns, barColumnsMin) / Math.max(1, places.length - 1))),
+    Math.max(1, Math.floor(Math.max(columns, barColumnsMin) / Math.max(1, positions.length - 1))),
   )
-  const columnOf = new Map(places.map((place, rank) => [place, rank * gap]))
+  const columnOf = new Map(positions.map((index, rank) => [index, rank * gap]))
   return operations.map(({ calledAt, returnedAt }) => {
     const from = columnOf.get(calledAt)!
     const to = columnOf.get(returnedAt)!

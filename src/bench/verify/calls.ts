@@ -62,14 +62,14 @@ export class Caller {
    * A client sticks to one node until it fails, so some clients keep calling a leader that is partitioned from the
    * rest.
    */
-  private home: string
+  private preferredNode: string
   /** Number of calls that were sent more than once. */
   retried = 0
 
   constructor(options: CallerOptions) {
     this.options = options
     this.session = this.newSession()
-    this.home = options.store.pick()
+    this.preferredNode = options.store.pick()
   }
 
   read(command: string, key: string, args: readonly string[], deadline: Deadline): Promise<CallOutcome> {
@@ -107,8 +107,8 @@ export class Caller {
     for (let tries = 1; ; tries++) {
       if (tries === 2) this.retried += 1
       const isDoubled = tries === 1 && deadline.isDoubled === true
-      if (tries > 1 || random.next() < movesShare) this.home = store.pick()
-      const addresses = isDoubled ? [this.home, store.pick()] : [this.home]
+      if (tries > 1 || random.next() < movesShare) this.preferredNode = store.pick()
+      const addresses = isDoubled ? [this.preferredNode, store.pick()] : [this.preferredNode]
       const attempts = addresses.map(address => store.run(address, request, timeoutMs))
       const { response, errors } = await firstReply(attempts)
       for (const error of errors) {

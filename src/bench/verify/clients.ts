@@ -37,7 +37,7 @@ export class Watcher {
   private readonly name: string
   private readonly number: number
   private readonly caller: Caller
-  private made = 0
+  private count = 0
 
   constructor(workload: WorkloadState, number: number) {
     this.workload = workload
@@ -62,8 +62,8 @@ export class Watcher {
       workload.ledger.count('get', outcomeOf(result))
       return result
     }
-    this.made += 1
-    const value = `${name}.${this.made}`
+    this.count += 1
+    const value = `${name}.${this.count}`
     const call = recorder.invoke(name, 'set', series.key, [value])
     const result = await caller.write('SET', series.key, [value], { totalMs: tryMsMax })
     workload.ledger.count('set', outcomeOf(result))
@@ -80,7 +80,7 @@ export class WorkloadClient {
   private readonly workload: WorkloadState
   private readonly name: string
   private readonly caller: Caller
-  private made = 0
+  private callCount = 0
   /** This client's write-once keys, which it later reads, deletes or finds expired. */
   private readonly own: Once[] = []
 
@@ -137,10 +137,10 @@ export class WorkloadClient {
   private async change(
     kind: SeriesKind,
     f: 'set' | 'cas' | 'del' | 'incr' | 'append',
-    make: (series: Series) => readonly [command: string, args: readonly string[], series: Series],
+    create: (series: Series) => readonly [command: string, args: readonly string[], series: Series],
   ): Promise<CallOutcome> {
     const { recorder } = this.workload.settings
-    const [command, args, series] = make(this.workload.series(kind))
+    const [command, args, series] = create(this.workload.series(kind))
     const { key } = series
     const isCas = f === 'cas' && args.length > 1
     const recorded = isCas ? [args[2]!, args[0]!] : f === 'append' ? [`${args[0]},`] : args
@@ -162,7 +162,7 @@ export class WorkloadClient {
     if (f === 'append') series.elements.add(args[0]!)
     if (f === 'incr' && amount !== null) {
       if (series.elements.has(amount))
-        this.workload.ledger.mistake(`two increments of ${key} both returned ${amount}`, 'lost')
+        this.workload.ledger.recordViolation(`two increments of ${key} both returned ${amount}`, 'lost')
       series.elements.add(amount)
     }
     if (f === 'set' || f === 'cas') this.workload.seen(key, args[0])
@@ -191,34 +191,34 @@ export class WorkloadClient {
         ? (await recordedRead(recorder, this.name, once.key, 'register', this.caller, this.deadline())).result
         : await this.caller.read('GET', once.key, [], this.deadline())
     if (result.kind !== 'reply') return result
-    const isThere = result.response.response !== undefined
+    const exists = result.response.response !== undefined
     const text = shortOf(textOf(result.response))
     this.workload.ledger.checkOnce(once, text, startedMs, now(), expiryMarginMs, this.name)
     // Keep reading some of the absent keys, to check that they do not come back.
-    if (!isThere && this.own.length > 40) this.own.splice(this.own.indexOf(once), 1)
+    if (!exists && this.own.length > 40) this.own.splice(this.own.indexOf(once), 1)
     return result
   }
 
-  /** Writes a write-once key. It never expires if `lifeMs` is null. */
-  private async put(lifeMs: number | null): Promise<CallOutcome> {
+  /** Writes a write-once key. It never expires if `ttlMs` is null. */
+  private async put(ttlMs: number | null): Promise<CallOutcome> {
     const { recorder, random, now } = this.workload.settings
     const { ledger } = this.workload
-    const key = ledger.newKey(lifeMs === null ? 'put' : 'expire')
+    const key = ledger.newKey(ttlMs === null ? 'put' : 'expire')
     const small = this.newValue()
     const value = random.next() < largeShare ? small.padEnd(largeBytes, '.') : small
     const sentMs = now()
     const once: Once = { key, value: digestOf(value), written: 'unknown', removed: null, expiry: null }
     ledger.once.push(once)
     // The checker's model has no notion of time, so expiring keys stay out of the history.
-    const call = lifeMs === null ? recorder.invoke(this.name, 'set', key, [digestOf(value)]) : null
-    const expiry = lifeMs === null ? [] : ['PX', String(lifeMs)]
-    if (lifeMs !== null) once.expiry = { earliestMs: sentMs + lifeMs, latestMs: Number.POSITIVE_INFINITY }
+    const call = ttlMs === null ? recorder.invoke(this.name, 'set', key, [digestOf(value)]) : null
+    const expiry = ttlMs === null ? [] : ['PX', String(ttlMs)]
+    if (ttlMs !== null) once.expiry = { earliestMs: sentMs + ttlMs, latestMs: Number.POSITIVE_INFINITY }
     const result = await this.caller.write('SET', key, [value, ...expiry], this.deadline())
     once.written = outcomeOf(result)
     if (result.kind === 'reply') {
       call?.ok()
       this.workload.acknowledged(key)
-      if (lifeMs !== null) once.expiry = { earliestMs: sentMs + lifeMs, latestMs: now() + lifeMs }
+      if (ttlMs !== null) once.expiry = { earliestMs: sentMs + ttlMs, latestMs: now() + ttlMs }
       if (this.own.length < 200) this.own.push(once)
     } else noteFailure(call, result)
     return result
@@ -243,8 +243,8 @@ export class WorkloadClient {
   }
 
   private newValue(): string {
-    this.made += 1
-    return `${this.name}.${this.made}`
+    this.callCount += 1
+    return `${this.name}.${this.callCount}`
   }
 
   private deadline(): Deadline {

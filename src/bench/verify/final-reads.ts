@@ -6,7 +6,7 @@ import { recordedRead, shortOf, textOf } from './answers.ts'
 import type { Workload } from './workload.ts'
 
 /** Number of concurrent reads. */
-const lanesMax = 32
+const concurrentReadsMax = 32
 const attemptMs = 6_000
 /** A node that has not responded for this long is skipped. */
 const silenceMsMax = 60_000
@@ -32,7 +32,7 @@ export async function readEverything(
   const lastMs = ends.reduce((latest, each) => Math.max(latest, each), 0)
   await after(Math.max(0, lastMs + marginMs - now() + 1))
   const unreadable: string[] = []
-  const work: ((lane: number) => Promise<void>)[] = []
+  const work: ((worker: number) => Promise<void>)[] = []
   for (const { id, address } of nodes) {
     const caller = () => workload.caller(() => address)
     /** The time of the node's last response, or null before the first read. */
@@ -48,10 +48,10 @@ export async function readEverything(
       isLeft = true
     }
     for (const series of ledger.series)
-      work.push(async lane => {
+      work.push(async worker => {
         if (isLeft) return
         const { key, kind } = series
-        const name = `final.${id}.${lane}`
+        const name = `final.${id}.${worker}`
         const { result, value } = await recordedRead(recorder, name, key, kind, caller(), deadline())
         if (result.kind !== 'reply') {
           failed(key, result.text)
@@ -61,9 +61,9 @@ export async function readEverything(
         ledger.checkFinal(series, value ?? null, id)
       })
     for (const once of ledger.once)
-      work.push(async lane => {
+      work.push(async worker => {
         if (isLeft) return
-        const name = `final.${id}.${lane}`
+        const name = `final.${id}.${worker}`
         const startedMs = now()
         const result =
           once.expiry === null
@@ -79,13 +79,13 @@ export async function readEverything(
   }
   let next = 0
   let done = 0
-  const drive = async (lane: number) => {
+  const drive = async (worker: number) => {
     for (let each = work[next++]; each !== undefined; each = work[next++]) {
-      await each(lane)
+      await each(worker)
       done += 1
       onProgress(done / work.length, done)
     }
   }
-  await Promise.all(Array.from({ length: lanesMax }, (_, lane) => drive(lane)))
+  await Promise.all(Array.from({ length: concurrentReadsMax }, (_, worker) => drive(worker)))
   return { keys: ledger.series.length + ledger.once.length, unreadable }
 }

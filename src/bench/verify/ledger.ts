@@ -54,28 +54,28 @@ export class Ledger {
     kinds.map(kind => [kind, { ok: 0, refused: 0, unknown: 0 }]),
   )
   /** Failed attempts, by error code. */
-  readonly troubles = new Map<string, number>()
+  readonly failures = new Map<string, number>()
   readonly verdicts: Verdicts = { lost: 0, doubled: 0, resurrected: 0, strange: 0 }
   /** Descriptions of the first violations. */
-  readonly mistakes: string[] = []
+  readonly violations: string[] = []
   /** Descriptions of the first valid requests that were rejected as invalid. */
   readonly faults: string[] = []
   retried = 0
   private readonly prefix: string
-  private made = 0
+  private callCount = 0
 
   constructor(prefix: string) {
     this.prefix = prefix
   }
 
-  newKey(what: string): string {
-    this.made += 1
-    return `${this.prefix}${what}:${this.made}`
+  newKey(description: string): string {
+    this.callCount += 1
+    return `${this.prefix}${description}:${this.callCount}`
   }
 
   newSeries(kind: SeriesKind): Series {
     const key = this.newKey(kind)
-    const made = {
+    const created = {
       kind,
       key,
       calls: 0,
@@ -84,25 +84,25 @@ export class Ledger {
       elements: new Set<string>(),
       sent: new Set<string>(),
     }
-    this.series.push(made)
-    return made
+    this.series.push(created)
+    return created
   }
 
   count(kind: Kind, outcome: Outcome): void {
     this.counts.get(kind)![outcome] += 1
   }
 
-  trouble(code: string): void {
-    this.troubles.set(code, (this.troubles.get(code) ?? 0) + 1)
+  recordFailure(code: string): void {
+    this.failures.set(code, (this.failures.get(code) ?? 0) + 1)
   }
 
-  mistake(what: string, verdict: keyof Verdicts): void {
+  recordViolation(description: string, verdict: keyof Verdicts): void {
     this.verdicts[verdict] += 1
-    if (this.mistakes.length < errorsMax) this.mistakes.push(what)
+    if (this.violations.length < errorsMax) this.violations.push(description)
   }
 
-  fault(what: string): void {
-    if (this.faults.length < errorsMax) this.faults.push(what)
+  fault(description: string): void {
+    if (this.faults.length < errorsMax) this.faults.push(description)
   }
 
   /** Yields every key that may have been written. */
@@ -125,7 +125,7 @@ export class Ledger {
   ): void {
     const { key, value, written, removed, expiry } = once
     if (text !== null && text !== value) {
-      this.mistake(
+      this.recordViolation(
         `${key} is ${shorten(text)} (${by}): the only value written was ${shorten(value)}`,
         'strange',
       )
@@ -133,19 +133,20 @@ export class Ledger {
     }
     if (text === null) {
       if (written !== 'ok' || removed !== null) return
-      if (expiry === null) this.mistake(`${key} was acknowledged but is missing (${by})`, 'lost')
+      if (expiry === null) this.recordViolation(`${key} was acknowledged but is missing (${by})`, 'lost')
       else if (endedMs < expiry.earliestMs - marginMs)
-        this.mistake(
+        this.recordViolation(
           `${key} disappeared ${Math.round(expiry.earliestMs - endedMs)} ms before its expiry (${by})`,
           'lost',
         )
       return
     }
     if (written === 'refused')
-      this.mistake(`${key} exists although its write was rejected (${by})`, 'strange')
-    else if (removed === 'ok') this.mistake(`${key} was deleted but exists again (${by})`, 'resurrected')
+      this.recordViolation(`${key} exists although its write was rejected (${by})`, 'strange')
+    else if (removed === 'ok')
+      this.recordViolation(`${key} was deleted but exists again (${by})`, 'resurrected')
     else if (expiry !== null && startedMs > expiry.latestMs + marginMs)
-      this.mistake(
+      this.recordViolation(
         `${key} still exists ${Math.round(startedMs - expiry.latestMs)} ms after its expiry (${by})`,
         'resurrected',
       )
@@ -157,9 +158,12 @@ export class Ledger {
     if (kind === 'counter') {
       const value = Number(text ?? 0)
       if (value < acknowledged)
-        this.mistake(`${key} is ${value} after ${acknowledged} acknowledged increments (${by})`, 'lost')
+        this.recordViolation(
+          `${key} is ${value} after ${acknowledged} acknowledged increments (${by})`,
+          'lost',
+        )
       else if (value > acknowledged + unknown)
-        this.mistake(
+        this.recordViolation(
           `${key} is ${value} after ${acknowledged} increments and ${unknown} unknown (${by})`,
           'doubled',
         )
@@ -170,11 +174,12 @@ export class Ledger {
     for (const each of found) occurrences.set(each, (occurrences.get(each) ?? 0) + 1)
     for (const [each, count] of occurrences) {
       if (!sent.has(each))
-        this.mistake(`${key} holds ${shorten(each)}, which no client appended (${by})`, 'strange')
-      else if (count > 1) this.mistake(`${key} holds ${each} ${count} times (${by})`, 'doubled')
+        this.recordViolation(`${key} holds ${shorten(each)}, which no client appended (${by})`, 'strange')
+      else if (count > 1) this.recordViolation(`${key} holds ${each} ${count} times (${by})`, 'doubled')
     }
     for (const each of elements)
-      if (!occurrences.has(each)) this.mistake(`${key} lacks ${each}, which was acknowledged (${by})`, 'lost')
+      if (!occurrences.has(each))
+        this.recordViolation(`${key} lacks ${each}, which was acknowledged (${by})`, 'lost')
   }
 }
 

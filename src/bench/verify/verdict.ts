@@ -12,19 +12,19 @@ import type { Window } from '../linearizability/window.ts'
 import type { FinalReads } from './final-reads.ts'
 import type { Ledger } from './ledger.ts'
 
-export interface Judgement {
+export interface Verification {
   readonly verdict: 'linearizable' | 'not-linearizable' | 'unknown'
   readonly operations: number
   readonly keys: number
   /** A minimal set of operations that cannot be ordered, or null if the checker found none. */
   readonly window: Window | null
   /** Descriptions of the violations that the ledger and the checker found. */
-  readonly mistakes: readonly string[]
+  readonly violations: readonly string[]
   /** Reasons why the result is inconclusive: failed reads, unchecked keys or unexpected errors. */
-  readonly doubts: readonly string[]
+  readonly inconclusiveReasons: readonly string[]
 }
 
-export interface JudgeOptions {
+export interface VerificationOptions {
   /** Time limit for the checker. */
   readonly timeoutMs: number
   /** Receives the fraction of keys that have been verified. */
@@ -37,38 +37,39 @@ const firstRoundMs = 1_000
 const undecidedShownMax = 5
 
 /** `path` is the complete history file. */
-export async function judge(
+export async function verifyHistory(
   path: string,
   ledger: Ledger,
   finalReads: FinalReads,
-  options: JudgeOptions,
-): Promise<Judgement> {
+  options: VerificationOptions,
+): Promise<Verification> {
   const history = await readHistory(createReadStream(path), { format: 'json', model: null })
   const { operations, model } = history
   const byKey = groupedByKey(operations)
   const found = await searched([...byKey.values()], model, options)
   const window = found.kind === 'not-linearizable' ? found.window : null
-  const mistakes = [
-    ...ledger.mistakes,
+  const violations = [
+    ...ledger.violations,
     ...(window === null ? [] : [`the operations on ${JSON.stringify(window.key)} cannot be ordered`]),
   ]
-  const doubts = [...finalReads.unreadable, ...ledger.faults]
+  const inconclusiveReasons = [...finalReads.unreadable, ...ledger.faults]
   if (found.kind === 'unknown') {
     const listed = found.undecided.slice(0, undecidedShownMax).join(' ')
     const more = found.undecided.length > undecidedShownMax ? ' …' : ''
-    const ended = found.why === 'time' ? 'time' : 'memory'
-    doubts.push(`the checker ran out of ${ended}; keys without a verdict: ${listed}${more}`)
+    const ended = found.reason === 'time' ? 'time' : 'memory'
+    inconclusiveReasons.push(`the checker ran out of ${ended}; keys without a verdict: ${listed}${more}`)
   }
   if (!operations.some(each => each.returnedAt !== Number.POSITIVE_INFINITY))
-    doubts.push('no operation completed')
-  const verdict = mistakes.length > 0 ? 'not-linearizable' : doubts.length > 0 ? 'unknown' : 'linearizable'
-  return { verdict, operations: operations.length, keys: byKey.size, window, mistakes, doubts }
+    inconclusiveReasons.push('no operation completed')
+  const verdict =
+    violations.length > 0 ? 'not-linearizable' : inconclusiveReasons.length > 0 ? 'unknown' : 'linearizable'
+  return { verdict, operations: operations.length, keys: byKey.size, window, violations, inconclusiveReasons }
 }
 
 type Searched =
   | { readonly kind: 'linearizable' }
   | { readonly kind: 'not-linearizable'; readonly window: Window }
-  | { readonly kind: 'unknown'; readonly why: 'time' | 'memory'; readonly undecided: readonly string[] }
+  | { readonly kind: 'unknown'; readonly reason: 'time' | 'memory'; readonly undecided: readonly string[] }
 
 /**
  * Checks in two rounds to keep the process responsive: batches of keys with a short time limit, then the undecided
@@ -77,7 +78,7 @@ type Searched =
 async function searched(
   parts: readonly (readonly Operation[])[],
   model: Model,
-  { timeoutMs, onProgress }: JudgeOptions,
+  { timeoutMs, onProgress }: VerificationOptions,
 ): Promise<Searched> {
   const untilMs = performance.now() + timeoutMs
   const hard = new Set<string>()

@@ -18,7 +18,7 @@ import type { BenchProgress, RunVerify, VerifyCluster, VerifyPlan, VerifyResult 
 import { readEverything } from './final-reads.ts'
 import { HistoryFile } from './history-file.ts'
 import type { Kind, Outcome } from './ledger.ts'
-import { type Judgement, judge } from './verdict.ts'
+import { type Verification, verifyHistory } from './verdict.ts'
 import { Workload } from './workload.ts'
 
 /** Checking a history of this many calls takes 300 MiB, in addition to the ledger. */
@@ -31,7 +31,7 @@ const mapEveryMs = 1_000
 const tickMs = 200
 /** Keys per DEL, and number of concurrent DELs. */
 const clearKeys = 100
-const clearLanes = 16
+const clearConcurrency = 16
 
 export const runVerify: RunVerify = async (plan, cluster, onProgress, signal) => {
   const liveNodes = new LiveNodes(cluster, await cluster.map())
@@ -44,12 +44,12 @@ export const runVerify: RunVerify = async (plan, cluster, onProgress, signal) =>
   try {
     const loaded = await load(plan, cluster, liveNodes, prefix, history, onProgress, signal)
     history.close()
-    const judgement = await judge(path, loaded.workload.ledger, loaded.finalReads, {
+    const verification = await verifyHistory(path, loaded.workload.ledger, loaded.finalReads, {
       timeoutMs: checkMsMax,
       onProgress: done => onProgress({ phase: 'check', label, done, operationsPerSecond: null }),
     })
-    isWanted ||= judgement.verdict !== 'linearizable'
-    return resultOf(plan, prefix, loaded, judgement, isWanted ? path : null)
+    isWanted ||= verification.verdict !== 'linearizable'
+    return resultOf(plan, prefix, loaded, verification, isWanted ? path : null)
   } catch (error) {
     isWanted = true
     throw error
@@ -104,7 +104,7 @@ async function load(
   const isCleaning = !plan.keepsKeys
   try {
     workload.start()
-    const ticks = setInterval(() => meter.tick('load', now() / durationMs, workload.callsMade), tickMs)
+    const ticks = setInterval(() => meter.tick('load', now() / durationMs, workload.callCount), tickMs)
     try {
       await Promise.race([pause(durationMs, signal), workload.ended])
     } finally {
@@ -162,7 +162,7 @@ async function clear(workload: Workload, meter: Meter): Promise<number> {
       meter.tick('clean-up', done / keys.length, done)
     }
   }
-  await Promise.all(Array.from({ length: clearLanes }, work))
+  await Promise.all(Array.from({ length: clearConcurrency }, work))
   return left
 }
 
@@ -245,17 +245,27 @@ function resultOf(
   plan: VerifyPlan,
   prefix: string,
   loaded: Loaded,
-  judgement: Judgement,
+  verification: Verification,
   historyPath: string | null,
 ): VerifyResult {
   const { workload, durationS, endedBy, finalReads, nodesRead, keysLeft } = loaded
   const { ledger } = workload
-  const { verdict, operations, keys, window, mistakes, doubts } = judgement
+  const { verdict, operations, keys, window, violations, inconclusiveReasons } = verification
   return {
-    ...{ verdict, prefix, durationS, endedBy, mistakes, doubts, nodesRead, keysLeft, historyPath },
+    ...{
+      verdict,
+      prefix,
+      durationS,
+      endedBy,
+      mistakes: violations,
+      doubts: inconclusiveReasons,
+      nodesRead,
+      keysLeft,
+      historyPath,
+    },
     operations: Object.fromEntries(ledger.counts) as Record<Kind, Record<Outcome, number>>,
     retried: ledger.retried,
-    troubles: Object.fromEntries([...ledger.troubles].sort(([, a], [, b]) => b - a)),
+    troubles: Object.fromEntries([...ledger.failures].sort(([, a], [, b]) => b - a)),
     longestGapMs: Math.round(workload.gaps.anywhereMs),
     longestCallMs: Math.round(workload.longestCallMs),
     found: ledger.verdicts,

@@ -85,7 +85,7 @@ export class Workload {
     return this.running
   }
 
-  get callsMade(): number {
+  get callCount(): number {
     return this.calls
   }
 
@@ -156,7 +156,7 @@ export class Workload {
     return new Caller({
       ...this.options,
       store: { pick, run, addresses: () => store.addresses() },
-      onFailure: code => this.ledger.trouble(code),
+      onFailure: code => this.ledger.recordFailure(code),
     })
   }
 

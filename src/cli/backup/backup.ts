@@ -17,7 +17,7 @@ import type { StateStore } from '../../shard/ports.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { bytesText, countText, printJson } from '../core/print.ts'
-import { Progress } from '../core/progress.ts'
+import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import {
   exitCodes,
@@ -90,22 +90,22 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     if (verified !== undefined) return await withBackup(verified, shell, found => verify(found, input, shell))
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
-    const progress = new Progress(shell.stderr, 'backup', 'shards')
+    const progress = new ProgressBar(shell.stderr, 'backup', 'shards')
     const isPiped = directory === '-'
     if (isPiped && shell.stdout.isTerminal)
       throw new UsageError(['-: standard output is a terminal; redirect it to a file or a pipe'])
-    const place = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
+    const path = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
     try {
       const source = await sourceOf(nodes)
       const archive = isPiped ? await archiveOn(shell.stdout) : null
-      const isCut = input.options.barrier === true
+      const hasBarrier = input.options.barrier === true
       const manifest = await backUp(source, {
-        ...{ directory: place, openState, signal: shell.signal },
-        isCut,
+        ...{ directory: path, openState, signal: shell.signal },
+        hasBarrier,
         // Nodes buffer new writes in memory until a barrier's shards are copied, so such a backup must not pause.
-        pace: isCut || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
+        pace: hasBarrier || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
         since: input.options.since === undefined ? null : String(input.options.since),
-        ...(archive === null ? {} : { onFile: name => moveInto(archive, place, name) }),
+        ...(archive === null ? {} : { onFile: name => moveInto(archive, path, name) }),
         onProgress: shards => {
           if (!shell.stderr.isTerminal) return
           const detail = bytesText(bytesOf(shards))
@@ -121,7 +121,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     } finally {
       progress.stop()
       nodes.close()
-      if (isPiped) await rm(place, { recursive: true, force: true })
+      if (isPiped) await rm(path, { recursive: true, force: true })
     }
   },
 })
@@ -147,23 +147,23 @@ export async function withBackup<Result>(
   if (directory !== '-') return await use(directory)
   if (stdin.isTerminal || stdin.stream === null)
     throw new UsageError(['-: a backup is expected on standard input'])
-  const place = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+  const path = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
   try {
-    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, place, isOurs)
-    return await use(place)
+    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, path, isOurs)
+    return await use(path)
   } catch (error) {
-    throw named(error, place, '-')
+    throw named(error, path, '-')
   } finally {
-    await rm(place, { recursive: true, force: true })
+    await rm(path, { recursive: true, force: true })
   }
 }
 
 /** Replaces the temporary directory in an error with the name that the user gave. */
-function named(error: unknown, place: string, name: string): unknown {
+function named(error: unknown, directory: string, name: string): unknown {
   if (!isError(error)) return error
   const facts = Object.entries(error.facts).map(([key, fact]) => [
     key,
-    typeof fact === 'string' ? fact.replaceAll(place, name) : fact,
+    typeof fact === 'string' ? fact.replaceAll(directory, name) : fact,
   ])
   return new RoundhouseError(error.code, Object.fromEntries(facts))
 }
@@ -171,7 +171,7 @@ function named(error: unknown, place: string, name: string): unknown {
 /** Lists damaged files and exits with status 1 if there are any. */
 async function verify(directory: string, input: Input, shell: Shell): Promise<number> {
   const manifest = await finishedManifest(directory)
-  const progress = new Progress(shell.stderr, 'verify', 'files')
+  const progress = new ProgressBar(shell.stderr, 'verify', 'files')
   const total = manifest.shards.length
   try {
     const damaged = await verifyBackup(directory, manifest, shell.signal, done => {
@@ -182,16 +182,16 @@ async function verify(directory: string, input: Input, shell: Shell): Promise<nu
       report(shell.stdout, input.options.output === 'json', manifest, 'verified')
       return exitCodes.done
     }
-    const what = [...damaged.values()].map(text => text.replaceAll(directory, input.positionals[1]!))
-    if (input.options.output === 'json') printJson(shell.stdout, { damaged: what })
-    else shell.stdout.write(`${what.join('\n')}\n${damaged.size} of ${total} files are damaged\n`)
+    const description = [...damaged.values()].map(text => text.replaceAll(directory, input.positionals[1]!))
+    if (input.options.output === 'json') printJson(shell.stdout, { damaged: description })
+    else shell.stdout.write(`${description.join('\n')}\n${damaged.size} of ${total} files are damaged\n`)
     return exitCodes.failed
   } finally {
     progress.stop()
   }
 }
 
-function report(output: Output, isJson: boolean, manifest: Manifest, what: string): void {
+function report(output: Output, isJson: boolean, manifest: Manifest, description: string): void {
   const { shards, streams, started, finished, cluster_id, held_ms } = manifest
   const sum = (name: 'keys' | 'places' | 'records' | 'groups') =>
     shards.reduce((all, each) => all + each[name], 0)
@@ -209,7 +209,7 @@ function report(output: Output, isJson: boolean, manifest: Manifest, what: strin
   ]
   const size = `${countText(shards.length, 'shard')}, ${bytesText(bytesOf(shards))}`
   const held = held_ms === null ? '' : `; writes were held for ${held_ms} ms`
-  output.write(`${what}: ${contents.join(', ')}; ${size}, started ${started}${held}\n`)
+  output.write(`${description}: ${contents.join(', ')}; ${size}, started ${started}${held}\n`)
 }
 
 export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
@@ -218,20 +218,23 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
     clusterId,
     shardCount: shards.length,
     streams: () => streamsOf(nodes),
-    cut: async () => {
-      const { shards: cuts, heldMs } = await nodes.ask(
+    takeBarrier: async () => {
+      const { shards: splitPoints, heldMs } = await nodes.call(
         'read',
         AdminClient,
         admin => admin.cut,
         {},
         nodes.timeoutMs,
       )
-      return { heldMs, shards: cuts.map(({ nodeId: node, index }) => ({ node, index: Number(index) })) }
+      return {
+        heldMs,
+        shards: splitPoints.map(({ nodeId: node, index }) => ({ node, index: Number(index) })),
+      }
     },
-    copy: (shard, cut) =>
+    copy: (shard, barrier) =>
       withRetries(nodes, async () => {
-        const at = cut === null ? {} : { cut: { nodeId: cut.node, index: BigInt(cut.index) } }
-        const found = await nodes.ask(
+        const at = barrier === null ? {} : { cut: { nodeId: barrier.node, index: BigInt(barrier.index) } }
+        const found = await nodes.call(
           'read',
           AdminClient,
           admin => admin.copyShard,
@@ -247,7 +250,7 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
     read: ({ node: nodeId, id: copyId }, part, position, length) =>
       withRetries(nodes, async () => {
         const request = { nodeId, copyId, part, position: BigInt(position), length }
-        return (await nodes.ask('read', AdminClient, admin => admin.readCopy, request)).bytes
+        return (await nodes.call('read', AdminClient, admin => admin.readCopy, request)).bytes
       }),
     revisionOf: async shard => {
       // Any key of the shard works, because the response carries the shard's revision.
@@ -255,13 +258,13 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
       return Number((await nodes.run('GET', [key])).revision)
     },
     drop: async ({ node: nodeId, id: copyId }) => {
-      await nodes.ask('read', AdminClient, admin => admin.dropCopy, { nodeId, copyId })
+      await nodes.call('read', AdminClient, admin => admin.dropCopy, { nodeId, copyId })
     },
   }
 }
 
 export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
-  const { streams } = await nodes.ask('read', StreamsClient, each => each.list, {})
+  const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
   return streams.map(
     ({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner }) => ({
       ...{ name, id: Number(id), partitions },

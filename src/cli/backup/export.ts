@@ -57,15 +57,15 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
       const file =
         input.options.file === undefined ? null : await ExportFile.open(String(input.options.file), subject)
       const output = file ?? shell.stdout
-      const told = new Set(file?.begun.streams)
+      const reported = new Set(file?.started.streams)
       const work = await mkdtemp(join(tmpdir(), 'roundhouse-export-'))
       const puller = new Puller(await openState(work), work)
       try {
-        for (let shard = file?.begun.shard ?? 0; shard < source.shardCount; shard++) {
+        for (let shard = file?.started.shard ?? 0; shard < source.shardCount; shard++) {
           shell.signal.throwIfAborted()
           const copy = await source.copy(shard, null)
           const streams = (await source.streams()).filter(({ name }) => isAll || names.includes(name))
-          const fresh = streams.filter(({ name }) => told.size < told.add(name).size)
+          const fresh = streams.filter(({ name }) => reported.size < reported.add(name).size)
           const heads = fresh.map(({ name, partitions, partitioner, compact_after_ms }) =>
             JSON.stringify({
               ...{ stream: name, partitions },
@@ -80,7 +80,7 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
             await source.drop(copy).catch(() => undefined)
             await write(output, dump(rows, ids, counts, choice), shell.signal)
           })
-          await file?.reached({ shard: shard + 1, streams: [...told] })
+          await file?.reached({ shard: shard + 1, streams: [...reported] })
         }
         await file?.finish()
       } finally {

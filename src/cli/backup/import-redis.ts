@@ -7,7 +7,7 @@ import { RedisImport } from '../../backup/redis-import/import.ts'
 import { hasCode } from '../../errors.ts'
 import { type Nodes, parseDatabase } from '../core/connection.ts'
 import { countText, printResult, quoted, secondsText } from '../core/print.ts'
-import { Progress } from '../core/progress.ts'
+import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
@@ -34,13 +34,13 @@ const skippable: readonly string[] = ['LEVEL_TOO_LOW', 'DENIED']
  */
 export async function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
   const { database: into, 'from-cursor': given } = input.options
-  const place = placeOf(url, input, shell)
+  const endpoint = endpointOf(url, input, shell)
   const isAll = into === undefined && !/\d/.test(new URL(url).pathname)
   const from = given === undefined ? null : String(given)
   const resumed = isAll ? /^(\d+)\/(.+)$/.exec(from ?? '') : null
   const copy = (database: number, cursor: string | null) =>
     importDatabase(
-      { ...place, database },
+      { ...endpoint, database },
       database,
       cursor === 'start' ? null : cursor,
       `${database}/`,
@@ -48,11 +48,11 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
       input,
       shell,
     )
-  const start = resumed === null ? place.database : parseDatabase(resumed[1]!, '--from-cursor')
+  const start = resumed === null ? endpoint.database : parseDatabase(resumed[1]!, '--from-cursor')
   const first =
     resumed === null
       ? await importDatabase(
-          place,
+          endpoint,
           parseDatabase(String(into ?? 0), '--database'),
           from,
           '',
@@ -76,10 +76,10 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
       skipped.set(database, cause.message)
     }
   }
-  report(first, more, skipped, place, input, shell)
-  if (!isAll && into === undefined && place.database !== 0 && place.database < databaseCount)
+  report(first, more, skipped, endpoint, input, shell)
+  if (!isAll && into === undefined && endpoint.database !== 0 && endpoint.database < databaseCount)
     shell.stderr.write(
-      `The keys are in database 0. To keep them in database ${place.database}, use --database ${place.database}.\n`,
+      `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
     )
   const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
   return isComplete ? exitCodes.done : exitCodes.failed
@@ -87,7 +87,7 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
 
 /** `cursorPrefix` precedes the cursor that is printed after an interruption. */
 async function importDatabase(
-  place: RedisEndpoint,
+  endpoint: RedisEndpoint,
   into: number,
   from: string | null,
   cursorPrefix: string,
@@ -100,7 +100,7 @@ async function importDatabase(
     ...targetOf(nodes, client, true),
     countOf: async (names: readonly Buffer[]) => Number(await client.run('EXISTS', ...names)),
   }
-  const progress = new Progress(shell.stderr, 'import', 'keys')
+  const progress = new ProgressBar(shell.stderr, 'import', 'keys')
   const startedMs = performance.now()
   let first: number | null = null
   const source = new RedisImport(target, {
@@ -116,7 +116,7 @@ async function importDatabase(
     },
   })
   try {
-    await source.run(place)
+    await source.run(endpoint)
   } catch (error) {
     progress.stop()
     const cursor = cursorPrefix === '' ? source.next : cursorPrefix + (source.next ?? 'start')
@@ -135,7 +135,7 @@ function report(
   first: RedisImport,
   more: readonly Imported[],
   skipped: ReadonlyMap<number, string>,
-  place: RedisEndpoint,
+  endpoint: RedisEndpoint,
   input: Input,
   shell: Shell,
 ): void {
@@ -150,7 +150,7 @@ function report(
   shell.stderr.write(leftOutText(first, ''))
   for (const [database, keys] of first.others) {
     shell.stderr.write(
-      `database ${database} has ${countText(keys, 'key')}: redis://${place.host}:${place.port}/${database}\n`,
+      `database ${database} has ${countText(keys, 'key')}: redis://${endpoint.host}:${endpoint.port}/${database}\n`,
     )
     const source = more.find(each => each.database === database)?.source
     if (source !== undefined)
@@ -168,22 +168,22 @@ function jsonOfImport({ counts, leftOut }: RedisImport) {
   }
 }
 
-function countsText({ counts: { keys, kept, expired } }: RedisImport): string {
-  const existed = kept === 1 ? 'already existed and was kept' : 'already existed and were kept'
-  const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${existed}` : ''
+function countsText({ counts: { keys, kept: retained, expired } }: RedisImport): string {
+  const existed = retained === 1 ? 'already existed and was kept' : 'already existed and were kept'
+  const stayed = retained > 0 ? `; ${countText(retained, 'key')} ${existed}` : ''
   return `${countText(keys, 'key')}${stayed}${expired > 0 ? `; ${expired} had expired` : ''}`
 }
 
 function leftOutText({ leftOut }: RedisImport, indent: string): string {
   return Array.from(
     leftOut,
-    ([why, { keys, example }]) =>
-      `${indent}not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
+    ([reason, { keys, example }]) =>
+      `${indent}not imported: ${countText(keys, 'key')} ${reason}, such as ${quoted(example.subarray(0, 100))}\n`,
   ).join('')
 }
 
 /** Throws UsageError. The message omits the URL, which may contain a password. */
-export function placeOf(text: string, input: Input, { env }: Pick<Shell, 'env'>): RedisEndpoint {
+export function endpointOf(text: string, input: Input, { env }: Pick<Shell, 'env'>): RedisEndpoint {
   const tls = sourceTlsOf(input)
   const isSecure = scheme.exec(text)![2] !== ''
   try {

@@ -94,26 +94,26 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
   const fromLine = integerOf(input.options['from-line'] ?? '1', '--from-line', 1, Number.MAX_SAFE_INTEGER)
   const database = parseDatabase(String(input.options.database ?? 0), '--database')
   const target = targetOf(nodes, await (await nodes.inDatabase(database)).connected(), true)
-  const there = await target.streams()
-  const made = new Map<string, number>()
+  const existing = await target.streams()
+  const created = new Map<string, number>()
   const selection: Selection = {
     key: name => name,
     stream: name => {
-      if (made.has(name)) return name
+      if (created.has(name)) return name
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `partition of ${name}`,
         accepted: 'an earlier line that defines the stream, {"stream": …, "partitions": …}',
       })
     },
-    makeStream: async ({ stream: name, partitions, partitioner, compact_after_ms = null }) => {
-      const id = there.get(name)
+    createStream: async ({ stream: name, partitions, partitioner, compact_after_ms = null }) => {
+      const id = existing.get(name)
       if (id !== undefined && fromLine > 1) {
-        made.set(name, id)
+        created.set(name, id)
         return
       }
-      if (there.has(name) && !overwrite) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
-      if (there.has(name)) await target.deleteStream(name)
-      made.set(
+      if (existing.has(name) && !overwrite) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
+      if (existing.has(name)) await target.deleteStream(name)
+      created.set(
         name,
         await target.createStream({
           name,
@@ -149,13 +149,13 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
       )
     throw error
   }
-  for (const group of writer.groups) await restoreGroup(group, target, made, writer.ends)
+  for (const group of writer.groups) await restoreGroup(group, target, created, writer.ends)
   await restoreFences(writer.fences, target, overwrite)
-  const { keys, places, records, expired, kept } = counts
-  const stayed = kept > 0 ? `; kept ${kept} that already existed` : ''
+  const { keys, places: geoObjects, records, expired, kept: retained } = counts
+  const stayed = retained > 0 ? `; kept ${retained} that already existed` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
-  const text = `imported: ${countText(keys, 'key')}, ${countText(places, 'geo object')}, ${countText(records, 'record')}${stayed}${over}`
-  printResult(input, shell, { ...counts, geo_objects: places }, text)
+  const text = `imported: ${countText(keys, 'key')}, ${countText(geoObjects, 'geo object')}, ${countText(records, 'record')}${stayed}${over}`
+  printResult(input, shell, { ...counts, geo_objects: geoObjects }, text)
 }
 
 function sourceOf(file: string | undefined, { stdin, signal }: Shell): AsyncIterable<Uint8Array | string> {

@@ -23,7 +23,7 @@ import {
   withNodes,
 } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
-import { Progress } from '../core/progress.ts'
+import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { streamsOf, withBackup } from './backup.ts'
@@ -80,7 +80,7 @@ export const restoreSubcommand: Subcommand = {
       throw new UsageError(['--as requires exactly one --prefix or --stream'])
     if (input.options['give-up'] === true)
       return await withNodes(input, shell, async nodes => {
-        await nodes.ask('write', AdminClient, admin => admin.restore, { ...question, note: '' })
+        await nodes.call('write', AdminClient, admin => admin.restore, { ...request, note: '' })
         shell.stdout.write('no restore is in progress now\n')
       })
     return await withBackup(input.positionals[0]!, shell, directory =>
@@ -97,7 +97,7 @@ async function restoreFrom(
 ): Promise<number> {
   const manifest = await finishedManifest(directory)
   const nodes = Nodes.from(input, shell, stepMs)
-  const progress = new Progress(shell.stderr, 'restore', 'files')
+  const progress = new ProgressBar(shell.stderr, 'restore', 'files')
   const show = (done: number, detail: string) => {
     if (shell.stderr.isTerminal) progress.show({ done, total: manifest.shards.length, detail })
   }
@@ -106,13 +106,13 @@ async function restoreFrom(
     // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.
     const damaged = await verifyBackup(directory, manifest, shell.signal, done => show(done, 'checked'))
     if (damaged.size > 0) {
-      const why = [...damaged.values()].join('; ')
+      const reason = [...damaged.values()].join('; ')
       if (input.options['skip-damaged'] !== true)
         throw new RoundhouseError('BACKUP', {
           directory,
-          why: `${why}; --skip-damaged restores the other ${manifest.shards.length - damaged.size} files`,
+          why: `${reason}; --skip-damaged restores the other ${manifest.shards.length - damaged.size} files`,
         })
-      shell.stderr.write(`skipped: ${why}\n`)
+      shell.stderr.write(`skipped: ${reason}\n`)
     }
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }
     const isChosen = prefixes.length + streams.length > 0 || database !== undefined
@@ -137,14 +137,14 @@ async function restoreFrom(
 function report(
   { stdout }: Shell,
   manifest: Manifest,
-  { keys, places, records, expired, kept }: WrittenCounts,
+  { keys, places: geoObjects, records, expired, kept: retained }: WrittenCounts,
   chosen: readonly string[] | null,
   as: string | null,
 ): void {
   const over = expired === 0 ? '' : `; ${expired} had expired`
-  const stayed = kept === 0 ? '' : `; kept ${kept} that already existed`
+  const stayed = retained === 0 ? '' : `; kept ${retained} that already existed`
   stdout.write(
-    `restored: ${countText(keys, 'key')}, ${places === 0 ? '' : `${countText(places, 'geo object')}, `}${countText(records, 'record')}${stayed}${over}\n`,
+    `restored: ${countText(keys, 'key')}, ${geoObjects === 0 ? '' : `${countText(geoObjects, 'geo object')}, `}${countText(records, 'record')}${stayed}${over}\n`,
   )
   const limited = manifest.streams.filter(
     ({ name, retention_ms, retention_bytes }) =>
@@ -160,7 +160,7 @@ function report(
 }
 
 /** The progress of a restore. */
-const question = { holdsClients: false, replacedStreams: [] }
+const request = { holdsClients: false, replacedStreams: [] }
 
 /** The letters in the reply of KEY.LOAD. */
 const outcomes = { w: 'keys', k: 'kept', e: 'expired' } as const
@@ -191,7 +191,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
         ...partitionerField(partitioner),
       })
-      const { stream } = await nodes.ask('write', StreamsClient, streams => streams.create, request)
+      const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
       return Number(stream!.id)
     },
     deleteStream: name => client.streams.delete(name),
@@ -212,23 +212,23 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         return true
       return false
     },
-    readNote: async () => (await nodes.ask('read', AdminClient, admin => admin.restore, question)).note,
+    readNote: async () => (await nodes.call('read', AdminClient, admin => admin.restore, request)).note,
     writeNote: async (note, holdsClients, replacedStreams = []) => {
       const request = { note, holdsClients, replacedStreams: [...replacedStreams] }
-      await nodes.ask('write', AdminClient, admin => admin.restore, request)
+      await nodes.call('write', AdminClient, admin => admin.restore, request)
     },
     rangeOf,
-    copy: async (name, partition, offset, records, places) => {
-      const offsets = (places ?? []).map(BigInt)
+    copy: async (name, partition, offset, records, geoObjects) => {
+      const offsets = (geoObjects ?? []).map(BigInt)
       const request = { name, partition, offset: BigInt(offset), records: records.map(recordOf), offsets }
       try {
-        await nodes.ask('write', StreamsClient, streams => streams.copy, request)
+        await nodes.call('write', StreamsClient, streams => streams.copy, request)
       } catch (error) {
         // If the first attempt was applied and its response was lost, the retry finds the records already there.
-        const isThere = error instanceof RemoteError && error.code === 'OFFSET_OUT_OF_RANGE'
+        const exists = error instanceof RemoteError && error.code === 'OFFSET_OUT_OF_RANGE'
         if (
-          !isThere ||
-          (await rangeOf(name, partition)).end !== (places?.at(-1) ?? offset + records.length - 1) + 1
+          !exists ||
+          (await rangeOf(name, partition)).end !== (geoObjects?.at(-1) ?? offset + records.length - 1) + 1
         )
           throw error
       }

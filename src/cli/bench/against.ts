@@ -19,7 +19,7 @@ import { table } from '../core/table.ts'
 import { tlsOf } from '../core/tls.ts'
 import { BenchBar } from './bar.ts'
 import { BenchFlags } from './flags.ts'
-import { figure, optional, whole } from './report.ts'
+import { formatNumber, optional, whole } from './report.ts'
 
 const defaults = {
   ...{ inFlight: '1,64,256', rounds: '2', kills: '10', shards: '64' },
@@ -102,16 +102,16 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
     if (options[name] !== undefined)
       problems.push(`--${name} cannot be used with --against, which sends unary calls to the leader`)
   if (options.verify === true) problems.push('--verify and --against cannot be used together')
-  const strange = positionals.filter(each => !['set', 'get', 'failover'].includes(each))
-  if (strange.length > 0)
-    problems.push(`${strange.join(', ')}: --against supports only set, get and failover`)
+  const unknown = positionals.filter(each => !['set', 'get', 'failover'].includes(each))
+  if (unknown.length > 0)
+    problems.push(`${unknown.join(', ')}: --against supports only set, get and failover`)
   const calls = (['set', 'get'] as const).filter(
     each => positionals.length === 0 || positionals.includes(each),
   )
   const integer = (name: string, fallback: string, min: number, max: number, parse?: typeof parseSize) =>
     flags.integer(name, textOf(name, fallback), min, max, parse)
   const keys = integer('keys', defaults.keys, 1, 1_000_000)
-  const least = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
+  const min = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
   const shardCount = integer('shard-count', defaults.shards, 1, 4_096)
   if (!Number.isInteger(Math.log2(shardCount))) problems.push('--shard-count: expected a power of two')
   const hasKills = positionals.length === 0 ? options.kills !== undefined : positionals.includes('failover')
@@ -121,7 +121,7 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
       flags.integer('in-flight', each.trim(), 1, 10_000),
     ),
     rounds: integer('rounds', defaults.rounds, 1, 100),
-    keyBytes: integer('key-bytes', defaults.keyBytes, least, 1_024, parseSize),
+    keyBytes: integer('key-bytes', defaults.keyBytes, min, 1_024, parseSize),
     valueBytes: integer('value-bytes', defaults.valueBytes, 1, 2 ** 20, parseSize),
     warmUpMs: flags.duration('warm-up', textOf('warm-up', defaults.warmUp), 0),
     durationMs: flags.duration('duration', textOf('duration', defaults.duration), 100),
@@ -193,7 +193,7 @@ function runTable(colors: Colors, cases: readonly AgainstCase[]): string {
       of.inFlight,
       `${run.side} ${run.round + 1}`,
       whole(run.operationsPerSecond),
-      figure(run.meanMs),
+      formatNumber(run.meanMs),
       ...[ms?.p50, ms?.p99, ms?.p99_9, ms?.max].map(each => optional(each ?? null)),
       failed === 0 ? '-' : colors.red(String(failed)),
     ]
@@ -211,8 +211,8 @@ function costTable(colors: Colors, cases: readonly AgainstCase[]): string {
     ...nameOf(of),
     of.inFlight,
     `${run.side} ${run.round + 1}`,
-    run.nodes.map(({ cpuUsPerOperation }) => figure(cpuUsPerOperation)).join(' + ') || '-',
-    figure(run.nodes.reduce((sum, each) => sum + each.cpuUsPerOperation, 0)),
+    run.nodes.map(({ cpuUsPerOperation }) => formatNumber(cpuUsPerOperation)).join(' + ') || '-',
+    formatNumber(run.nodes.reduce((sum, each) => sum + each.cpuUsPerOperation, 0)),
     optional(run.clientCpuUsPerOperation),
     run.nodes.map(({ fsyncsPerOperation }) => optional(fsyncsPerOperation)).join(' + ') || '-',
     optional(run.otherSideIdleCpuPercent),
@@ -222,8 +222,8 @@ function costTable(colors: Colors, cases: readonly AgainstCase[]): string {
 
 function failoverText(colors: Colors, { kills, one, all }: FailoverResult): string {
   const head = ['LEADER KILLED', 'OUR MS', 'ETCD MS', 'RATIO (OF PAIRS)']
-  const row = (what: string, ratio: Ratio | null) => [
-    what,
+  const row = (description: string, ratio: Ratio | null) => [
+    description,
     optional(ratio?.ours ?? null),
     optional(ratio?.theirs ?? null),
     ratioText(ratio),

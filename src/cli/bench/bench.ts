@@ -87,16 +87,17 @@ export function benchSubcommand(
       const cluster = clusterOf(nodes, input, shell)
       try {
         const runBench = await loadBench()
-        const left: { readonly what: string; readonly why: Error }[] = []
-        const onLeft = (what: string, why: Error) => void left.push({ what, why })
+        const left: { readonly description: string; readonly reason: Error }[] = []
+        const onLeft = (description: string, reason: Error) => void left.push({ description, reason })
         const results = await runBench(plan, cluster, each => bar.show(each), shell.signal, onLeft)
         bar.stop()
         if (input.options.output === 'json') printJson(shell.stdout, reportJson(plan, results))
         else shell.stdout.write(reportText(colorsFor(shell.stdout, shell.env), plan, results))
-        for (const { what, why } of left) shell.stderr.write(`${what} not deleted: ${why.message}\n`)
+        for (const { description, reason } of left)
+          shell.stderr.write(`${description} not deleted: ${reason.message}\n`)
         const [first] = left
         if (first !== undefined)
-          return exitCodeOf(shell.signal.aborted ? interrupted(shell.signal) : first.why)
+          return exitCodeOf(shell.signal.aborted ? interrupted(shell.signal) : first.reason)
         return results.every(each => each.operations > 0) ? exitCodes.done : exitCodes.failed
       } finally {
         bar.stop()
@@ -120,15 +121,15 @@ function clusterOf(nodes: Nodes, input: Input, shell: Shell): BenchCluster & { c
   }
   return {
     security: nodes.security,
-    map: () => nodes.ask('read', ShardsClient, shards => shards.map, {}),
+    map: () => nodes.call('read', ShardsClient, shards => shards.map, {}),
     stats: address => fetchStats(nodeAt(address)).catch(() => null),
     createStream: async (name, partitions) => {
       const request = { name, partitions, ifMissing: false }
-      const { stream } = await nodes.ask('write', StreamsClient, streams => streams.create, request)
+      const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
       return stream?.slots ?? []
     },
     deleteStream: async name => {
-      await nodes.ask('write', StreamsClient, streams => streams.delete, { name })
+      await nodes.call('write', StreamsClient, streams => streams.delete, { name })
     },
     close: () => {
       for (const node of open.values()) node.close()

@@ -105,7 +105,7 @@ export function planOf({ positionals, options }: Input): BenchPlan {
     .map(each => callKinds.find(kind => kind === each.trim()))
   if (calls.includes(undefined)) problems.push('--calls: expected unary, pipelined or unary,pipelined')
   const keys = integer('keys', textOf('keys'), 1, 100_000_000)
-  const least = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
+  const min = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
   const partitions = integer('partitions', textOf('partitions'), 1, partitionsMax)
   const inFlight = [...new Set(String(options['in-flight'] ?? inFlightDefault).split(','))].map(each =>
     integer('in-flight', each.trim(), 1, 10_000),
@@ -130,7 +130,7 @@ export function planOf({ positionals, options }: Input): BenchPlan {
     clients: integer('clients', textOf('clients'), 1, 1_000),
     route: routes.find(each => each === textOf('route')) ?? 'leader',
     keys,
-    keyBytes: integer('key-bytes', textOf('key-bytes'), least, 1_024, parseSize),
+    keyBytes: integer('key-bytes', textOf('key-bytes'), min, 1_024, parseSize),
     valueBytes,
     batch: batch ?? Number(msetKeysDefault),
     records,

@@ -22,14 +22,14 @@ export function reportText(colors: Colors, plan: BenchPlan, results: readonly Ca
 function planText(plan: BenchPlan): string {
   const rate = plan.rate === null ? 'closed loop' : `${plan.rate}/s, open loop`
   const values = bytesText(plan.valueBytes)
-  const what = [
+  const description = [
     ...(plan.workloads.every(isOfStreams)
       ? []
       : [`${plan.keys} keys of ${bytesText(plan.keyBytes)}, values of ${values}`]),
     ...(plan.workloads.some(isOfStreams) ? [`records of ${values}, ${recordsText(plan)}`] : []),
   ]
   return (
-    `${what.join('; ')}; ` +
+    `${description.join('; ')}; ` +
     `${plan.clients} client${plan.clients === 1 ? '' : 's'}, to ${plan.route === 'leader' ? 'the leader' : 'any node'}, ` +
     `${plan.hasSessions ? 'with' : 'no'} sessions; ${rate}; ${plan.durationMs / 1_000} s per case`
   )
@@ -41,7 +41,7 @@ function recordsText({ workloads, records, partitions, keys, rate, endToEndRate 
     `${partitions} partition${partitions === 1 ? '' : 's'}`,
     ...(workloads.includes('consume') ? [`${keys} to consume`] : []),
     ...(workloads.includes('end-to-end') && rate === null
-      ? [`end-to-end ${figure(endToEndRate)} requests/s, open loop`]
+      ? [`end-to-end ${formatNumber(endToEndRate)} requests/s, open loop`]
       : []),
   ].join(', ')
 }
@@ -72,8 +72,8 @@ function resultTable(colors: Colors, results: readonly CaseResult[]): string {
         ...[result.workload, result.calls, result.inFlight],
         whole(result.operationsPerSecond),
         ...(hasRecords ? [result.recordsPerSecond === null ? '-' : whole(result.recordsPerSecond)] : []),
-        figure(result.megabytesPerSecond),
-        ...[p50, p90, p99, p99_9, max].map(figure),
+        formatNumber(result.megabytesPerSecond),
+        ...[p50, p90, p99, p99_9, max].map(formatNumber),
         failed === 0 ? '-' : colors.red(String(failed)),
       ]
     }),
@@ -97,9 +97,9 @@ function costTable(colors: Colors, results: readonly CaseResult[]): string {
     return [
       ...[workload, calls, inFlight],
       ...ids.map(id => optional(byId.get(id)?.cpuUsPerOperation ?? null)),
-      figure(clientCpuUsPerOperation),
+      formatNumber(clientCpuUsPerOperation),
       ...(countsSyncs ? ids.map(id => optional(byId.get(id)?.fsyncsPerOperation ?? null)) : []),
-      figure(forwarded),
+      formatNumber(forwarded),
     ]
   })
   const note = countsSyncs ? '' : '\n(these nodes do not report fsync counts)'
@@ -107,7 +107,7 @@ function costTable(colors: Colors, results: readonly CaseResult[]): string {
 }
 
 export function optional(value: number | null): string {
-  return value === null ? '-' : figure(value)
+  return value === null ? '-' : formatNumber(value)
 }
 
 export function whole(value: number): string {
@@ -115,7 +115,7 @@ export function whole(value: number): string {
 }
 
 /** Formats a number with about three significant digits. */
-export function figure(value: number): string {
+export function formatNumber(value: number): string {
   return value === 0 ? '0' : value >= 100 ? String(Math.round(value)) : value.toFixed(value >= 10 ? 1 : 2)
 }
 

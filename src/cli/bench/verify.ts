@@ -104,7 +104,7 @@ class Calls implements VerifyCluster {
   }
 
   map(): Promise<MapResponse> {
-    return this.nodes.ask('read', ShardsClient, shards => shards.map, {})
+    return this.nodes.call('read', ShardsClient, shards => shards.map, {})
   }
 
   readonly run: VerifyCluster['run'] = async (address, request, timeoutMs) => {
@@ -125,17 +125,17 @@ class Calls implements VerifyCluster {
 
 export function verifyText(colors: Colors, plan: VerifyPlan, result: VerifyResult): string {
   const { found, nodesRead } = result
-  const rows = Object.entries(result.operations).map(([kind, { ok, refused, unknown }]) => [
-    ...[kind, ok, refused === 0 ? '-' : refused, unknown === 0 ? '-' : unknown],
+  const rows = Object.entries(result.operations).map(([kind, { ok, refused: rejected, unknown }]) => [
+    ...[kind, ok, rejected === 0 ? '-' : rejected, unknown === 0 ? '-' : unknown],
   ])
-  const troubles = Object.entries(result.troubles).map(([code, count]) => `${code} ${count}`)
+  const failures = Object.entries(result.troubles).map(([code, count]) => `${code} ${count}`)
   const again = `${result.retried} calls were sent more than once`
   const lines = [
     `${plan.clients} clients for ${result.durationS.toFixed(1)} s${endText(result)}, ${plan.keys} keys at a time, ${result.prefix}…`,
     '',
     table(colors, ['OPERATION', 'OK', 'REFUSED', 'UNKNOWN'], rows),
     '',
-    troubles.length === 0 ? again : `${again} (${troubles.join(', ')})`,
+    failures.length === 0 ? again : `${again} (${failures.join(', ')})`,
     `the longest call took ${seconds(result.longestCallMs)}; the longest gap between acknowledged writes was ${seconds(result.longestGapMs)}`,
     `${result.keysRead} keys read again through ${nodesRead.join(', ')}: lost ${found.lost}, doubled ${found.doubled}, ` +
       `resurrected ${found.resurrected}, strange ${found.strange}`,

@@ -22,7 +22,7 @@ export const getServersSubcommand: Subcommand = {
     const target = addr === undefined ? input : { ...input, options: { ...input.options, node: addr } }
     return withNodes(target, shell, async nodes => {
       const request = { stream: String(stream), partition: integerOf(partition, '--partition', 0, 1023) }
-      const { servers } = await nodes.ask('read', LogClient, log => log.getServers, request)
+      const { servers } = await nodes.call('read', LogClient, log => log.getServers, request)
       const json = servers.map(each => ({ id: each.id, rpc_addr: each.rpcAddr, is_leader: each.isLeader }))
       const lines = json.map(
         each => `\t- id:"${each.id}" rpc_addr:"${each.rpc_addr}"${each.is_leader ? ' is_leader:true' : ''}`,

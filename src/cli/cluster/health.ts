@@ -70,10 +70,10 @@ async function waitForCluster(input: Input, shell: Shell, nodeCount: number): Pr
     const result = await check({ ...input, options: { ...input.options, timeout } }, shell, nodeCount)
     if (result.status === 'SERVING') return result
     if (shell.signal.aborted) throw interrupted(shell.signal)
-    const why = result.why ?? 'the node is not serving yet'
+    const cause = result.why ?? 'the node is not serving yet'
     if (performance.now() >= deadline)
-      return { ...result, why: `timed out after ${formatDuration(nodes.timeoutMs)}: ${why}` }
-    const reason = result.status === 'UNREACHABLE' ? 'no node responds yet' : why
+      return { ...result, why: `timed out after ${formatDuration(nodes.timeoutMs)}: ${cause}` }
+    const reason = result.status === 'UNREACHABLE' ? 'no node responds yet' : cause
     if (reason !== reported) shell.stderr.write(`waiting: ${reason}\n`)
     reported = reason
     await pause(pollMs, shell.signal)
@@ -84,9 +84,9 @@ async function waitForCluster(input: Input, shell: Shell, nodeCount: number): Pr
 async function check(input: Input, shell: Shell, nodeCount: number | null): Promise<Result> {
   const nodes = Nodes.from(input, shell)
   try {
-    const response = await nodes.ask('read', HealthClient, health => health.check, { service: '' })
+    const response = await nodes.call('read', HealthClient, health => health.check, { service: '' })
     const status = servingNames.get(response.status) ?? 'UNKNOWN'
-    const why = status === 'SERVING' && nodeCount !== null ? await whatIsMissing(nodes, nodeCount) : null
+    const why = status === 'SERVING' && nodeCount !== null ? await describeMissing(nodes, nodeCount) : null
     return why === null
       ? { node: nodes.address, status }
       : { node: nodes.address, status: 'NOT_SERVING', why }
@@ -101,8 +101,8 @@ async function check(input: Input, shell: Shell, nodeCount: number | null): Prom
 }
 
 /** Returns null if the cluster serves. Uses the shard map, which needs no admin rights. */
-async function whatIsMissing(nodes: Nodes, nodeCount: number): Promise<string | null> {
-  const map = await nodes.ask('read', ShardsClient, shards => shards.map, {})
+async function describeMissing(nodes: Nodes, nodeCount: number): Promise<string | null> {
+  const map = await nodes.call('read', ShardsClient, shards => shards.map, {})
   const up = map.nodes.filter(node => node.state === 'alive' && node.unreachable !== true).length
   if (up < nodeCount) return `${up} of ${amount(nodeCount, 'node')} up`
   return map.leaders.length === 0 || map.leaders.includes('') ? 'some shards have no leader' : null

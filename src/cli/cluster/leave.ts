@@ -3,7 +3,7 @@ import { pause } from '../../lib/clock.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
-import { detailOf, Progress } from '../core/progress.ts'
+import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Shell, type Subcommand } from '../core/shell.ts'
 import { pollMs } from './waiting.ts'
 
@@ -32,7 +32,7 @@ export const leaveSubcommand: Subcommand = {
           .map(each => each.clientAddress),
       )
       const request = { nodeId: node, allowUnderReplicated: input.options['allow-under-replicated'] === true }
-      await nodes.ask('read', AdminClient, admin => admin.leave, request)
+      await nodes.call('read', AdminClient, admin => admin.leave, request)
       const replicas = before.nodes.find(each => each.nodeId === node)?.replicas ?? 0
       return await watchLeaving(nodes, node, replicas, input.options.output === 'json', shell)
     }),
@@ -45,7 +45,7 @@ export async function watchLeaving(
   isJson: boolean,
   shell: Shell,
 ): Promise<number> {
-  const progress = new Progress(shell.stdout, `${node} leaves`)
+  const progress = new ProgressBar(shell.stdout, `${node} leaves`)
   let total = replicas
   let last = ''
   try {

@@ -9,7 +9,7 @@ import { fetchStatus, rebalance } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { isJson, printResult, secondsText } from '../core/print.ts'
-import { detailOf, Progress } from '../core/progress.ts'
+import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand } from '../core/shell.ts'
 import { nodesTable, rebalanceText, verdictText } from './status-view.ts'
 import { nodeCountOf, pollMs } from './waiting.ts'
@@ -122,7 +122,7 @@ async function follow(
   shell: Shell,
   isReady: (status: StatusResponse) => boolean,
 ): Promise<StatusResponse | null> {
-  const progress = new Progress(shell.stdout, 'rebalance')
+  const progress = new ProgressBar(shell.stdout, 'rebalance')
   let idleSince: number | null = null
   let total = 0
   let last = ''

@@ -29,7 +29,7 @@ export type SurvivingGroup = {
   | { readonly kind: 'healthy' }
   | { readonly kind: 'forced'; readonly lost: readonly string[] }
   | { readonly kind: 'others'; readonly nodes: readonly string[] }
-  | { readonly kind: 'unusable'; readonly why: string }
+  | { readonly kind: 'unusable'; readonly reason: string }
 )
 
 /** With `wins`, groups that still have voters on other nodes are forced too. Throws DATA_DIR and storage errors. */
@@ -129,7 +129,7 @@ function whatHappens(group: SurvivingGroup): string {
     case 'others':
       return `nothing: voters are left on ${group.nodes.join(', ')}; recover there, or use --this-node-wins`
     case 'unusable':
-      return `nothing: not usable, ${group.why}`
+      return `nothing: not usable, ${group.reason}`
   }
 }
 
@@ -160,7 +160,7 @@ function jsonOf({ nodeId, clusterId, groups }: Survivors, isDone: boolean): Reco
       action: group.kind,
       ...(group.kind === 'forced' ? { lost: group.lost } : {}),
       ...(group.kind === 'others' ? { voters_on: group.nodes } : {}),
-      ...(group.kind === 'unusable' ? { why: group.why } : {}),
+      ...(group.kind === 'unusable' ? { why: group.reason } : {}),
     })),
   }
 }

@@ -35,7 +35,7 @@ export const replaceSubcommand: Subcommand = {
           .map(each => each.clientAddress),
       )
       const request = { nodeId: dead, replacement }
-      await nodes.ask('read', AdminClient, admin => admin.replace, request)
+      await nodes.call('read', AdminClient, admin => admin.replace, request)
       if (dead !== replacement) {
         const replicas = before.nodes.find(each => each.nodeId === dead)?.replicas ?? 0
         return await watchLeaving(nodes, dead, replicas, isJson(input), shell)

@@ -157,8 +157,8 @@ export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): strin
   if (state === 'idle') return 'idle: nothing to move'
   const moved = `${movesDone} of ${movesTotal} replicas moved`
   if (state === 'paused') {
-    const what = movesTotal === 0 ? 'nothing to move now' : moved
-    return `${colors.yellow(state)}: ${what}; "roundhouse rebalance resume" resumes it`
+    const description = movesTotal === 0 ? 'nothing to move now' : moved
+    return `${colors.yellow(state)}: ${description}; "roundhouse rebalance resume" resumes it`
   }
   return `${state === 'running' ? state : colors.yellow(state)}: ${moved}, ${detailOf(rebalance)}`
 }

@@ -4,7 +4,7 @@ import { fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
-import { Progress } from '../core/progress.ts'
+import { ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
@@ -29,7 +29,7 @@ export const verifySubcommand: Subcommand = {
   async run(input, shell) {
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
-    const progress = new Progress(shell.stdout, 'verify', 'shards')
+    const progress = new ProgressBar(shell.stdout, 'verify', 'shards')
     try {
       const { shards } = await fetchStatus(nodes)
       const wanted = input.positionals.map(each => (each === 'meta' ? metaShard : Number(each)))
@@ -42,7 +42,7 @@ export const verifySubcommand: Subcommand = {
         if (shell.signal.aborted) break
         if (!isJson && shell.stdout.isTerminal)
           progress.show({ done: found.length, total: all.length, detail: '' })
-        found.push(await nodes.ask('read', AdminClient, admin => admin.verify, { shardId }))
+        found.push(await nodes.call('read', AdminClient, admin => admin.verify, { shardId }))
       }
       progress.stop()
       if (isJson) printJson(shell.stdout, found.map(jsonOf))

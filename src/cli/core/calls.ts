@@ -11,25 +11,25 @@ import type { Nodes } from './connection.ts'
 import { suggest } from './usage.ts'
 
 export function fetchStatus(nodes: Nodes): Promise<StatusResponse> {
-  return nodes.ask('read', AdminClient, admin => admin.status, {})
+  return nodes.call('read', AdminClient, admin => admin.status, {})
 }
 
 /** Fetches the statistics of one node. */
 export function fetchStats(nodes: Nodes): Promise<StatsResponse> {
-  return nodes.ask('read', AdminClient, admin => admin.stats, {})
+  return nodes.call('read', AdminClient, admin => admin.stats, {})
 }
 
 export async function rebalance(nodes: Nodes, action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus> {
-  const { rebalance } = await nodes.ask('read', AdminClient, admin => admin.rebalance, { action })
+  const { rebalance } = await nodes.call('read', AdminClient, admin => admin.rebalance, { action })
   return rebalance ?? RebalanceStatus.create()
 }
 
 /** Rewrites an unknown-command error to point to the help. Nodes of older releases list every command in it. */
 export function withSuggestion(error: unknown, command: string): unknown {
   if (!(error instanceof RemoteError) || error.code !== 'UNKNOWN_COMMAND') return error
-  const meant = suggest(command, [...commands.keys()])
+  const suggestion = suggest(command, [...commands.keys()])
   return new RemoteError(
     error.code,
-    `ERR unknown command '${command}'${meant}${meant === '' ? ':' : ''} "roundhouse help commands" lists all commands`,
+    `ERR unknown command '${command}'${suggestion}${suggestion === '' ? ':' : ''} "roundhouse help commands" lists all commands`,
   )
 }

@@ -28,7 +28,7 @@ export async function runCli(
   let subcommand: Subcommand | undefined
   let json = false
   try {
-    const line = meant(args, shell, subcommands)
+    const line = withDefaultSubcommand(args, shell, subcommands)
     const found = plainLine(line, subcommands) ?? (await parseLine(line, shell, subcommands))
     if ('help' in found) {
       shell.stdout.write(`${found.help}\n`)
@@ -51,7 +51,11 @@ async function parseLine(line: readonly string[], shell: Shell, subcommands: rea
 }
 
 /** Without arguments, opens the prompt if stdin is a terminal or a pipe, and shows the help otherwise. */
-function meant(args: readonly string[], shell: Shell, subcommands: readonly Subcommand[]): readonly string[] {
+function withDefaultSubcommand(
+  args: readonly string[],
+  shell: Shell,
+  subcommands: readonly Subcommand[],
+): readonly string[] {
   if (args.length === 1 && (args[0] === '--version' || args[0] === '-v')) return ['version']
   const { stdin, stdout } = shell
   const hasLines = stdin.isTerminal ? stdout.isTerminal : stdin.isPiped === true
@@ -90,10 +94,10 @@ export function inputOf(subcommand: Subcommand, parsed: ParsedLine): Input {
   for (const [option, value] of Object.entries(parsed)) {
     if (!known.has(option)) {
       const dashes = option.length === 1 ? '-' : '--'
-      const meant = meantBy(option, specs)
+      const suggestion = suggestionFor(option, specs)
       const dashHint =
         subcommand.positionals === undefined ? '' : '; put an argument that starts with a dash after --'
-      problems.push(`unknown option ${dashes}${option}${meant === '' ? dashHint : meant}`)
+      problems.push(`unknown option ${dashes}${option}${suggestion === '' ? dashHint : suggestion}`)
     } else if (option in specs && value !== undefined) {
       options[option] = value
     }
@@ -119,7 +123,7 @@ function optionErrors(option: string, spec: OptionSpec, value: unknown): string[
 }
 
 function positionalErrors(expected: readonly Positional[], given: readonly string[]): string[] {
-  const missing = expected.filter((each, place) => each.kind === 'required' && given[place] === undefined)
+  const missing = expected.filter((each, index) => each.kind === 'required' && given[index] === undefined)
   const wrong = missing.map(each => `${each.name} is missing`)
   const hasRest = expected.at(-1)?.kind === 'many'
   if (!hasRest && given.length > expected.length) {
@@ -127,8 +131,8 @@ function positionalErrors(expected: readonly Positional[], given: readonly strin
     const hint = expected.length > 0 ? ': put quotes around a value that has spaces' : ''
     wrong.push(`unexpected argument ${extra.join(' ')}${hint}`)
   }
-  expected.forEach((each, place) => {
-    for (const value of each.kind === 'many' ? given.slice(place) : given.slice(place, place + 1)) {
+  expected.forEach((each, index) => {
+    for (const value of each.kind === 'many' ? given.slice(index) : given.slice(index, index + 1)) {
       if (each.choices === undefined || each.choices.includes(value)) continue
       const known = each.choices.join(', ')
       wrong.push(`${JSON.stringify(value)} is not one of ${known}${suggest(value, each.choices)}`)
@@ -137,7 +141,7 @@ function positionalErrors(expected: readonly Positional[], given: readonly strin
   return wrong
 }
 
-function meantBy(option: string, specs: Readonly<Record<string, OptionSpec>>): string {
+function suggestionFor(option: string, specs: Readonly<Record<string, OptionSpec>>): string {
   const known = Object.entries(specs).find(([, spec]) => spec.elsewhere?.includes(option) === true)
   return known === undefined
     ? suggest(option, [...Object.keys(specs), 'help'], '--')

@@ -22,7 +22,7 @@ export async function runWatchingOutput(subcommand: Subcommand, input: Input, sh
   const error = closed.reason as NodeJS.ErrnoException
   const isReaderGone = readerGoneCodes.includes(error.code)
   if (isReaderGone && behavior !== 'fail') return code
-  const why = isReaderGone ? 'its reader closed it' : error.message
-  shell.stderr.write(`error: standard output is incomplete: ${why}\n`)
+  const reason = isReaderGone ? 'its reader closed it' : error.message
+  shell.stderr.write(`error: standard output is incomplete: ${reason}\n`)
   return exitCodes.failed
 }

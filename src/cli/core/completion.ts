@@ -137,7 +137,7 @@ ${table.subcommands
   case "$subcommand:$place" in
     :0) _${programName}_words ${quote(table.first.join(' '))} ;;
 ${table.groups.map(group => `    ${group}:0) _${programName}_words ${quote(secondWords(table, group).join(' '))} ;;`).join('\n')}
-${placeCases(table, bashOffer)}
+${argumentCases(table, bashOffer)}
   esac
 }
 # Commands match in uppercase or lowercase.
@@ -205,13 +205,13 @@ function valueCases(table: CompletionTable, write: (offer: Offer) => string): st
 }
 
 /** Emits `'run:0') … ;;` for every argument that can be completed. A variadic argument matches every position. */
-function placeCases(table: CompletionTable, write: (offer: Offer) => string): string {
+function argumentCases(table: CompletionTable, write: (offer: Offer) => string): string {
   const cases = table.subcommands.flatMap(subcommand =>
-    subcommand.positionals.flatMap((positional, place) => {
+    subcommand.positionals.flatMap((positional, index) => {
       const offer = offerOf(table, positional)
       if (offer === null) return []
       const pattern =
-        positional.kind === 'many' ? `${quote(`${subcommand.name}:`)}*` : quote(`${subcommand.name}:${place}`)
+        positional.kind === 'many' ? `${quote(`${subcommand.name}:`)}*` : quote(`${subcommand.name}:${index}`)
       return [`    ${pattern}) ${write(offer)} ;;`]
     }),
   )
@@ -262,7 +262,7 @@ ${table.groups
     return `    ${group}:0) offers=(${described(pairs)}); _describe subcommand offers ;;`
   })
   .join('\n')}
-${placeCases(table, zshOffer)}
+${argumentCases(table, zshOffer)}
   esac
 }
 if [[ $funcstack[1] == _${programName} ]]; then _${programName} "$@"; else compdef _${programName} ${programName}; fi
@@ -278,8 +278,8 @@ function zshOffer(offer: Offer): string {
 // --- fish -----------------------------------------------------------------------------------------------------------
 
 function fishScript(table: CompletionTable): string {
-  const at = (subcommand: string, place: string) =>
-    `-n ${quote(`__${programName}_at ${quoteInner(subcommand)} ${place}`)}`
+  const at = (subcommand: string, location: string) =>
+    `-n ${quote(`__${programName}_at ${quoteInner(subcommand)} ${location}`)}`
   const line = (rest: string) => `complete -c ${programName} ${rest}`
   const lines = [
     line('-f'),
@@ -310,10 +310,10 @@ function fishScript(table: CompletionTable): string {
           `${at(subcommand.name, 'any')} -l ${option.long}${letter}${value} -d ${fishQuote(option.spec.describe)}`,
         )
       }),
-      ...subcommand.positionals.flatMap((positional, place) => {
+      ...subcommand.positionals.flatMap((positional, index) => {
         const offer = offerOf(table, positional)
         if (offer === null) return []
-        const where = at(subcommand.name, positional.kind === 'many' ? 'any' : String(place))
+        const where = at(subcommand.name, positional.kind === 'many' ? 'any' : String(index))
         return [
           line(offer.kind === 'files' ? `${where} -F` : `${where} -a ${fishQuote(offer.words.join(' '))}`),
         ]

@@ -15,7 +15,7 @@ import { checkDatabase } from '../../client/core/check-database.ts'
 import { Engine } from '../../client/core/engine.ts'
 import { engineDefaults } from '../../client/core/engine-options.ts'
 import { NodeLink } from '../../client/core/node-link.ts'
-import { type AskFacts, ask, unary } from '../../client/core/pending-call.ts'
+import { type RequestOptions, sendRequest, unary } from '../../client/core/pending-call.ts'
 import { ProcessSessions } from '../../client/core/shared-session.ts'
 import { authorizationOf, type Security, securityWith } from '../../client/core/tls.ts'
 import type { Stub, UnaryMethod } from '../../client/core/wire.ts'
@@ -188,7 +188,7 @@ export class Nodes {
    * Retries one call until a node gives a definite response. Throws the node's error, UNREACHABLE if no node could be
    * reached, TLS if the certificates were the only obstacle, or OUTCOME_UNKNOWN if a write's outcome is undetermined.
    */
-  ask<Service, Request, Response>(
+  call<Service, Request, Response>(
     access: Access,
     service: Stub<Service>,
     method: (service: Service) => UnaryMethod<Request, Response>,
@@ -196,13 +196,13 @@ export class Nodes {
     attemptMs: number = attemptMsMax,
   ): Promise<Response> {
     const { engine, timeoutMs, signal } = this
-    const facts: AskFacts = {
+    const facts: RequestOptions = {
       ...{ name: '', access: access === 'read' ? 'read' : 'write', isRepeatable: access !== 'once' },
       ...{ attemptMs, timeoutMs, signal },
     }
     const send = unary(service, method, request)
     return this.withShellErrors(() =>
-      ask(engine, facts, async (link, timeoutMs, signal) => {
+      sendRequest(engine, facts, async (link, timeoutMs, signal) => {
         const attempt = await send(link, timeoutMs, signal)
         if (attempt.ok || attempt.failure.isFromNode) this.address = link.address
         return attempt

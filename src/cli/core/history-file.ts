@@ -37,14 +37,14 @@ export class HistoryFile {
       if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
     }
     const all = text.split('\n').filter(line => line !== '')
-    const kept = all.slice(-historyLinesMax)
+    const retained = all.slice(-historyLinesMax)
     if (all.length > 2 * historyLinesMax) {
       const draft = `${this.path}.new`
-      writeFileSync(draft, `${kept.join('\n')}\n`, { mode: ownerOnly })
+      writeFileSync(draft, `${retained.join('\n')}\n`, { mode: ownerOnly })
       renameSync(draft, this.path)
     } else if (text !== '') chmodSync(this.path, ownerOnly)
-    this.last = kept.at(-1) ?? ''
-    return kept.reverse()
+    this.last = retained.at(-1) ?? ''
+    return retained.reverse()
   }
 
   /** Appends immediately, so that concurrent prompts do not overwrite each other's entries. */

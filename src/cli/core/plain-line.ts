@@ -13,7 +13,7 @@ export function plainLine(
   args: readonly string[],
   subcommands: readonly Subcommand[],
 ): { readonly subcommand: Subcommand; readonly parsed: ParsedLine } | null {
-  const subcommand = subcommands.find(({ path }) => path.every((word, place) => args[place] === word))
+  const subcommand = subcommands.find(({ path }) => path.every((word, index) => args[index] === word))
   if (subcommand === undefined) return null
   const specs = subcommand.options ?? {}
   const words = [...subcommand.path]

@@ -117,9 +117,9 @@ function successText(success: boolean, affected: bigint | undefined): string {
 function listText(items: readonly KeyValue[]): string {
   if (items.length === 0) return '(empty list)'
   const width = String(items.length).length
-  const lines = items.map((item, place) => {
+  const lines = items.map((item, index) => {
     const key = keyOf(item)
-    const number = String(place + 1).padStart(width)
+    const number = String(index + 1).padStart(width)
     if (item.value === undefined) return `${number}) ${key === undefined ? '(nil)' : quoted(key)}`
     if (key === undefined) return `${number}) ${quoted(item.value)}`
     return `${number}# ${quoted(key)} => ${quoted(item.value)}`

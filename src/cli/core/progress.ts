@@ -11,7 +11,7 @@ export interface Step {
   readonly detail: string
 }
 
-export class Progress {
+export class ProgressBar {
   private readonly output: Output
   private readonly label: string
   private readonly unit: string

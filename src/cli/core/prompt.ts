@@ -108,7 +108,7 @@ class Prompt {
     signal.addEventListener('abort', stop, { once: true })
     let number = 0
     try {
-      for await (const lines of linesOf(source, { lineBytesMax, isCut: () => signal.aborted })) {
+      for await (const lines of linesOf(source, { lineBytesMax, isInterrupted: () => signal.aborted })) {
         for (const line of lines) {
           number += 1
           // Decoding invalid UTF-8 would silently change the value.
@@ -349,9 +349,9 @@ function offered(table: CompletionTable, words: readonly string[], typed: string
   const option = subcommand.options.find(each => each.takesValue && isSpelled(each, words.at(-1)!))
   if (option !== undefined) return option.spec.choices ?? []
   if (typed.startsWith('-')) return subcommand.options.map(each => `--${each.long}`)
-  const place = words.length - path.length
-  const positional = subcommand.positionals[place] ?? subcommand.positionals.at(-1)
-  if (positional === undefined || (place >= subcommand.positionals.length && positional.kind !== 'many'))
+  const index = words.length - path.length
+  const positional = subcommand.positionals[index] ?? subcommand.positionals.at(-1)
+  if (positional === undefined || (index >= subcommand.positionals.length && positional.kind !== 'many'))
     return []
   const offer = offerOf(table, positional)
   if (offer?.kind !== 'words') return []

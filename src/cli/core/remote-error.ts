@@ -4,7 +4,7 @@
  */
 import { CallError } from '../../client/core/call-error.ts'
 import type { Failure } from '../../client/core/failure.ts'
-import type { Trouble } from '../../client/core/probe.ts'
+import type { ConnectFailure } from '../../client/core/probe.ts'
 import { isErrorCode, kindOf, RemoteError, RoundhouseError } from '../../errors.ts'
 import { splitAddress } from '../../net/address.ts'
 import { interrupted } from './shell.ts'
@@ -16,8 +16,8 @@ export function shellError(error: unknown, signal: AbortSignal): unknown {
   const text = message.startsWith(`${command}: `) ? message.slice(command.length + 2) : message
   const isUnknownKind = isErrorCode(code) && kindOf(code) === 'outcome_unknown'
   if (outcome === 'unknown') {
-    const told = /outcome unknown/i.test(text) ? text : `outcome unknown: ${text}`
-    return new RemoteError(isUnknownKind ? code : 'OUTCOME_UNKNOWN', told)
+    const reported = /outcome unknown/i.test(text) ? text : `outcome unknown: ${text}`
+    return new RemoteError(isUnknownKind ? code : 'OUTCOME_UNKNOWN', reported)
   }
   if (code === 'ABORTED' || code === 'CLOSED') return interrupted(signal)
   if (Array.isArray(cause)) return unreachable(cause)
@@ -33,11 +33,11 @@ export function errorOf({ text, ...failure }: Failure): RemoteError {
   return shellError(new CallError({ ...failure, message: text }), signal) as RemoteError
 }
 
-function unreachable(troubles: readonly Trouble[]): RoundhouseError {
-  const why = troubles.find(each => each.tls !== null)?.tls
-  const at = (some: readonly Trouble[]) => some.map(each => each.address).join(', ')
-  if (why) return new RoundhouseError('TLS', { address: at(troubles.filter(each => each.tls === why)), why })
-  const names = troubles
+function unreachable(failures: readonly ConnectFailure[]): RoundhouseError {
+  const why = failures.find(each => each.tls !== null)?.tls
+  const at = (some: readonly ConnectFailure[]) => some.map(each => each.address).join(', ')
+  if (why) return new RoundhouseError('TLS', { address: at(failures.filter(each => each.tls === why)), why })
+  const names = failures
     .filter(each => each.isName)
     .map(({ address, text }) => `the name ${splitAddress(address).host} cannot be resolved (${text})`)
   const advice =
@@ -45,7 +45,7 @@ function unreachable(troubles: readonly Trouble[]): RoundhouseError {
       ? names.join(', ')
       : 'start a local cluster with "npm start", or select another with --node'
   return new RoundhouseError('UNREACHABLE', {
-    address: troubles.length === 1 ? at(troubles) : 'any node',
-    why: `no response from ${at(troubles)}; ${advice}`,
+    address: failures.length === 1 ? at(failures) : 'any node',
+    why: `no response from ${at(failures)}; ${advice}`,
   })
 }

@@ -20,8 +20,8 @@ export function usageOf(subcommand: Subcommand): string {
 /** Returns `: did you mean …?`, or '' if nothing is close. The comparison ignores case. */
 export function suggest(word: string, known: readonly string[], prefix = ''): string {
   const byLower = new Map(known.map(each => [each.toLowerCase(), each]))
-  const meant = known.includes(word) ? word : nearest(word.toLowerCase(), [...byLower.keys()])
-  return meant === null ? '' : `: did you mean ${prefix}${byLower.get(meant) ?? meant}?`
+  const suggestion = known.includes(word) ? word : nearest(word.toLowerCase(), [...byLower.keys()])
+  return suggestion === null ? '' : `: did you mean ${prefix}${byLower.get(suggestion) ?? suggestion}?`
 }
 
 /** The width of a help page. A terminal that reports a width of 0 gets the traditional default. */

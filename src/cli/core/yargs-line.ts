@@ -138,10 +138,10 @@ function helpOf(args: readonly string[], subcommands: readonly Subcommand[], col
     .filter(each => !inGroup || each.path[0] === words[0])
     .map(each => (inGroup ? each.path[1]! : each.path[0]!))
   if (word !== undefined) {
-    const asked = inGroup ? `${words[0]} ${word}` : word
+    const requested = inGroup ? `${words[0]} ${word}` : word
     const list = inGroup ? `: expected one of ${known.join(', ')}` : ''
     throw new UsageError([
-      `unknown subcommand ${JSON.stringify(asked)}${commandHint(word) || suggest(word, known) || list}`,
+      `unknown subcommand ${JSON.stringify(requested)}${commandHint(word) || suggest(word, known) || list}`,
     ])
   }
   if (inGroup && isHelp) return groupHelp(words[0]!, subcommands, columns)

@@ -2,7 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { outputOption } from '../core/connection.ts'
 import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
-import { ask, socketPath } from './socket.ts'
+import { sendRequest, socketPath } from './socket.ts'
 import { dataOption } from './start.ts'
 
 export const devAddNodeSubcommand: Subcommand = {
@@ -15,7 +15,7 @@ export const devAddNodeSubcommand: Subcommand = {
   ],
   async run(input, shell) {
     const dataDir = String(input.options.data ?? dataOption.data!.fallback)
-    const answer = await ask(
+    const response = await sendRequest(
       socketPath(dataDir),
       { kind: 'add-node' },
       text => {
@@ -23,15 +23,15 @@ export const devAddNodeSubcommand: Subcommand = {
       },
       shell.signal,
     )
-    if (answer === null) {
+    if (response === null) {
       throw new RoundhouseError('UNREACHABLE', {
         address: `a cluster in ${dataDir}/`,
         why: '"npm start" is not running on that directory; start it, or select its directory with --data',
       })
     }
-    if (answer.kind !== 'added')
-      throw new Error(answer.kind === 'failed' ? answer.why : `unexpected response: ${answer.kind}`)
-    const { node, address, reach = '' } = answer
+    if (response.kind !== 'added')
+      throw new Error(response.kind === 'failed' ? response.why : `unexpected response: ${response.kind}`)
+    const { node, address, reach = '' } = response
     const text = `${node} joined at ${address}; follow the rebalancing with "npx roundhouse rebalance --watch${reach}"`
     printResult(input, shell, { node_id: node, address }, text)
     return exitCodes.done

@@ -26,7 +26,7 @@ const pollMs = 250
 /** Interval between checks for whether an exited node was restarted manually. */
 const returnPollMs = 500
 /** Maximum number of status queries, of up to 2 s each, to find out whether an exited node left the cluster. */
-const hasLeftAsksMax = 5
+const statusQueriesMax = 5
 /** A cluster with fewer voters than its nodes would allow counts as ready after it has been idle this long. */
 const settledMs = 3_000
 /** Per-node settings. They must not be inherited from the environment, .env or a file, which all nodes share. */
@@ -86,7 +86,7 @@ export class DevCluster {
   private additions: Promise<unknown> = Promise.resolve()
   /** Stops polling for restarted nodes. */
   private readonly returning = new AbortController()
-  private readonly byHand = new Set<string>()
+  private readonly manual = new Set<string>()
 
   constructor(options: DevOptions) {
     this.options = options
@@ -105,7 +105,7 @@ export class DevCluster {
   async start(firstNodes: number): Promise<void> {
     const known = nodeNumbers(this.options.dataDir)
     const isFresh = known.length === 0
-    const numbers = isFresh ? Array.from({ length: firstNodes }, (_, place) => place + 1) : known
+    const numbers = isFresh ? Array.from({ length: firstNodes }, (_, index) => index + 1) : known
     checkCertificates(
       this.options.tls,
       numbers.map(number => `node${number}`),
@@ -122,9 +122,9 @@ export class DevCluster {
     this.hasLoggerheadPorts = own.length > 0 && (await Promise.all(own.map(isFree))).every(Boolean)
     for (const number of numbers) await this.findRedisClusterPort(number)
     const addresses = numbers.map(number => this.addressOf(number))
-    numbers.forEach((number, place) => {
-      const others = addresses.filter((_, other) => other !== place)
-      const isFirst = place === 0
+    numbers.forEach((number, index) => {
+      const others = addresses.filter((_, other) => other !== index)
+      const isFirst = index === 0
       // If any data exists, the first node contacts the others before bootstrapping, because its own data may have been
       // lost.
       this.spawn(number, isFirst && isFresh ? [] : others, isFirst)
@@ -227,14 +227,14 @@ export class DevCluster {
 
   /** Stops all nodes and kills any that do not exit in time. Returns true if none had to be killed. */
   async stop(): Promise<boolean> {
-    if (!this.isStopping && this.byHand.size > 0)
-      this.say(`still running (started manually): ${[...this.byHand].join(', ')}`)
+    if (!this.isStopping && this.manual.size > 0)
+      this.print(`still running (started manually): ${[...this.manual].join(', ')}`)
     this.isStopping = true
     this.returning.abort()
     const stops = [...this.children.values()].map(async ({ id, process, ended }) => {
       if (!(await process.stop(this.options.stopMsMax))) {
         this.hadToKill = true
-        this.say(`${id} did not stop in time and was killed`)
+        this.print(`${id} did not stop in time and was killed`)
       }
       await ended
     })
@@ -256,7 +256,7 @@ export class DevCluster {
     for (const name of ownVariables) env[name] = ''
     const child = new ManagedProcess({ command: [...this.options.program, ...args], env, isSupervised: true })
     const log = new LogFile(this.logOf(id))
-    const echo = echoOf(id, this.logOf(id), this.options, text => this.say(text))
+    const echo = echoOf(id, this.logOf(id), this.options, text => this.print(text))
     for (const stream of child.outputs) {
       const lines = new Lines(line => {
         log.writeLine(line)
@@ -268,7 +268,7 @@ export class DevCluster {
     const ended = child.ended.then(({ code, signal, error }) => {
       this.children.delete(id)
       if (this.children.size === 0) this.nothingRuns.resolve()
-      if (error !== undefined) this.say(`${id} cannot be started: ${error.message}`)
+      if (error !== undefined) this.print(`${id} cannot be started: ${error.message}`)
       else if (!this.isStopping) {
         const restart = [
           ...this.serveArguments(number, this.addresses),
@@ -293,17 +293,17 @@ export class DevCluster {
     restart: readonly string[],
   ): Promise<void> {
     if (code === 0 && (await this.hasLeft(id))) {
-      const kept = `${dir}.left`
-      renameSync(dir, kept)
-      this.say(
-        `${id} has left the cluster; its data was moved to the other nodes, and its old files are in ${kept}`,
+      const retained = `${dir}.left`
+      renameSync(dir, retained)
+      this.print(
+        `${id} has left the cluster; its data was moved to the other nodes, and its old files are in ${retained}`,
       )
       return
     }
     const how =
       signal !== null ? `was killed by ${signal}` : code === 0 ? 'was stopped' : `exited with status ${code}`
     const log = signal === null && code !== 0 ? ` (log: ${this.logOf(id)})` : ''
-    this.say(
+    this.print(
       `${id} ${how}${log}; the other nodes keep running. To restart it:\n  npx roundhouse ${restart.map(inShell).join(' ')}`,
     )
     void this.watchFor(id)
@@ -316,14 +316,18 @@ export class DevCluster {
     do await pause(returnPollMs, signal)
     while (!signal.aborted && !(await isOpen(port)))
     if (signal.aborted) return
-    this.byHand.add(id)
-    this.say(`${id} is back at ${host}:${port}, started manually: Ctrl-C here will not stop it`)
+    this.manual.add(id)
+    this.print(`${id} is back at ${host}:${port}, started manually: Ctrl-C here will not stop it`)
   }
 
   /** Queries the other nodes, with retries because a busy machine may delay their response. */
   private async hasLeft(id: string): Promise<boolean> {
     const { signal } = new AbortController()
-    for (let asked = 0; asked < hasLeftAsksMax && this.children.size > 0 && !this.isStopping; asked++) {
+    for (
+      let attempt = 0;
+      attempt < statusQueriesMax && this.children.size > 0 && !this.isStopping;
+      attempt++
+    ) {
       const status = await this.status(signal)
       if (status !== null) {
         const node = status.nodes.find(each => each.nodeId === id)
@@ -382,7 +386,7 @@ export class DevCluster {
     }
   }
 
-  private say(text: string): void {
+  private print(text: string): void {
     this.options.output.write(`${text}\n`)
   }
 
@@ -428,9 +432,9 @@ const otherBasePort = (port: number): number => (port < 60_000 ? port + 1_000 : 
 function isOpen(port: number): Promise<boolean> {
   return new Promise(resolve => {
     const socket = createConnection({ host, port })
-    const end = (answer: boolean) => {
+    const end = (isReady: boolean) => {
       socket.destroy()
-      resolve(answer)
+      resolve(isReady)
     }
     socket.once('connect', () => end(true)).once('error', () => end(false))
   })

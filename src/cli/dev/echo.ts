@@ -9,7 +9,7 @@ export function echoOf(
   id: string,
   log: string,
   { output, env }: { readonly output: Output; readonly env: Readonly<Record<string, string | undefined>> },
-  say: (text: string) => void,
+  print: (text: string) => void,
 ): (line: string) => void {
   const colors = colorsFor(output, env)
   let second = 0
@@ -22,8 +22,8 @@ export function echoOf(
     if (now !== second) shown = 0
     second = now
     shown += 1
-    if (shown <= echoLinesMax) say(`${id} ${text}`)
-    else if (shown === echoLinesMax + 1) say(`${id} … more in ${log}`)
+    if (shown <= echoLinesMax) print(`${id} ${text}`)
+    else if (shown === echoLinesMax + 1) print(`${id} … more in ${log}`)
   }
 }
 

@@ -26,7 +26,7 @@ export type SupervisorResponse =
 
 /** The path in sockaddr_un is limited to 108 bytes on Linux and 104 on macOS, including the final NUL. */
 const pathBytesMax = 100
-const whoMsMax = 2_000
+const identifyMsMax = 2_000
 
 /** `DATA/dev.sock`. If that path is too long for a socket, a name derived from it in the temporary directory. */
 export function socketPath(dataDir: string): string {
@@ -39,7 +39,7 @@ export function socketPath(dataDir: string): string {
 }
 
 /** Sends a request and waits for the final response. Returns null if no supervisor is listening. */
-export function ask(
+export function sendRequest(
   path: string,
   request: SupervisorRequest,
   onProgress: (text: string) => void,
@@ -48,17 +48,18 @@ export function ask(
   return new Promise((settle, reject) => {
     const socket = createConnection(path)
     const stop = () => socket.destroy(new Error('interrupted'))
-    const finish = (answer: SupervisorResponse | null) => {
+    const finish = (response: SupervisorResponse | null) => {
       signal?.removeEventListener('abort', stop)
       socket.destroy()
-      settle(answer)
+      settle(response)
     }
     signal?.addEventListener('abort', stop, { once: true })
-    if (request.kind === 'who') socket.setTimeout(whoMsMax, () => socket.destroy(new Error('no response')))
+    if (request.kind === 'who')
+      socket.setTimeout(identifyMsMax, () => socket.destroy(new Error('no response')))
     const lines = new Lines(line => {
-      const answer: SupervisorResponse = JSON.parse(line)
-      if (answer.kind === 'progress') onProgress(answer.text)
-      else finish(answer)
+      const response: SupervisorResponse = JSON.parse(line)
+      if (response.kind === 'progress') onProgress(response.text)
+      else finish(response)
     })
     socket.on('connect', () => socket.write(`${JSON.stringify(request)}\n`))
     socket.on('data', chunk => lines.push(chunk))
@@ -72,7 +73,7 @@ export function ask(
 
 export type SupervisorHandler = (
   request: SupervisorRequest,
-  answer: (answer: SupervisorResponse) => void,
+  respond: (response: SupervisorResponse) => void,
 ) => void
 
 /** Starts listening, or returns the PID of the supervisor that already is. */
@@ -80,7 +81,7 @@ export async function listen(
   path: string,
   handle: SupervisorHandler,
 ): Promise<Server | { readonly pid: number }> {
-  const other = await ask(path, { kind: 'who' }, () => {})
+  const other = await sendRequest(path, { kind: 'who' }, () => {})
   if (other?.kind === 'who') return { pid: other.pid }
   rmSync(path, { force: true })
   const server = createServer(socket => converse(socket, handle))
@@ -92,13 +93,13 @@ export async function listen(
 }
 
 function converse(socket: Socket, handle: SupervisorHandler): void {
-  const answer = (message: SupervisorResponse) => {
+  const respond = (message: SupervisorResponse) => {
     if (socket.writable) socket.write(`${JSON.stringify(message)}\n`)
   }
   const lines = new Lines(line => {
     try {
       const request: SupervisorRequest = JSON.parse(line)
-      handle(request, answer)
+      handle(request, respond)
     } catch {
       socket.destroy()
     }

@@ -92,7 +92,7 @@ export async function devStart(input: Input, shell: Shell): Promise<number> {
  */
 function nonBlocking(output: Output): { output: Output; flush: () => Promise<void> } {
   if (output.descriptor === undefined) return { output, flush: () => Promise.resolve() }
-  const gapLine: GapLine = (lines, why) => `(${lines} messages were dropped: ${why})\n`
+  const gapLine: GapLine = (lines, reason) => `(${lines} messages were dropped: ${reason})\n`
   const writer = new LogWriter(sinkOf(output.descriptor), systemClock, gapLine)
   return { output: { ...output, write: text => writer.write(String(text)) }, flush: () => writer.flush() }
 }
@@ -125,13 +125,13 @@ function integerOf(
 /** Runs `dev start`. Returns 0 after a clean stop, or 1 if a node had to be killed or all nodes exited on their own. */
 async function supervise(options: DevOptions, firstNodes: number, signal: AbortSignal): Promise<number> {
   const { dataDir, output } = options
-  const say = (text: string) => output.write(`${text}\n`)
+  const print = (text: string) => output.write(`${text}\n`)
   const colors = colorsFor(output, options.env)
   const cluster = new DevCluster(options)
   // Take the socket before checking the ports, so that a second start reports the first one instead of a port conflict.
   const server = await listen(
     socketPath(dataDir),
-    handlerOf(cluster, () => reachOf(options, cluster), say, signal),
+    handlerOf(cluster, () => reachOf(options, cluster), print, signal),
   )
   if ('pid' in server) {
     throw new RoundhouseError('DATA_DIR', {
@@ -141,28 +141,28 @@ async function supervise(options: DevOptions, firstNodes: number, signal: AbortS
   }
   try {
     await cluster.start(firstNodes)
-    say(
+    print(
       `starting ${countText(cluster.size, 'node')}, with data in ${dataDir}/ and logs in ${join(dataDir, 'node*.log')}`,
     )
     const timer = setTimeout(() => {
-      say(`startup is taking longer than usual: check the logs in ${join(dataDir, 'node*.log')}`)
+      print(`startup is taking longer than usual: check the logs in ${join(dataDir, 'node*.log')}`)
     }, slowStartMs)
-    const status = await cluster.ready(signal, say).finally(() => clearTimeout(timer))
+    const status = await cluster.ready(signal, print).finally(() => clearTimeout(timer))
     if (status !== null) {
-      say(`\n${nodesTable(colors, status.nodes)}\n`)
-      say(`Ready: ${status.shards.length} shards, each with a leader. Open the web UI at`)
-      say(`\n  ${colors.bold(webUrlOf(options, cluster))}\n\nor try:\n`)
-      for (const line of hints(options, cluster)) say(`  ${colors.bold(line)}`)
-      say('\nCtrl-C stops all nodes; their data is preserved.')
+      print(`\n${nodesTable(colors, status.nodes)}\n`)
+      print(`Ready: ${status.shards.length} shards, each with a leader. Open the web UI at`)
+      print(`\n  ${colors.bold(webUrlOf(options, cluster))}\n\nor try:\n`)
+      for (const line of hints(options, cluster)) print(`  ${colors.bold(line)}`)
+      print('\nCtrl-C stops all nodes; their data is preserved.')
     }
     await Promise.race([cluster.emptied, aborted(signal)])
     if (!signal.aborted) {
-      say('all nodes have exited')
+      print('all nodes have exited')
       return exitCodes.failed
     }
-    say(`\nstopping ${countText(cluster.size, 'node')}`)
+    print(`\nstopping ${countText(cluster.size, 'node')}`)
     const isClean = await cluster.stop()
-    say(
+    print(
       isClean
         ? 'all stopped'
         : 'all stopped, but not all cleanly: no acknowledged write is lost, and the next start runs extra checks',
@@ -177,22 +177,22 @@ async function supervise(options: DevOptions, firstNodes: number, signal: AbortS
 function handlerOf(
   cluster: DevCluster,
   reach: () => string,
-  say: (text: string) => void,
+  print: (text: string) => void,
   signal: AbortSignal,
 ): SupervisorHandler {
-  return (request, answer) => {
+  return (request, respond) => {
     if (request.kind === 'who') {
-      answer({ kind: 'who', pid: process.pid })
+      respond({ kind: 'who', pid: process.pid })
       return
     }
     cluster
       .addNode(text => {
-        say(text)
-        answer({ kind: 'progress', text })
+        print(text)
+        respond({ kind: 'progress', text })
       }, signal)
       .then(
-        added => answer({ kind: 'added', ...added, reach: reach() }),
-        (error: Error) => answer({ kind: 'failed', why: error.message }),
+        added => respond({ kind: 'added', ...added, reach: reach() }),
+        (error: Error) => respond({ kind: 'failed', why: error.message }),
       )
   }
 }

@@ -45,8 +45,8 @@ export const fence: Subcommand = {
     if (name === undefined) throw new UsageError([`geo fence ${action}: the fence name is missing`])
     if (action === 'delete')
       return withClient(input, shell, async client => {
-        const wasThere = await client.geo.deleteFence(space, name)
-        printResult(input, shell, { outcome: 'applied', deleted: wasThere }, wasThere ? 'OK' : '(nil)')
+        const existed = await client.geo.deleteFence(space, name)
+        printResult(input, shell, { outcome: 'applied', deleted: existed }, existed ? 'OK' : '(nil)')
       })
     const options = {
       area: areaOf(input.options),

@@ -4,7 +4,7 @@ import { jsonOf } from '../../api/json/bytes.ts'
 import { type GeoFormat, geoFormats } from '../../client/geo/export.ts'
 import type { GeoFile } from '../../client/geo/file.ts'
 import { type GeoColumns, UnknownFormat } from '../../client/geo/row.ts'
-import type { GeoThing } from '../../client/geo/types.ts'
+import type { GeoObject } from '../../client/geo/types.ts'
 import { textOf } from '../../lib/saved-text.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import { parseAge } from '../../lib/units.ts'
@@ -46,13 +46,13 @@ const save: Subcommand = {
   examples: [['geo save fleet truck7 33.5 -112.2', 'creates or moves the object']],
   run: (input, shell) =>
     withClient(input, shell, async client => {
-      const [space, thing, latitude, longitude] = input.positionals as [string, string, string, string]
+      const [space, object, latitude, longitude] = input.positionals as [string, string, string, string]
       const { ex } = input.options
       const ms = ex === undefined ? undefined : parseAge(String(ex))
       if (ex !== undefined && (ms === undefined || ms < 1_000))
         throw new UsageError([`--ex: ${JSON.stringify(ex)} is not a duration of at least 1s`])
-      const place = positionOf(latitude, longitude, 'position')
-      await client.geo.save(space, thing, place, ms === undefined ? {} : { ex: Math.floor(ms / 1_000) })
+      const point = positionOf(latitude, longitude, 'position')
+      await client.geo.save(space, object, point, ms === undefined ? {} : { ex: Math.floor(ms / 1_000) })
       printResult(input, shell, { outcome: 'applied' }, 'OK')
     }),
 }
@@ -82,7 +82,7 @@ const within: Subcommand = {
   run: (input, shell) => {
     const area = areaOf(input.options)
     return withClient(input, shell, async client => {
-      for await (const thing of client.geo.within(input.positionals[0]!, area)) show(input, shell, thing)
+      for await (const object of client.geo.within(input.positionals[0]!, area)) show(input, shell, object)
     })
   },
 }
@@ -101,11 +101,11 @@ const nearest: Subcommand = {
     withClient(input, shell, async client => {
       const [space, latitude, longitude] = input.positionals as [string, string, string]
       const { count = '10', within } = input.options
-      const things = await client.geo.nearest(space, positionOf(latitude, longitude, 'position'), {
+      const objects = await client.geo.nearest(space, positionOf(latitude, longitude, 'position'), {
         count: integerOf(count, '--count', 1, 1_000_000),
         within: within === undefined ? undefined : metersOf(String(within), '--within'),
       })
-      for (const thing of things) show(input, shell, thing, thing.meters)
+      for (const object of objects) show(input, shell, object, object.meters)
     }),
 }
 
@@ -195,8 +195,8 @@ export const geoSubcommands: readonly Subcommand[] = [
   exportAll,
 ]
 
-function show(input: Input, shell: Shell, thing: GeoThing<Buffer>, meters?: number): void {
-  const { id, latitude, longitude } = thing
+function show(input: Input, shell: Shell, object: GeoObject<Buffer>, meters?: number): void {
+  const { id, latitude, longitude } = object
   const distance = meters === undefined ? {} : { meters }
   const far = meters === undefined ? '' : ` ${meters.toFixed(1)}`
   const json = { id: jsonOf(id), latitude, longitude, ...distance }

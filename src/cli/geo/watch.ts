@@ -58,8 +58,8 @@ export const watch: Subcommand = {
         }
       } finally {
         signal.removeEventListener('abort', close)
-        const places = Object.entries(watcher.cursor)
-        const text = cursorText(places.map(([shard, place]) => [Number(shard), place]))
+        const positions = Object.entries(watcher.cursor)
+        const text = cursorText(positions.map(([shard, position]) => [Number(shard), position]))
         if (text !== '' && isJson(input)) printJson(stdout, { cursor: text })
         else if (text !== '') stderr.write(`resume with: --from ${text}\n`)
       }

@@ -20,7 +20,7 @@ const partitionMax = 0xffff_ffff
 const produceUsage = 'PRODUCE STREAM[/PARTITION] VALUE [KEY]'
 
 /** A parsed line. The partition is null if the key determines it. */
-export type Line =
+export type OperationLine =
   | { readonly kind: 'command'; readonly command: AtomicCommand }
   | {
       readonly kind: 'produce'
@@ -32,7 +32,7 @@ export type Line =
     }
 
 /** Throws UsageError with the line number. */
-export function readLines(path: string): Line[] {
+export function readLines(path: string): OperationLine[] {
   let bytes: Buffer
   try {
     bytes = readFileSync(path === '-' ? 0 : path)
@@ -47,10 +47,10 @@ export function readLines(path: string): Line[] {
 }
 
 /** `path` is for error messages. Throws UsageError. */
-export function parseLines(text: string, path: string): Line[] {
+export function parseLines(text: string, path: string): OperationLine[] {
   if (text.length > fileBytesMax)
     throw new UsageError([`--atomic ${path}: larger than ${fileBytesMax} bytes`])
-  const lines: Line[] = []
+  const lines: OperationLine[] = []
   for (const [i, line] of text.split('\n').entries()) {
     const where = `--atomic ${path}, line ${i + 1}`
     try {
@@ -65,14 +65,14 @@ export function parseLines(text: string, path: string): Line[] {
   return lines
 }
 
-function lineOf([command = '', ...args]: readonly string[], where: string): Line {
-  const [place = '', ...rest] = args
-  if (command.toUpperCase() !== 'PRODUCE') return { kind: 'command', command: [command, place, ...rest] }
+function lineOf([command = '', ...args]: readonly string[], where: string): OperationLine {
+  const [location = '', ...rest] = args
+  if (command.toUpperCase() !== 'PRODUCE') return { kind: 'command', command: [command, location, ...rest] }
   const [value, key] = rest.map(each => Buffer.from(each))
-  const match = /^(.+)\/(\d+)$/.exec(place)
-  if (place === '' || value === undefined || args.length > 3)
+  const match = /^(.+)\/(\d+)$/.exec(location)
+  if (location === '' || value === undefined || args.length > 3)
     throw new UsageError([`${where}: usage ${produceUsage}`])
-  const [stream, partition] = match === null ? [place, null] : [match[1]!, Number(match[2])]
+  const [stream, partition] = match === null ? [location, null] : [match[1]!, Number(match[2])]
   if (partition !== null && partition > partitionMax)
     throw new UsageError([`${where}: partition ${match![2]} exceeds the maximum of ${partitionMax}`])
   return { kind: 'produce', where, stream, partition, value, key }
@@ -81,7 +81,7 @@ function lineOf([command = '', ...args]: readonly string[], where: string): Line
 /**
  * Applies all commands or none. Throws UsageError if a stream has several partitions and a line does not select one.
  */
-export async function runAtomic(nodes: Nodes, lines: readonly Line[]): Promise<AtomicResponse> {
+export async function runAtomic(nodes: Nodes, lines: readonly OperationLine[]): Promise<AtomicResponse> {
   const { engine, timeoutMs, signal } = nodes
   const partitions = new Partitions(engine)
   const operations: (AtomicCommand | Required<AtomicAppend>)[] = []
@@ -93,7 +93,8 @@ export async function runAtomic(nodes: Nodes, lines: readonly Line[]): Promise<A
     const { where, stream, value, key } = line
     let { partition } = line
     if (partition === null) {
-      const partitioning = partitions.cached(stream) ?? (await partitions.ask(stream, { timeoutMs, signal }))
+      const partitioning =
+        partitions.cached(stream) ?? (await partitions.lookUp(stream, { timeoutMs, signal }))
       const count = partitioning.partitions
       if (count > 1 && key === undefined)
         throw new UsageError([

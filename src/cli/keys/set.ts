@@ -106,6 +106,6 @@ async function readAll({ stdin }: Shell): Promise<Uint8Array> {
   return Buffer.concat(chunks)
 }
 
-function tooLarge(what: string): UsageError {
-  return new UsageError([`${what} is larger than ${valueBytesMax} bytes, the limit for a value`])
+function tooLarge(description: string): UsageError {
+  return new UsageError([`${description} is larger than ${valueBytesMax} bytes, the limit for a value`])
 }

@@ -37,7 +37,7 @@ export const stopMsMax = 8_000
 
 export function serveSubcommand(
   startNode: StartNode,
-  makeLogger: (options: LoggerOptions) => RootLogger = createLogger,
+  buildLogger: (options: LoggerOptions) => RootLogger = createLogger,
 ): Subcommand {
   return {
     path: ['serve'],
@@ -62,7 +62,7 @@ export function serveSubcommand(
     async run(input, shell) {
       const files = readFiles(input.options, shell.env, shell.directory)
       const settings = readSettings(input.options, shell.env, input.problems, files)
-      const logger = makeLogger({
+      const logger = buildLogger({
         level: settings.logLevel,
         pretty: shell.stderr.isTerminal,
         colors: colorsFor(shell.stderr, shell.env).isColorSupported,

@@ -13,7 +13,7 @@ import { systemReason } from '../../lib/system-reason.ts'
 import { loadCertificates } from '../../net/tls/certificates.ts'
 import { exitCodes } from '../core/shell.ts'
 
-const answer: RequestListener = ({ url }, response) => {
+const respond: RequestListener = ({ url }, response) => {
   const isAlive = url === '/livez'
   response.statusCode = isAlive ? 200 : 503
   response.setHeader('content-type', 'text/plain').setHeader('connection', 'close')
@@ -30,8 +30,8 @@ export async function standBy(
   const certificates = tls === null ? null : loadCertificates(tls.server, Date.now())
   const server =
     certificates?.ok === true
-      ? createTlsServer({ cert: certificates.value.chainPem!, key: certificates.value.keyPem! }, answer)
-      : createServer(answer)
+      ? createTlsServer({ cert: certificates.value.chainPem!, key: certificates.value.keyPem! }, respond)
+      : createServer(respond)
   server.on('error', error => logger.error('cannot open the port for health checks', { error }))
   server.listen(settings.port, settings.host)
   logger.warn('this node has left the cluster and is not ready; restart it to join as a new node')

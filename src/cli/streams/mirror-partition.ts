@@ -124,9 +124,9 @@ export class PartitionMirror {
     return new RoundhouseError('MIRROR', { partition: this.name, why })
   }
 
-  private notACopy(why: string): RoundhouseError {
+  private notACopy(reason: string): RoundhouseError {
     return this.rejection(
-      `this partition is not a copy of the source, because ${why}; only mirrors may write to it`,
+      `this partition is not a copy of the source, because ${reason}; only mirrors may write to it`,
     )
   }
 
@@ -172,8 +172,8 @@ export class PartitionMirror {
   private async one(nodes: Nodes, offset: number): Promise<Record> {
     const { stream, partition } = this.options
     const request = { stream, partition, offset: BigInt(offset), linearizable: true }
-    const asked = ConsumeRequest.fromPartial(request)
-    const { record } = await nodes.ask('read', LogClient, log => log.consume, asked)
+    const requested = ConsumeRequest.fromPartial(request)
+    const { record } = await nodes.call('read', LogClient, log => log.consume, requested)
     if (record === undefined)
       throw new RoundhouseError('NOT_READY', { why: 'the response contained no record' })
     return record
@@ -188,7 +188,7 @@ export class PartitionMirror {
         `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps deletes the records here too and continues after the gap`,
       )
     if (!isEmpty)
-      await this.target.ask('write', StreamsClient, streams => streams.truncate, {
+      await this.target.call('write', StreamsClient, streams => streams.truncate, {
         ...{ name: stream, partition, beforeOffset: BigInt(copy.end) },
       })
     this.progress.skipped += to - copy.end
@@ -225,10 +225,12 @@ export class PartitionMirror {
       for await (const responses of gathered(call, bytesOfResponse, gatheredBytesMax)) {
         // Time spent appending must not count as silence of the source.
         clearTimeout(quiet)
-        const came = responses.flatMap(({ record, records }) => (record === undefined ? records : [record]))
-        const told = responses.map(({ endOffset }) => Number(endOffset))
-        progress.end = Math.max(progress.end, ...told, progress.next + came.length)
-        for (const some of inAppends(came)) await this.append(some)
+        const received = responses.flatMap(({ record, records }) =>
+          record === undefined ? records : [record],
+        )
+        const reported = responses.map(({ endOffset }) => Number(endOffset))
+        progress.end = Math.max(progress.end, ...reported, progress.next + received.length)
+        for (const some of inAppends(received)) await this.append(some)
         if (this.signal.aborted) return true
         if (isEndless) quiet = setTimeout(end, quietMs)
       }
@@ -263,7 +265,7 @@ export class PartitionMirror {
     const timed = records.map(each => (each.timestampMs === 0n ? { ...each, timestampMs: nowMs } : each))
     const offsets = hasGaps ? records.map(({ offset }) => offset) : []
     const request = { name: stream, partition, offset: BigInt(progress.next), records: timed, offsets }
-    const { endOffset } = await this.target.ask('write', StreamsClient, streams => streams.copy, request)
+    const { endOffset } = await this.target.call('write', StreamsClient, streams => streams.copy, request)
     progress.next = Number(endOffset)
     progress.copied += records.length
     for (const { value } of records) progress.bytes += value.length

@@ -12,7 +12,7 @@ import { fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { pause } from '../../lib/clock.ts'
 import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from '../core/connection.ts'
 import { bytesText, countText, printJson } from '../core/print.ts'
-import { Progress } from '../core/progress.ts'
+import { ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOf, sourceTlsOptionSpecs } from '../core/tls.ts'
 import { PartitionMirror, type RangesOfBoth, recreatedText } from './mirror-partition.ts'
@@ -113,7 +113,7 @@ class Mirror {
 
   async run(): Promise<number> {
     const startedMs = Date.now()
-    const progress = new Progress(this.shell.stderr, 'mirror', 'records')
+    const progress = new ProgressBar(this.shell.stderr, 'mirror', 'records')
     const timer = setInterval(() => this.show(progress, startedMs), progressMs)
     const onAbort = () => this.stop.abort()
     this.shell.signal.addEventListener('abort', onAbort, { once: true })
@@ -164,21 +164,21 @@ class Mirror {
           why: recreatedText,
         })
       if (known !== undefined) continue
-      await this.make(stream)
+      await this.create(stream)
       this.ids.set(stream.name, stream.id)
       const ranges = {
         source: new StreamRanges(this.source, stream.name),
         target: new StreamRanges(this.target, stream.name),
       }
       for (let partition = 0; partition < stream.partitions; partition++)
-        this.begin(stream, partition, isPlainLog, ranges)
+        this.start(stream, partition, isPlainLog, ranges)
     }
   }
 
   /** Returns null if the source is a plain log without streams. */
   private async streamsAtSource(): Promise<readonly Stream[] | null> {
     try {
-      return (await this.source.ask('read', StreamsClient, streams => streams.list, {})).streams
+      return (await this.source.call('read', StreamsClient, streams => streams.list, {})).streams
     } catch (error) {
       // The request has no arguments, so this error means that the source does not know the method.
       if (error instanceof RemoteError && error.code === 'INVALID_ARGUMENT') return null
@@ -186,7 +186,7 @@ class Mirror {
     }
   }
 
-  private async make(source: Stream): Promise<void> {
+  private async create(source: Stream): Promise<void> {
     const request = {
       name: source.name,
       partitions: source.partitions,
@@ -196,21 +196,21 @@ class Mirror {
       ...(source.compactAfterMs === undefined ? {} : { compactAfterMs: source.compactAfterMs }),
       ...partitionerField(source.partitioner),
     }
-    const { stream } = await this.target.ask('write', StreamsClient, streams => streams.create, request)
+    const { stream } = await this.target.call('write', StreamsClient, streams => streams.create, request)
     if (stream !== undefined && stream.partitions !== source.partitions)
       throw new RoundhouseError('MIRROR', {
         partition: source.name,
         why: `it has ${stream.partitions} partitions here but ${source.partitions} at the source`,
       })
-    const [here, there] = [parsePartitioner(stream?.partitioner), parsePartitioner(source.partitioner)]
-    if (stream !== undefined && stream.partitions > 1 && here !== there)
+    const [here, existing] = [parsePartitioner(stream?.partitioner), parsePartitioner(source.partitioner)]
+    if (stream !== undefined && stream.partitions > 1 && here !== existing)
       throw new RoundhouseError('MIRROR', {
         partition: source.name,
-        why: `its partitioner is ${here} here but ${there} at the source`,
+        why: `its partitioner is ${here} here but ${existing} at the source`,
       })
   }
 
-  private begin(
+  private start(
     { name: stream, id, compactAfterMs }: Stream,
     partition: number,
     isPlainLog: boolean,
@@ -233,7 +233,7 @@ class Mirror {
     void run.then(() => this.running.delete(run))
   }
 
-  private show(progress: Progress, startedMs: number): void {
+  private show(progress: ProgressBar, startedMs: number): void {
     const all = [...this.parts.values()].map(each => each.progress)
     const copied = sum(all.map(each => each.copied))
     const left = sum(all.map(each => Math.max(0, each.end - each.next)))

@@ -13,7 +13,7 @@ import { systemReason } from '../../lib/system-reason.ts'
 import { encodeBatch, produceLimits } from '../../node/streams/batch.ts'
 import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { bytesText, isJson, printJson, printResult } from '../core/print.ts'
-import { Progress } from '../core/progress.ts'
+import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, type Input, reportOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { headersOf, recordOfLine } from './record-text.ts'
@@ -96,7 +96,7 @@ class Producing {
   private readonly done = new Map<number, { first: number; last: number; count: number }>()
   private doneBytes = 0
   private totalBytes: number | null = null
-  private readonly progress: Progress
+  private readonly progress: ProgressBar
   private shownMs = 0
   /** The round-robin counter for records without a key. */
   private turn = Math.floor(Math.random() * 1024)
@@ -106,7 +106,7 @@ class Producing {
     this.shell = shell
     this.nodes = nodes
     this.stream = streamOf(input)
-    this.progress = new Progress(shell.stderr, `produce ${this.stream}`, 'KiB')
+    this.progress = new ProgressBar(shell.stderr, `produce ${this.stream}`, 'KiB')
   }
 
   async all(): Promise<void> {
@@ -121,42 +121,44 @@ class Producing {
     const partitions = new Partitions(this.nodes.engine)
     const partitioning =
       only === null
-        ? await partitions.ask(this.stream, { timeoutMs: this.nodes.timeoutMs, signal })
+        ? await partitions.lookUp(this.stream, { timeoutMs: this.nodes.timeoutMs, signal })
         : { partitions: 1 }
     const count = partitioning.partitions
-    const placeOf = ({ key }: GivenRecord) =>
+    const targetOf = ({ key }: GivenRecord) =>
       only ?? (count === 1 ? 0 : key === undefined ? -1 : partitions.ofKey(key, partitioning))
     // Ctrl-C ends the input. Complete lines that were already read are still sent.
     const stop = () => (source as { destroy?: () => void }).destroy?.()
     signal.addEventListener('abort', stop, { once: true })
-    const options = { lineBytesMax, isCut: () => signal.aborted, isRaw: raw === true }
+    const options = { lineBytesMax, isInterrupted: () => signal.aborted, isRaw: raw === true }
     let line = 0
-    let mistake: unknown = null
+    let problem: unknown = null
     try {
       for await (const lines of linesOf(untilEnd(source, signal), options)) {
         for (const bytes of lines) {
           const record = read(bytes, ++line)
           if (record === null) continue
-          const place = placeOf(record)
-          if (this.add(record, place, bytes.length + 1)) await this.flush(client, place, count)
+          const partitionOrNull = targetOf(record)
+          if (this.add(record, partitionOrNull, bytes.length + 1))
+            await this.flush(client, partitionOrNull, count)
         }
         // Typed input, or input from a growing file, is sent at once.
-        for (const place of [...this.filling.keys()]) await this.flush(client, place, count)
+        for (const partitionOrNull of [...this.filling.keys()])
+          await this.flush(client, partitionOrNull, count)
       }
     } catch (error) {
-      mistake = error
+      problem = error
     } finally {
       signal.removeEventListener('abort', stop)
     }
     try {
       // The records before an invalid line are sent too, so that it is clear where to resume.
-      for (const place of [...this.filling.keys()]) await this.flush(client, place, count)
+      for (const partitionOrNull of [...this.filling.keys()]) await this.flush(client, partitionOrNull, count)
     } catch (error) {
-      mistake ??= error
+      problem ??= error
     }
     await Promise.all(this.sending.values())
     this.progress.stop()
-    const failure = this.failure ?? mistake
+    const failure = this.failure ?? problem
     if (failure !== null) throw failure
   }
 
@@ -168,17 +170,23 @@ class Producing {
     const { acknowledged, unknown } = this
     const isUnknown = unknown > 0 && reportOf(error, true).outcome !== 'unknown'
     const why = error instanceof Error ? error.message : String(error)
-    const told = isUnknown ? new RoundhouseError('OUTCOME_UNKNOWN', { why }) : error
+    const reported = isUnknown ? new RoundhouseError('OUTCOME_UNKNOWN', { why }) : error
     if (isJson(this.input)) {
       const outcome = unknown > 0 ? 'unknown' : acknowledged > 0 ? 'partly_applied' : 'not_applied'
       const line = error instanceof LineTooLarge ? { line: error.line } : {}
-      printJson(this.shell.stdout, { ...reportOf(told, true), outcome, ...this.facts(), unknown, ...line })
-      return exitCodeOf(told)
+      printJson(this.shell.stdout, {
+        ...reportOf(reported, true),
+        outcome,
+        ...this.facts(),
+        unknown,
+        ...line,
+      })
+      return exitCodeOf(reported)
     }
     const ofUnknown = unknown === 0 ? '' : `; the outcome of ${unknown} more is unknown`
     if (acknowledged + unknown > 0)
       this.shell.stderr.write(`${acknowledged} records were acknowledged before that${ofUnknown}\n`)
-    throw told
+    throw reported
   }
 
   report(): void {
@@ -219,8 +227,8 @@ class Producing {
     }
     const { recordBytesMax } = produceLimits
     // The length prefix of a large value takes two more bytes than that of an empty one.
-    const room = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 2
-    if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: room }
+    const freeBytes = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 2
+    if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: freeBytes }
     const onIgnored = ignoredFieldWarner(text => this.shell.stderr.write(text))
     const read = (line: Buffer, number: number) => {
       if (isBlank(line)) return null
@@ -262,9 +270,9 @@ class Producing {
   }
 
   /** Returns true if the batch is full. */
-  private add(record: GivenRecord, place: number, inputBytes: number): boolean {
-    const batch = this.filling.get(place) ?? { records: [], bytes: 0, inputBytes: 0 }
-    this.filling.set(place, batch)
+  private add(record: GivenRecord, partitionOrNull: number, inputBytes: number): boolean {
+    const batch = this.filling.get(partitionOrNull) ?? { records: [], bytes: 0, inputBytes: 0 }
+    this.filling.set(partitionOrNull, batch)
     batch.records.push(record)
     batch.bytes += record.value.length + (record.key?.length ?? 0)
     batch.inputBytes += inputBytes
@@ -272,10 +280,10 @@ class Producing {
   }
 
   /** Sends a batch once the partition's previous one is acknowledged. Throws if an earlier batch failed. */
-  private async flush(client: Client<Buffer>, place: number, count: number): Promise<void> {
-    const batch = this.filling.get(place)!
-    this.filling.delete(place)
-    const partition = place === -1 ? this.turn++ % count : place
+  private async flush(client: Client<Buffer>, partitionOrNull: number, count: number): Promise<void> {
+    const batch = this.filling.get(partitionOrNull)!
+    this.filling.delete(partitionOrNull)
+    const partition = partitionOrNull === -1 ? this.turn++ % count : partitionOrNull
     await this.sending.get(partition)
     if (this.failure !== null) throw this.failure
     this.sending.set(partition, this.send(client, partition, batch))

@@ -33,6 +33,6 @@ export class StreamRanges {
 
   private async describe(): Promise<readonly StreamPartition[]> {
     const request = { name: this.stream }
-    return (await this.nodes.ask('read', StreamsClient, streams => streams.describe, request)).partitions
+    return (await this.nodes.call('read', StreamsClient, streams => streams.describe, request)).partitions
   }
 }

@@ -264,8 +264,8 @@ function describeText(stream: StreamInfo): string {
   const [age, bytes] = columnsOf(stream)
   const limits = [age === 'ever' ? '' : `for ${age}`, bytes === 'any' ? '' : `up to ${bytes} per partition`]
   const hashing = stream.partitioner === defaultPartitioner ? '' : ` by ${stream.partitioner}`
-  const kept = limits.filter(each => each !== '').join(', ')
-  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}${hashing}, kept ${kept === '' ? 'forever' : kept}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
+  const retained = limits.filter(each => each !== '').join(', ')
+  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}${hashing}, kept ${retained === '' ? 'forever' : retained}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
 }
 
 function columnsOf({ retentionMs, retentionBytes, createdMs }: StreamInfo): [string, string, string] {

@@ -79,7 +79,7 @@ export const watchSubcommand: Subcommand = {
       } finally {
         signal.removeEventListener('abort', close)
         const text = cursorText(
-          Object.entries(watcher.cursor).map(([shard, place]) => [Number(shard), place]),
+          Object.entries(watcher.cursor).map(([shard, position]) => [Number(shard), position]),
         )
         if (isTaken && text !== '' && output === 'json') printJson(stdout, { cursor: text })
         else if (isTaken && text !== '') stderr.write(`resume with: --from ${text}\n`)
@@ -94,7 +94,7 @@ function print(change: WatchEvent<Buffer>, isJson: boolean, { stdout, env }: She
   }
   const { kind, key, type, timestampMs, value } = change
   const colors = colorsFor(stdout, env)
-  const what = value !== null ? ` ${quoted(value)}` : type === 'string' ? '' : ` (${type})`
+  const description = value !== null ? ` ${quoted(value)}` : type === 'string' ? '' : ` (${type})`
   const action = kind === 'set' ? colors.green('set   ') : colors.red(kind.padEnd(6))
-  stdout.write(`${colors.dim(timeText(timestampMs))}  ${action}  ${quoted(key)}${what}\n`)
+  stdout.write(`${colors.dim(timeText(timestampMs))}  ${action}  ${quoted(key)}${description}\n`)
 }

@@ -3,15 +3,15 @@ import { groupByPartition } from '../../api/streams/partitioner.ts'
 import {
   type Append,
   type AtomicResponse,
+  type Operation as ProtoOperation,
   Read,
-  type Operation as WireOperation,
 } from '../../gen/clusterpb/cluster.ts'
 import { carriedBy } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Input, toBytes } from '../core/input.ts'
-import { askOnce, type Deadline } from '../core/pending-call.ts'
+import { type Deadline, sendWrite } from '../core/pending-call.ts'
 import { type Partitions, partitionKey } from '../streams/partitions.ts'
-import { bytesOf, type NewRecord, wireRecord } from '../streams/record.ts'
+import { bytesOf, type NewRecord, protoRecord } from '../streams/record.ts'
 import { type Decode, readValue, type Value } from './reply.ts'
 
 /** A command name followed by its key and its other arguments. */
@@ -42,20 +42,20 @@ export async function atomic<Data>(
   decode: Decode<Data>,
   deadline: Deadline,
 ): Promise<AtomicResult<Data>> {
-  const wire: Placed[] = []
+  const encoded: RoutedOperation[] = []
   const positions: number[] = []
   for (const [i, given] of operations.entries()) {
-    positions.push(wire.length)
-    const placed = wireOperation(given, i)
-    const { operation } = placed.operation
+    positions.push(encoded.length)
+    const routed = protoOperation(given, i)
+    const { operation } = routed.operation
     const isByKey =
       operation?.$case === 'append' &&
       (given as AtomicAppend).partition === undefined &&
       operation.value.records.some(({ key }) => key !== undefined)
-    if (isByKey) wire.push(...(await byKey(operation.value, partitions, deadline)))
-    else wire.push(placed)
+    if (isByKey) encoded.push(...(await byKey(operation.value, partitions, deadline)))
+    else encoded.push(routed)
   }
-  const { responses, revision } = await send(engine, wire, deadline)
+  const { responses, revision } = await send(engine, encoded, deadline)
   return { replies: positions.map(at => readValue(responses[at]!, decode)), revision: Number(revision) }
 }
 
@@ -64,12 +64,12 @@ async function byKey(
   { stream, records }: Append,
   partitions: Partitions,
   deadline: Deadline,
-): Promise<Placed[]> {
-  const partitioning = partitions.cached(stream) ?? (await partitions.ask(stream, deadline))
+): Promise<RoutedOperation[]> {
+  const partitioning = partitions.cached(stream) ?? (await partitions.lookUp(stream, deadline))
   const groups = groupByPartition(records, ({ key }) =>
     key === undefined ? 0 : partitions.ofKey(key, partitioning),
   )
-  return [...groups].map(([partition, records]) => wireAppend({ stream, partition, records }))
+  return [...groups].map(([partition, records]) => protoAppend({ stream, partition, records }))
 }
 
 /** Like `atomic`, but returns the responses undecoded, and each append must name its partition. */
@@ -78,25 +78,27 @@ export function sendAtomic(
   operations: readonly (AtomicCommand | Required<AtomicAppend>)[],
   deadline: Deadline,
 ): Promise<AtomicResponse> {
-  return send(engine, operations.map(wireOperation), deadline)
+  return send(engine, operations.map(protoOperation), deadline)
 }
 
 function send(
   engine: Engine,
-  wire: readonly Placed[],
+  encoded: readonly RoutedOperation[],
   { timeoutMs, signal }: Deadline,
 ): Promise<AtomicResponse> {
-  if (wire.length === 0) throw new TypeError(`${name}: at least one operation is required`)
-  const bytes = wire.reduce((sum, each) => sum + each.bytes, 0)
+  if (encoded.length === 0) throw new TypeError(`${name}: at least one operation is required`)
+  const bytes = encoded.reduce((sum, each) => sum + each.bytes, 0)
   // The leader of the lowest shard has the fewest steps to forward.
   const { map } = engine.nodes
-  const lowest = wire.reduce((found, each) => (map.placeOf(each.key) < map.placeOf(found.key) ? each : found))
+  const lowest = encoded.reduce((found, each) =>
+    map.shardOf(each.key) < map.shardOf(found.key) ? each : found,
+  )
   const { database } = engine
   const facts = { name, key: database ?? lowest.key, bytes, timeoutMs, signal }
-  return askOnce(engine, facts, number => {
+  return sendWrite(engine, facts, number => {
     const { session, sequence, ackedBelow } = carriedBy(number)
     const request = {
-      operations: wire.map(({ operation }) => operation),
+      operations: encoded.map(({ operation }) => operation),
       database,
       session,
       sequence,
@@ -106,13 +108,13 @@ function send(
   })
 }
 
-interface Placed {
+interface RoutedOperation {
   readonly key: Buffer
   readonly bytes: number
-  readonly operation: WireOperation
+  readonly operation: ProtoOperation
 }
 
-function wireAppend(append: Append): Placed {
+function protoAppend(append: Append): RoutedOperation {
   return {
     key: partitionKey(append.stream, append.partition),
     bytes: append.records.reduce((sum, record) => sum + bytesOf(record), 0),
@@ -121,14 +123,14 @@ function wireAppend(append: Append): Placed {
 }
 
 /** Throws TypeError. */
-function wireOperation(given: AtomicCommand | AtomicAppend, place: number): Placed {
-  const where = `${name}: operation ${place + 1}`
+function protoOperation(given: AtomicCommand | AtomicAppend, index: number): RoutedOperation {
+  const where = `${name}: operation ${index + 1}`
   if ('stream' in given) {
     const { stream, partition = 0 } = given
     if (!Number.isSafeInteger(partition) || partition < 0)
       throw new TypeError(`${where}: partition: expected an integer of at least 0, got ${String(partition)}`)
-    const records = given.records.map((record, i) => wireRecord(record, {}, `${where}, record ${i + 1}`))
-    return wireAppend({ stream, partition, records })
+    const records = given.records.map((record, i) => protoRecord(record, {}, `${where}, record ${i + 1}`))
+    return protoAppend({ stream, partition, records })
   }
   const [command, ...rest] = given
   if (typeof command !== 'string') throw new TypeError(`${where} must start with a command name`)

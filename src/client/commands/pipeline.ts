@@ -42,10 +42,10 @@ class Base<Results extends readonly unknown[]> {
   }
 
   /** Like `run`, but returns the outcome of each call. Never rejects. */
-  async settle(): Promise<{ -readonly [Place in keyof Results]: PromiseSettledResult<Results[Place]> }> {
+  async settle(): Promise<{ -readonly [Index in keyof Results]: PromiseSettledResult<Results[Index]> }> {
     const calls = this.calls.splice(0)
     const results = await Promise.allSettled(calls.map(({ spec, args }) => this.invoke(spec, args)))
-    return results as { -readonly [Place in keyof Results]: PromiseSettledResult<Results[Place]> }
+    return results as { -readonly [Index in keyof Results]: PromiseSettledResult<Results[Index]> }
   }
 
   protected add(spec: AnyMethodSpec, args: readonly unknown[]): void {

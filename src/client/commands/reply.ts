@@ -78,7 +78,7 @@ export interface ReplyTypes<Data> extends StreamReplyTypes<Data> {
   script: NestedValue<Data>
 }
 
-interface Answered<Kind extends ResultKind> {
+interface ResultResponse<Kind extends ResultKind> {
   readonly name: string
   readonly access: 'read' | 'write'
   readonly reply: Kind
@@ -86,7 +86,7 @@ interface Answered<Kind extends ResultKind> {
 
 /** Throws CallError if the reply is not of the expected kind. */
 export function readReply<Data, Kind extends ResultKind>(
-  { name, access, reply }: Answered<Kind>,
+  { name, access, reply }: ResultResponse<Kind>,
   response: CommandResponse,
   decode: Decode<Data>,
 ): ReplyTypes<Data>[Kind] {

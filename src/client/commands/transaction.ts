@@ -11,7 +11,7 @@ import { keysAmong, type ResultKind } from '../../api/command-facts.ts'
 import { groupByPartition } from '../../api/streams/partitioner.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { pause } from '../../lib/clock.ts'
-import { aborted, refused } from '../core/call.ts'
+import { aborted, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Duration, type Input, toBytes } from '../core/input.ts'
@@ -24,7 +24,7 @@ import {
   newRecord,
   type ProduceOptions,
   produceOptions,
-  wireRecord,
+  protoRecord,
 } from '../streams/record.ts'
 import { type AtomicAppend, type AtomicCommand, sendAtomic } from './atomic.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './method.ts'
@@ -87,7 +87,7 @@ export async function runTransaction<Data, Result>(
     const pauseMs = Math.random() * backoffMs(conflictPauseMs, tries - 1)
     if (tries >= attempts || performance.now() + pauseMs >= deadlineMs) {
       const text = `keys that it read were changed in each of ${tries} attempts; retry it, or read fewer contended keys`
-      throw refused(name, 'TRANSACTION_CONFLICT', text)
+      throw rejectionOf(name, 'TRANSACTION_CONFLICT', text)
     }
     await pause(pauseMs, signal)
   }
@@ -229,7 +229,7 @@ class Attempt<Data> {
   }: BufferedAppend): Promise<Required<AtomicAppend>[]> {
     if (partition !== undefined) return [{ stream, partition, records }]
     const { partitions, timeoutMs, signal } = this.context
-    const partitioning = partitions.cached(stream) ?? (await partitions.ask(stream, { timeoutMs, signal }))
+    const partitioning = partitions.cached(stream) ?? (await partitions.lookUp(stream, { timeoutMs, signal }))
     const withoutKey = Math.floor(Math.random() * partitioning.partitions)
     const groups = groupByPartition(records, ({ key }) =>
       key === undefined ? withoutKey : partitions.ofKey(key, partitioning),
@@ -255,7 +255,7 @@ class Attempt<Data> {
       return (await engine.execute(spec)).response
     } catch (error) {
       if (!(error instanceof CallError) || error.outcome === 'refused') throw error
-      throw refused(name, error.code, `${command} failed, and nothing was committed`, error)
+      throw rejectionOf(name, error.code, `${command} failed, and nothing was committed`, error)
     }
   }
 }
@@ -283,7 +283,7 @@ class Base<Data> {
   ): void {
     const { partition, ...common } = optionsOf(options, produceOptions, 'PRODUCE')
     const all: readonly (Input | NewRecord)[] = Array.isArray(given) ? given : [given]
-    const records = all.map((record, i) => newRecord(wireRecord(record, common, `PRODUCE: record ${i + 1}`)))
+    const records = all.map((record, i) => newRecord(protoRecord(record, common, `PRODUCE: record ${i + 1}`)))
     if (records.length > 0) this.attempt.append({ stream, partition, records })
   }
 

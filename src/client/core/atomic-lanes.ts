@@ -4,13 +4,13 @@
  */
 import { type AtomicRequest, type AtomicResponse, ClusterNodeClient } from '../../gen/clusterpb/cluster.ts'
 import { type Attempt, brokenOff, type Failure, inBandFailure, isUnsupported } from './failure.ts'
-import { Lane } from './lane.ts'
-import type { Wire } from './wire.ts'
+import { CommandStream } from './lane.ts'
+import type { NodeConnection } from './wire.ts'
 
 /** Further transactions are unary calls. */
-const lanesMax = 64
+const streamsMax = 64
 
-type AtomicLane = Lane<AtomicRequest, AtomicResponse>
+type AtomicStream = CommandStream<AtomicRequest, AtomicResponse>
 
 /** An error in one operation fails all of them. */
 export function failureIn({ responses }: AtomicResponse): Failure | null {
@@ -18,10 +18,10 @@ export function failureIn({ responses }: AtomicResponse): Failure | null {
   return failed === undefined ? null : inBandFailure(failed)
 }
 
-export class AtomicLanes {
+export class AtomicStreams {
   private readonly address: string
-  private readonly all = new Set<AtomicLane>()
-  private idle: AtomicLane[] = []
+  private readonly all = new Set<AtomicStream>()
+  private idle: AtomicStream[] = []
   /** A node of an earlier release has only the unary call. */
   private isSupported = true
 
@@ -31,28 +31,28 @@ export class AtomicLanes {
 
   /** Resolves with null if nothing was sent or the node does not know the call. The caller then makes a unary one. */
   send(
-    wire: Wire,
+    connection: NodeConnection,
     request: AtomicRequest,
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<Attempt<AtomicResponse> | null> {
-    const lane = this.idle.pop() ?? this.open(wire)
-    if (lane === null) return Promise.resolve(null)
+    const stream = this.idle.pop() ?? this.open(connection)
+    if (stream === null) return Promise.resolve(null)
     return new Promise(resolve => {
       const end = (attempt: Attempt<AtomicResponse> | null) => {
         clearTimeout(timer)
         signal.removeEventListener('abort', onAbort)
         resolve(attempt)
       }
-      const giveUp = (why: string) => {
-        end({ ok: false, failure: brokenOff(this.address, why) })
-        lane.close()
+      const abandon = (reason: string) => {
+        end({ ok: false, failure: brokenOff(this.address, reason) })
+        stream.close()
       }
-      const onAbort = () => giveUp('it was aborted')
-      const timer = setTimeout(giveUp, timeoutMs, 'no response in time')
+      const onAbort = () => abandon('it was aborted')
+      const timer = setTimeout(abandon, timeoutMs, 'no response in time')
       signal.addEventListener('abort', onAbort)
-      lane.send({ ...request, timeoutMs: Math.ceil(timeoutMs) }, attempt => {
-        if (!lane.isRetired) this.idle.push(lane)
+      stream.send({ ...request, timeoutMs: Math.ceil(timeoutMs) }, attempt => {
+        if (!stream.isRetired) this.idle.push(stream)
         if (!attempt.ok && isUnsupported(attempt.failure)) this.isSupported = false
         end(!attempt.ok && isUnsupported(attempt.failure) ? null : attempt)
       })
@@ -62,29 +62,29 @@ export class AtomicLanes {
   /** Stops using the lanes, for example because their connection is abandoned. Pending calls may still finish. */
   retire(): void {
     this.isSupported = true
-    for (const lane of this.all) lane.retire()
+    for (const stream of this.all) stream.retire()
   }
 
   close(): void {
-    for (const lane of this.all) lane.close()
+    for (const stream of this.all) stream.close()
   }
 
-  private open(wire: Wire): AtomicLane | null {
-    if (!this.isSupported || this.all.size >= lanesMax) return null
-    const lane: AtomicLane = new Lane(
-      wire.stub(ClusterNodeClient).streamAtomic(),
+  private open(connection: NodeConnection): AtomicStream | null {
+    if (!this.isSupported || this.all.size >= streamsMax) return null
+    const stream: AtomicStream = new CommandStream(
+      connection.stub(ClusterNodeClient).streamAtomic(),
       this.address,
       failureIn,
       () => {
-        this.idle = this.idle.filter(each => each !== lane)
+        this.idle = this.idle.filter(each => each !== stream)
       },
     )
-    wire.openCalls++
-    this.all.add(lane)
-    lane.onGone = () => {
-      wire.ended()
-      this.all.delete(lane)
+    connection.openCalls++
+    this.all.add(stream)
+    stream.onGone = () => {
+      connection.ended()
+      this.all.delete(stream)
     }
-    return lane
+    return stream
   }
 }

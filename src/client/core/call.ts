@@ -4,8 +4,8 @@ import type { SequenceNumber } from '../../api/sessions.ts'
 import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { CallError, type CallErrorCode, type Outcome } from './call-error.ts'
 import { type Failure, failureOf } from './failure.ts'
-import type { Lane } from './lane.ts'
-import type { Line } from './line.ts'
+import type { CommandStream } from './lane.ts'
+import type { CallQueue } from './line.ts'
 
 export interface CallSpec {
   /** In uppercase. */
@@ -37,7 +37,7 @@ export interface Call extends CallSpec {
   readonly resolve: (reply: EngineReply) => void
   readonly reject: (error: CallError) => void
   /** The shard of all its keys (see `ShardMap.placeOf`). It is null if it has no keys, or keys in several shards. */
-  place: number | null
+  shard: number | null
   /** null for a read, and for a write that may be sent only once. */
   sequence: SequenceNumber | null
   isSettled: boolean
@@ -60,15 +60,15 @@ export interface Call extends CallSpec {
   last: Failure | null
   undecided: Failure | null
   /** null if the order of this call does not matter. */
-  line: Line<Call> | null
+  queue: CallQueue<Call> | null
   /** True from the start of an attempt until it returns. */
   isAttempting: boolean
   /** When the last attempt started. */
-  askedMs: number
+  sentMs: number
   /** True if the attempt was sent to the leader with forwarding disabled. */
   isToLeader: boolean
   /** The lane of the current attempt. It is null for a unary call, and before the call is sent. */
-  lane: Lane | null
+  commandStream: CommandStream | null
   /** True while the call waits for its turn in its line. */
   isWaiting: boolean
   /** True while the call is the oldest in its line and pauses before a retry. */
@@ -102,7 +102,7 @@ export function newCall(
     deadlineMs: 0,
     resolve,
     reject,
-    place: null,
+    shard: null,
     sequence: null,
     isSettled: false,
     isInFlight: false,
@@ -116,11 +116,11 @@ export function newCall(
     mustForward: false,
     last: null,
     undecided: null,
-    line: null,
+    queue: null,
     isAttempting: false,
-    askedMs: 0,
+    sentMs: 0,
     isToLeader: false,
-    lane: null,
+    commandStream: null,
     isWaiting: false,
     isPausing: false,
     notBeforeMs: 0,
@@ -172,19 +172,19 @@ function outcomeOf({ access, undecided, isSent }: Ending): Outcome {
 }
 
 /** `command` is empty if the failed operation was not a command. */
-const said = (command: string, text: string) => (command === '' ? text : `${command}: ${text}`)
+const messageOf = (command: string, text: string) => (command === '' ? text : `${command}: ${text}`)
 
-export function refused(command: string, code: CallErrorCode, text: string, cause?: unknown): CallError {
-  return new CallError({ code, message: said(command, text), outcome: 'refused', command, cause })
+export function rejectionOf(command: string, code: CallErrorCode, text: string, cause?: unknown): CallError {
+  return new CallError({ code, message: messageOf(command, text), outcome: 'refused', command, cause })
 }
 
 /** `call` is the call that was in progress, if any. */
 export function aborted(command: string, signal: AbortSignal, call: Ending | null = null): CallError {
-  const why = signal.reason instanceof Error ? signal.reason.message : String(signal.reason)
+  const reason = signal.reason instanceof Error ? signal.reason.message : String(signal.reason)
   const outcome = call === null ? 'refused' : outcomeOf(call)
   return new CallError({
     code: 'ABORTED',
-    message: `${command === '' ? 'connect' : command}: aborted: ${why}${tailOf(outcome)}`,
+    message: `${command === '' ? 'connect' : command}: aborted: ${reason}${tailOf(outcome)}`,
     outcome,
     command,
     attempts: call?.attempts ?? 0,
@@ -193,7 +193,7 @@ export function aborted(command: string, signal: AbortSignal, call: Ending | nul
 }
 
 /** The error of a call that is ended because the client is destroyed. */
-export function cutOff(call: Ending & Pick<Call, 'command'>): CallError {
+export function destroyedError(call: Ending & Pick<Call, 'command'>): CallError {
   const { command, attempts } = call
   const outcome = outcomeOf(call)
   const message = `${command}: the client was closed${tailOf(outcome)}`
@@ -220,7 +220,7 @@ export function givenUp({ undecided, last, command, startedMs, attempts }: Attem
   const { code } = isUnknown ? undecided : failure
   return new CallError({
     code: isUnknown && code === 'UNREACHABLE' ? 'OUTCOME_UNKNOWN' : code,
-    message: said(command, text),
+    message: messageOf(command, text),
     outcome: isUnknown ? 'unknown' : 'refused',
     command,
     leader: failure.leader === '' ? null : failure.leader,

@@ -1,5 +1,5 @@
 import { pause } from '../../lib/clock.ts'
-import { refused } from './call.ts'
+import { rejectionOf } from './call.ts'
 import { CallError } from './call-error.ts'
 import type { Engine } from './engine.ts'
 import type { Deadline } from './pending-call.ts'
@@ -22,7 +22,7 @@ export async function checkDatabase(engine: Engine, { timeoutMs, signal }: Deadl
     } catch (error) {
       if (!(error instanceof CallError)) throw error
       if (error.code === 'UNKNOWN_COMMAND')
-        throw refused(
+        throw rejectionOf(
           '',
           'LEVEL_TOO_LOW',
           `database ${engine.database} needs a newer release: upgrade all nodes`,

@@ -7,9 +7,9 @@
 
 import type { ClusterTime } from '../../api/cluster-time.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
-import { aborted, refused } from './call.ts'
+import { aborted, rejectionOf } from './call.ts'
 import { type LinkOptions, NodeLink } from './node-link.ts'
-import { probe, type Trouble } from './probe.ts'
+import { type ConnectFailure, probe } from './probe.ts'
 import { ShardMap } from './shard-map.ts'
 
 export interface ClusterNodesOptions extends LinkOptions {
@@ -42,8 +42,8 @@ export class ClusterNodes {
   private readonly owner: Owner
   private readonly links = new Map<string, NodeLink>()
   private turn = Math.floor(Math.random() * 1024)
-  private mapAskedMs = Number.NEGATIVE_INFINITY
-  private mapAsking: Promise<void> | null = null
+  private mapRequestedMs = Number.NEGATIVE_INFINITY
+  private mapRequest: Promise<void> | null = null
   private mapTimer: NodeJS.Timeout | null = null
 
   constructor(options: ClusterNodesOptions, owner: Owner) {
@@ -75,9 +75,9 @@ export class ClusterNodes {
       if (performance.now() + connectPauseMs >= deadline) break
       await new Promise(resolve => setTimeout(resolve, connectPauseMs))
     }
-    const troubles = await this.troubles()
-    const text = troubles.map(each => `${each.address}: ${each.text}`).join('; ')
-    throw refused('', 'UNREACHABLE', `no node responds: ${text}`, troubles)
+    const failures = await this.failures()
+    const text = failures.map(each => `${each.address}: ${each.text}`).join('; ')
+    throw rejectionOf('', 'UNREACHABLE', `no node responds: ${text}`, failures)
   }
 
   /** Adds seed nodes. */
@@ -90,7 +90,7 @@ export class ClusterNodes {
    * Returns null if the selected node cannot be reached.
    */
   async nodeFor(key: Buffer | number | null, not: string | null): Promise<NodeLink | null> {
-    const leader = key === null ? null : this.map.leaderOf(this.placeOf(key))
+    const leader = key === null ? null : this.map.leaderOf(this.shardOf(key))
     const isHealthy = leader !== null && leader !== not && !this.link(leader).isSuspect
     const link = this.link(isHealthy ? leader : this.anyNode({ address: not, tries: not === null ? 0 : 1 }))
     if (await link.ready()) return link
@@ -101,13 +101,13 @@ export class ClusterNodes {
 
   /** Records that `address` did not respond as the key's leader would. */
   doubt(key: Buffer | number | null, address: string): void {
-    if (key !== null) this.map.forget(this.placeOf(key), address)
+    if (key !== null) this.map.forget(this.shardOf(key), address)
     this.refreshSoon()
   }
 
   /** A number stands for any key of that database. */
-  private placeOf(key: Buffer | number): number {
-    return typeof key === 'number' ? this.map.placeOfDatabase(key) : this.map.placeOf(key)
+  private shardOf(key: Buffer | number): number {
+    return typeof key === 'number' ? this.map.shardOfDatabase(key) : this.map.shardOf(key)
   }
 
   /** Selects a node other than that of the last attempt, preferably a healthy one. */
@@ -128,7 +128,7 @@ export class ClusterNodes {
 
   /** Refreshes the map if it is older than `mapAgeMsMax`. */
   refreshOld(): void {
-    if (performance.now() - this.mapAskedMs > mapAgeMsMax) this.refreshSoon()
+    if (performance.now() - this.mapRequestedMs > mapAgeMsMax) this.refreshSoon()
   }
 
   close(): void {
@@ -152,8 +152,9 @@ export class ClusterNodes {
   }
 
   refreshSoon(): void {
-    if (!this.isRouting || this.owner.isClosing() || this.mapTimer !== null || this.mapAsking !== null) return
-    const dueMs = Math.max(0, this.mapAskedMs + mapPauseMs - performance.now())
+    if (!this.isRouting || this.owner.isClosing() || this.mapTimer !== null || this.mapRequest !== null)
+      return
+    const dueMs = Math.max(0, this.mapRequestedMs + mapPauseMs - performance.now())
     this.mapTimer = setTimeout(() => {
       this.mapTimer = null
       void this.refresh()
@@ -165,14 +166,14 @@ export class ClusterNodes {
    * Queries the nodes in turn until one returns a current map. Never rejects, because calls also work without a map.
    */
   refresh(): Promise<void> {
-    this.mapAskedMs = performance.now()
-    this.mapAsking ??= this.askForMap().finally(() => {
-      this.mapAsking = null
+    this.mapRequestedMs = performance.now()
+    this.mapRequest ??= this.fetchMap().finally(() => {
+      this.mapRequest = null
     })
-    return this.mapAsking
+    return this.mapRequest
   }
 
-  private async askForMap(): Promise<void> {
+  private async fetchMap(): Promise<void> {
     const isKnownHealthy = (address: string) => !this.link(address).isSuspect
     const addresses = this.map.addresses()
     for (const address of [
@@ -181,14 +182,14 @@ export class ClusterNodes {
     ]) {
       const link = this.link(address)
       if (this.owner.isClosing() || !(await link.ready())) continue
-      const askedAt = this.map.mark()
-      const askedMs = performance.now()
+      const requestedAt = this.map.mark()
+      const sentMs = performance.now()
       const found = await link.call(ShardsClient, shards => shards.map, {}, mapTimeoutMs)
       if (found.ok) {
         link.noteContact()
         this.owner.time.set(Number(found.response.timeMs))
-        if (this.map.take(found.response, askedAt)) break
-      } else if (!found.failure.isFromNode) link.timedOut(askedMs)
+        if (this.map.take(found.response, requestedAt)) break
+      } else if (!found.failure.isFromNode) link.timedOut(sentMs)
       // The other nodes would deny the map too. The client learns the leaders from redirects instead.
       else if (found.failure.code === 'PERMISSION_DENIED' || !this.isRouting) break
     }
@@ -206,7 +207,7 @@ export class ClusterNodes {
     }
   }
 
-  private troubles(): Promise<Trouble[]> {
+  private failures(): Promise<ConnectFailure[]> {
     const certificates = this.options.security.certificates()
     return Promise.all(this.map.seeds.map(address => probe(address, certificates)))
   }

@@ -19,12 +19,12 @@ import {
   aborted,
   type Call,
   type CallSpec,
-  cutOff,
+  destroyedError,
   type EngineReply,
   givenUp,
   lateFailure,
   newCall,
-  refused,
+  rejectionOf,
   requestOf,
 } from './call.ts'
 import type { CallError } from './call-error.ts'
@@ -38,7 +38,7 @@ import {
 } from './engine-options.ts'
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
 import type { Listener } from './lane.ts'
-import { Line } from './line.ts'
+import { CallQueue } from './line.ts'
 import type { NodeLink } from './node-link.ts'
 import { mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 
@@ -63,9 +63,9 @@ export class Engine {
   private inFlight = 0
   private bytes = 0
   /** The pending ordered calls of each shard. A later read must not overtake them. */
-  private readonly lines = new Map<number, Line<Call>>()
+  private readonly queues = new Map<number, CallQueue<Call>>()
   private readonly aborts = new Aborts()
-  private timeAsking: Promise<void> | null = null
+  private timeRequest: Promise<void> | null = null
   private isClosing = false
   private isDestroyed = false
   private onIdle: (() => void) | null = null
@@ -121,7 +121,7 @@ export class Engine {
     const { inFlightMax, queueMax } = this.options
     if (this.activeCalls.size >= inFlightMax + queueMax) {
       const text = `too many calls: ${this.activeCalls.size} are pending, which is the limit (maxInFlight and maxQueued)`
-      return refused(name, 'QUEUE_FULL', text)
+      return rejectionOf(name, 'QUEUE_FULL', text)
     }
     this.bytes += bytes
     this.activeCalls.add(call)
@@ -140,8 +140,8 @@ export class Engine {
    */
   private nextSequence(isOwn = false): SequenceNumber | null {
     if (!this.sessions.time.isUnsure) return this.sessions.take(isOwn)
-    this.timeAsking ??= this.nodes.refresh().then(() => {
-      this.timeAsking = null
+    this.timeRequest ??= this.nodes.refresh().then(() => {
+      this.timeRequest = null
       // No node has sent the time: this machine's clock is used.
       if (this.sessions.time.isUnsure) this.sessions.time.set(0)
       this.admitMore()
@@ -155,7 +155,7 @@ export class Engine {
       if (signal?.aborted) return null
       const number = this.nextSequence(isOwn)
       if (number !== null) return number
-      await (this.timeAsking ?? new Promise(resolve => setTimeout(resolve, sequencePauseMs)))
+      await (this.timeRequest ?? new Promise(resolve => setTimeout(resolve, sequencePauseMs)))
     }
   }
 
@@ -181,7 +181,7 @@ export class Engine {
   destroy(): Promise<void> {
     this.isDestroyed = true
     const closed = this.close()
-    for (const call of [...this.calls]) this.fail(call, cutOff(call))
+    for (const call of [...this.calls]) this.fail(call, destroyedError(call))
     for (const call of [...this.activeCalls]) call.destroy()
     return closed
   }
@@ -196,7 +196,8 @@ export class Engine {
     { command, signal, isLast = false }: Pick<CallSpec, 'command' | 'signal' | 'isLast'>,
     bytes: number,
   ): CallError | null {
-    if (isLast ? this.isDestroyed : this.isClosing) return refused(command, 'CLOSED', 'the client is closed')
+    if (isLast ? this.isDestroyed : this.isClosing)
+      return rejectionOf(command, 'CLOSED', 'the client is closed')
     if (signal?.aborted) return aborted(command, signal)
     const { inFlight, queue, activeCalls, isIdle } = this
     const load = {
@@ -207,7 +208,7 @@ export class Engine {
       bytes: this.bytes + bytes,
     }
     const overload = overloadOf(load, this.options)
-    return overload === null ? null : refused(command, 'QUEUE_FULL', overload)
+    return overload === null ? null : rejectionOf(command, 'QUEUE_FULL', overload)
   }
 
   /** Returns false if the call has to wait. */
@@ -222,22 +223,22 @@ export class Engine {
     call.isInFlight = true
     this.inFlight++
     this.locate(call)
-    this.standInLine(call)
+    this.enqueueOrdered(call)
     this.attempt(call)
     return true
   }
 
-  private standInLine(call: Call): void {
-    const { place, access, isStale, isOrdered } = call
-    if (place === null || isStale) return
-    let line = this.lines.get(place)
-    if (access === 'read' && !isOrdered && line === undefined) return
-    if (line === undefined) {
-      line = new Line(place)
-      this.lines.set(place, line)
+  private enqueueOrdered(call: Call): void {
+    const { shard, access, isStale, isOrdered } = call
+    if (shard === null || isStale) return
+    let queue = this.queues.get(shard)
+    if (access === 'read' && !isOrdered && queue === undefined) return
+    if (queue === undefined) {
+      queue = new CallQueue(shard)
+      this.queues.set(shard, queue)
     }
-    line.add(call)
-    call.line = line
+    queue.add(call)
+    call.queue = queue
   }
 
   /** A call that settles during admission would re-enter this method. The flag prevents deep recursion. */
@@ -260,12 +261,12 @@ export class Engine {
   private attempt(call: Call): void {
     if (call.isSettled) return
     call.cancel = null
-    call.lane = null
+    call.commandStream = null
     // The map may have arrived or changed since the last attempt.
     if (call.generation > 0) this.locate(call)
     const target = this.target(call)
     const link = this.nodes.link(target.address)
-    if (call.line?.mayGo(call, !target.isLeader || !link.isReady) === false) {
+    if (call.queue?.mayGo(call, !target.isLeader || !link.isReady) === false) {
       this.wait(call, call.deadlineMs)
       return
     }
@@ -273,10 +274,10 @@ export class Engine {
     call.isToLeader = target.isLeader
     call.address = target.address
     const number = ++call.generation
-    call.askedMs = performance.now()
+    call.sentMs = performance.now()
     // A write that may be sent only once gets the whole timeout, because an election outlasts one attempt.
     const waitMs = isOnce(call) ? Number.POSITIVE_INFINITY : this.options.retry.attemptMs
-    this.wait(call, Math.min(call.deadlineMs, call.askedMs + waitMs))
+    this.wait(call, Math.min(call.deadlineMs, call.sentMs + waitMs))
     const settle: Listener = attempt => this.onResponse(call, number, link.address, attempt)
     if (link.isReady) this.send(call, link, settle)
     else {
@@ -294,19 +295,19 @@ export class Engine {
   private locate(call: Call): void {
     const [first] = call.keys
     if (first !== undefined && this.database !== undefined && !isOutsideDatabases(call.command)) {
-      call.place = this.nodes.map.placeOfDatabase(this.database)
+      call.shard = this.nodes.map.shardOfDatabase(this.database)
       return
     }
-    const place = first === undefined ? null : this.nodes.map.placeOf(first)
-    const isOne = call.keys.every(key => key === first || this.nodes.map.placeOf(key) === place)
-    call.place = isOne ? place : null
+    const shard = first === undefined ? null : this.nodes.map.shardOf(first)
+    const isOne = call.keys.every(key => key === first || this.nodes.map.shardOf(key) === shard)
+    call.shard = isOne ? shard : null
   }
 
   private target(call: Call): { readonly address: string; readonly isLeader: boolean } {
-    const { place, hint } = call
+    const { shard, hint } = call
     if (!this.nodes.isRouting) return { address: this.nodes.anyNode(call), isLeader: false }
-    if (place !== null && !call.isStale && !call.mustForward) {
-      const leader = hint ?? this.nodes.map.leaderOf(place)
+    if (shard !== null && !call.isStale && !call.mustForward) {
+      const leader = hint ?? this.nodes.map.leaderOf(shard)
       if (leader !== null && !this.nodes.link(leader).isSuspect) return { address: leader, isLeader: true }
       // Without a map, any node will do: its redirect names the leader.
       if (leader === null && !this.nodes.map.isKnown)
@@ -325,8 +326,8 @@ export class Engine {
       call.cancel = () => end.abort()
       const timeoutMs = Math.max(1, left - Math.min(responseMsMax, left / 10))
       void link.sendAlone(request, timeoutMs, end.signal).then(settle)
-    } else if (call.line === null) call.lane = link.sendRead(request, settle)
-    else call.lane = link.sendOrdered(call.place!, request, settle)
+    } else if (call.queue === null) call.commandStream = link.sendRead(request, settle)
+    else call.commandStream = link.sendOrdered(call.shard!, request, settle)
   }
 
   private onResponse(call: Call, number: number, address: string, attempt: Attempt<CommandResponse>): void {
@@ -334,8 +335,8 @@ export class Engine {
     if (call.isSettled) return
     if (attempt.ok) {
       // The reply to an abandoned attempt is valid too, because all attempts have the same sequence number.
-      if (call.mustForward && call.place !== null) this.nodes.refreshSoon()
-      if (call.isToLeader) call.line?.trust()
+      if (call.mustForward && call.shard !== null) this.nodes.refreshSoon()
+      if (call.isToLeader) call.queue?.trust()
       this.settle(call, true)
       call.resolve({ response: attempt.response, address })
       return
@@ -351,42 +352,42 @@ export class Engine {
     // A single shard rejected the write only because of its session, so nothing was applied. It may be sent once
     // without a session.
     const goesWithout =
-      isOfSession(failure) && call.sequence !== null && call.undecided === null && call.place !== null
+      isOfSession(failure) && call.sequence !== null && call.undecided === null && call.shard !== null
     if (goesWithout) {
       call.sequence!.settle()
       call.sequence = null
     } else if (!mayRetry(call, !isOnce(call))) {
-      this.giveUp(call)
+      this.abandon(call)
       return
     }
-    const isHint = failure.retry === 'now' && call.place !== null && call.redirects < redirectsMax
-    if (call.place !== null) {
-      this.nodes.map.forget(call.place, address)
-      call.hint = isHint ? this.nodes.map.learn(call.place, failure.leader) : null
+    const isHint = failure.retry === 'now' && call.shard !== null && call.redirects < redirectsMax
+    if (call.shard !== null) {
+      this.nodes.map.forget(call.shard, address)
+      call.hint = isHint ? this.nodes.map.learn(call.shard, failure.leader) : null
       call.mustForward = !isHint
     }
     if (failure.code !== 'NOT_LEADER' || !isHint) this.nodes.refreshSoon()
     call.redirects = isHint ? call.redirects + 1 : 0
     const pauseMs = isHint ? 0 : retryPauseMs(this.options.retry, ++call.tries, failure, call.deadlineMs)
     if (pauseMs === null) {
-      this.giveUp(call)
+      this.abandon(call)
       return
     }
     call.notBeforeMs = performance.now() + pauseMs
-    const { line } = call
-    if (line === null) {
+    const { queue } = call
+    if (queue === null) {
       call.isAttempting = false
       this.afterPause(call)
       return
     }
-    if (call.isAttempting) line.cameBack(call)
+    if (call.isAttempting) queue.requeue(call)
     call.isAttempting = false
     this.wait(call, call.deadlineMs)
-    this.proceed(line)
+    this.proceed(queue)
   }
 
-  private proceed(line: Line<Call>): void {
-    for (const call of line.next()) if (!call.isPausing) this.afterPause(call)
+  private proceed(queue: CallQueue<Call>): void {
+    for (const call of queue.next()) if (!call.isPausing) this.afterPause(call)
   }
 
   private afterPause(call: Call): void {
@@ -402,7 +403,7 @@ export class Engine {
   }
 
   /** Earlier calls have found the leader, so these calls drop their own redirects and consult the map again. */
-  private forgetDetours(calls: readonly Call[]): void {
+  private clearRedirects(calls: readonly Call[]): void {
     for (const call of calls) {
       call.hint = null
       call.mustForward = false
@@ -410,17 +411,17 @@ export class Engine {
     }
   }
 
-  private leaveLine(call: Call, hasResponded: boolean): void {
-    const { line } = call
-    if (line === null) return
-    line.remove(call, call.isAttempting)
+  private dequeueOrdered(call: Call, hasResponded: boolean): void {
+    const { queue } = call
+    if (queue === null) return
+    queue.remove(call, call.isAttempting)
     call.isAttempting = false
-    if (line.size > 0) {
-      if (hasResponded) this.forgetDetours(line.next())
-      this.proceed(line)
+    if (queue.size > 0) {
+      if (hasResponded) this.clearRedirects(queue.next())
+      this.proceed(queue)
       return
     }
-    this.lines.delete(line.place)
+    this.queues.delete(queue.shard)
   }
 
   /** Each call has one timer, for the end of its attempt, its pause or its timeout. */
@@ -443,20 +444,23 @@ export class Engine {
     if (!call.isAttempting) {
       const waitedMs = Math.round(now - call.startedMs)
       call.last ??= lateFailure(`waited ${waitedMs} ms behind earlier calls of its shard`)
-      this.giveUp(call)
+      this.abandon(call)
       return
     }
     if (!isOver) {
       const silentSince = now - this.options.retry.attemptMs
       // The lane is slow but still delivers earlier responses, so a retry would only add load.
-      if (call.lane !== null && call.lane.lastContactMs > silentSince) {
-        this.wait(call, Math.min(call.deadlineMs, call.lane.lastContactMs + this.options.retry.attemptMs))
+      if (call.commandStream !== null && call.commandStream.lastContactMs > silentSince) {
+        this.wait(
+          call,
+          Math.min(call.deadlineMs, call.commandStream.lastContactMs + this.options.retry.attemptMs),
+        )
         return
       }
       // A stuck lane must not delay later calls.
-      call.lane?.retire()
+      call.commandStream?.retire()
     }
-    if (call.isSent) this.nodes.known(address)?.timedOut(call.askedMs)
+    if (call.isSent) this.nodes.known(address)?.timedOut(call.sentMs)
     call.cancel?.()
     call.generation++
     const outcome = call.isSent ? 'unknown' : 'refused'
@@ -464,7 +468,7 @@ export class Engine {
     this.failed(call, address, failureOf('DEADLINE', `${address} did not respond`, { outcome, retry }))
   }
 
-  private giveUp(call: Call): void {
+  private abandon(call: Call): void {
     this.fail(call, givenUp(call))
   }
 
@@ -483,7 +487,7 @@ export class Engine {
     this.bytes -= call.bytes
     this.calls.delete(call)
     if (call.isInFlight) this.inFlight--
-    this.leaveLine(call, hasResponded)
+    this.dequeueOrdered(call, hasResponded)
     if (this.queue.length > 0) this.admitMore()
     this.settled()
   }

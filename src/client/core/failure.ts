@@ -43,13 +43,15 @@ export function failureOf(code: CallErrorCode, text: string, facts: Partial<Fail
 }
 
 /** Nothing was sent. */
-export function unreachable(address: string, why: string): Failure {
-  return failureOf('UNREACHABLE', `cannot reach ${address}: ${why}`)
+export function unreachable(address: string, reason: string): Failure {
+  return failureOf('UNREACHABLE', `cannot reach ${address}: ${reason}`)
 }
 
 /** The request was sent, and its outcome is unknown. */
-export function brokenOff(address: string, why: string): Failure {
-  return failureOf('UNREACHABLE', `the call to ${address} was interrupted (${why})`, { outcome: 'unknown' })
+export function brokenOff(address: string, reason: string): Failure {
+  return failureOf('UNREACHABLE', `the call to ${address} was interrupted (${reason})`, {
+    outcome: 'unknown',
+  })
 }
 
 export function inBandFailure({ code, error, leader }: CommandResponse): Failure {

@@ -15,7 +15,7 @@ export function inputBytes(value: Input): Buffer | null {
   return null
 }
 
-export function refusedInput(where: string, value: unknown): TypeError {
+export function invalidInput(where: string, value: unknown): TypeError {
   const given = value === null ? 'null' : Array.isArray(value) ? 'an array' : typeof value
   return new TypeError(`${where} is ${given}; expected a string, number, bigint or Uint8Array`)
 }
@@ -23,6 +23,6 @@ export function refusedInput(where: string, value: unknown): TypeError {
 /** Throws a TypeError whose message starts with `where`. */
 export function toBytes(value: Input, where: string): Buffer {
   const bytes = inputBytes(value)
-  if (bytes === null) throw refusedInput(where, value)
+  if (bytes === null) throw invalidInput(where, value)
   return bytes
 }

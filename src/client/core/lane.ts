@@ -10,7 +10,7 @@ import { type Attempt, brokenOff, type Failure, statusFailure } from './failure.
 
 export type Listener<Response = CommandResponse> = (attempt: Attempt<Response>) => void
 
-export class Lane<Request = CommandRequest, Response = CommandResponse> {
+export class CommandStream<Request = CommandRequest, Response = CommandResponse> {
   private readonly stream: ClientDuplexStream<Request, Response>
   private readonly address: string
   private readonly failureIn: (response: Response) => Failure | null

@@ -8,16 +8,16 @@
  *
  * One gap remains: a node that rejects a call and immediately regains leadership may apply the calls after it.
  */
-export class Line<Member extends { isWaiting: boolean }> {
-  readonly place: number
+export class CallQueue<Member extends { isWaiting: boolean }> {
+  readonly shard: number
   /** In the order of the calls. */
   private readonly members = new Set<Member>()
   private inFlight = 0
   private waiting = 0
   private isCareful = false
 
-  constructor(place: number) {
-    this.place = place
+  constructor(shard: number) {
+    this.shard = shard
   }
 
   get size(): number {
@@ -53,7 +53,7 @@ export class Line<Member extends { isWaiting: boolean }> {
   }
 
   /** The call failed and will be retried. It waits, and so do all the others. */
-  cameBack(member: Member): void {
+  requeue(member: Member): void {
     this.inFlight--
     this.isCareful = true
     if (!member.isWaiting) this.waiting++

@@ -14,18 +14,18 @@ import {
   type CommandRequest,
   type CommandResponse,
 } from '../../gen/clusterpb/cluster.ts'
-import { AtomicLanes, failureIn } from './atomic-lanes.ts'
+import { AtomicStreams, failureIn } from './atomic-lanes.ts'
 import { type Attempt, brokenOff, inBandFailure, statusFailure } from './failure.ts'
-import { Lane, type Listener } from './lane.ts'
+import { CommandStream, type Listener } from './lane.ts'
 import type { Security } from './tls.ts'
-import { type StreamMethod, type Stub, type UnaryMethod, Wire } from './wire.ts'
+import { NodeConnection, type StreamMethod, type Stub, type UnaryMethod } from './wire.ts'
 
 /** The shard selects the lane. A response waits for all earlier ones on its lane, whatever their shards. */
-const orderedLanes = 4
+const orderedStreams = 4
 /** Reads rotate through these lanes. */
-const readLanes = 4
+const readStreams = 4
 /** With more retired lanes than this still holding calls, the node is avoided until some of them finish. */
-const retiredLanesMax = 8
+const retiredStreamsMax = 8
 /** How long an unresponsive node is avoided. The time doubles with each consecutive failure. */
 const suspectMs = { min: 1_000, max: 10_000 }
 /** A node accepts 1,000 calls per connection. Further calls would wait forever behind the long-lived ones. */
@@ -45,13 +45,13 @@ const commandFailureIn = (response: CommandResponse) =>
 export class NodeLink {
   readonly address: string
   private readonly options: LinkOptions
-  private wire: Wire
+  private connection: NodeConnection
   /** The connections for long-lived streams. */
-  private followed: Wire[] = []
-  private ordered: (Lane | null)[] = []
-  private reads: (Lane | null)[] = []
-  private readonly lanes = new Set<Lane>()
-  private readonly atomicLanes: AtomicLanes
+  private followed: NodeConnection[] = []
+  private ordered: (CommandStream | null)[] = []
+  private reads: (CommandStream | null)[] = []
+  private readonly streams = new Set<CommandStream>()
+  private readonly atomicStreams: AtomicStreams
   private nextRead = 0
   private suspectMs = suspectMs.min
   /** The time of the last response or successful connect, from `performance.now()`. */
@@ -63,18 +63,19 @@ export class NodeLink {
   constructor(address: string, options: LinkOptions) {
     this.address = address
     this.options = options
-    this.wire = this.dial()
-    this.atomicLanes = new AtomicLanes(address)
+    this.connection = this.dial()
+    this.atomicStreams = new AtomicStreams(address)
   }
 
   get isReady(): boolean {
-    return this.wire.isReady
+    return this.connection.isReady
   }
 
   /** True if the node recently failed to respond or could not be reached. */
   get isSuspect(): boolean {
     return (
-      performance.now() < this.suspectUntil || this.lanes.size > retiredLanesMax + readLanes + orderedLanes
+      performance.now() < this.suspectUntil ||
+      this.streams.size > retiredStreamsMax + readStreams + orderedStreams
     )
   }
 
@@ -87,10 +88,10 @@ export class NodeLink {
   }
 
   /**
-   * Records that a request sent at `askedMs` timed out. If nothing was received since then, the next call reconnects.
+   * Records that a request sent at `sentMs` timed out. If nothing was received since then, the next call reconnects.
    */
-  timedOut(askedMs: number): void {
-    this.silentSinceMs = Math.min(this.silentSinceMs, Math.max(askedMs, this.lastContactMs))
+  timedOut(sentMs: number): void {
+    this.silentSinceMs = Math.min(this.silentSinceMs, Math.max(sentMs, this.lastContactMs))
     if (performance.now() - this.silentSinceMs < Math.min(silentMsMin, this.options.retry.attemptMs) - 2)
       return
     if (this.isReady) this.redial()
@@ -107,7 +108,7 @@ export class NodeLink {
   /** Returns false if the connection is refused or times out. */
   async ready(): Promise<boolean> {
     if (this.isReady) return true
-    const isReady = await this.wire.ready()
+    const isReady = await this.connection.ready()
     if (isReady) {
       this.lastContactMs = performance.now()
       this.silentSinceMs = Number.POSITIVE_INFINITY
@@ -116,12 +117,12 @@ export class NodeLink {
   }
 
   /** Sends a command in order with all earlier ones that were sent this way to the same shard. */
-  sendOrdered(place: number, request: CommandRequest, settle: Listener): Lane {
-    return this.sendOn(this.ordered, place % orderedLanes, request, settle)
+  sendOrdered(shard: number, request: CommandRequest, settle: Listener): CommandStream {
+    return this.sendOn(this.ordered, shard % orderedStreams, request, settle)
   }
 
-  sendRead(request: CommandRequest, settle: Listener): Lane {
-    return this.sendOn(this.reads, this.nextRead++ % readLanes, request, settle)
+  sendRead(request: CommandRequest, settle: Listener): CommandStream {
+    return this.sendOn(this.reads, this.nextRead++ % readStreams, request, settle)
   }
 
   /** Sends a command that may be slow as a unary call. `timeoutMs` is the deadline that the node receives. */
@@ -141,7 +142,7 @@ export class NodeLink {
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<Attempt<AtomicResponse>> {
-    const streamed = await this.atomicLanes.send(this.wire, request, timeoutMs, signal)
+    const streamed = await this.atomicStreams.send(this.connection, request, timeoutMs, signal)
     if (streamed !== null) return streamed
     const attempt = await this.call(ClusterNodeClient, node => node.atomic, request, timeoutMs, signal)
     const failure = attempt.ok ? failureIn(attempt.response) : null
@@ -156,18 +157,18 @@ export class NodeLink {
     timeoutMs: number,
     signal: AbortSignal | null = null,
   ): Promise<Attempt<Response>> {
-    const { wire, address } = this
-    const stub = wire.stub(service)
+    const { connection, address } = this
+    const stub = connection.stub(service)
     return new Promise(resolve => {
       const onAbort = () => {
         resolve({ ok: false, failure: brokenOff(address, 'it was aborted') })
-        // Cancel outside the connection's callbacks; see `Lane.cancel`.
+        // Cancel outside the connection's callbacks; see `CommandStream.cancel`.
         setImmediate(() => call.cancel())
       }
       const options = { deadline: Date.now() + timeoutMs }
-      wire.openCalls++
+      connection.openCalls++
       const call = method(stub).call(stub, request, new Metadata(), options, (error, response) => {
-        wire.ended()
+        connection.ended()
         signal?.removeEventListener('abort', onAbort)
         resolve(
           error === null ? { ok: true, response } : { ok: false, failure: statusFailure(error, address) },
@@ -183,12 +184,12 @@ export class NodeLink {
     method: (service: Service) => StreamMethod<Request, Response>,
     request: Request,
   ): ClientReadableStream<Response> {
-    let wire = this.followed.find(each => each.openCalls < openCallsMax)
-    if (wire === undefined) {
-      wire = this.dial()
-      this.followed.push(wire)
+    let connection = this.followed.find(each => each.openCalls < openCallsMax)
+    if (connection === undefined) {
+      connection = this.dial()
+      this.followed.push(connection)
     }
-    const taken = wire
+    const taken = connection
     const stub = taken.stub(service)
     taken.openCalls++
     return method(stub)
@@ -197,54 +198,59 @@ export class NodeLink {
   }
 
   close(): void {
-    for (const lane of [...this.lanes]) lane.close()
-    this.lanes.clear()
-    this.atomicLanes.close()
-    for (const wire of [this.wire, ...this.followed]) wire.close()
+    for (const stream of [...this.streams]) stream.close()
+    this.streams.clear()
+    this.atomicStreams.close()
+    for (const connection of [this.connection, ...this.followed]) connection.close()
   }
 
-  private dial(): Wire {
-    return new Wire(this.address, this.options.security, this.options.userAgent)
+  private dial(): NodeConnection {
+    return new NodeConnection(this.address, this.options.security, this.options.userAgent)
   }
 
   /** Opens a new connection. The old ones close when their pending calls have ended. */
   private redial(): void {
-    const [wire, ...others] = [this.wire, ...this.followed]
-    this.wire = this.dial()
+    const [connection, ...others] = [this.connection, ...this.followed]
+    this.connection = this.dial()
     this.followed = []
-    for (const lane of [...this.ordered, ...this.reads]) lane?.retire()
-    this.atomicLanes.retire()
+    for (const stream of [...this.ordered, ...this.reads]) stream?.retire()
+    this.atomicStreams.retire()
     this.ordered = []
     this.reads = []
-    for (const each of [wire!, ...others]) each.leave()
+    for (const each of [connection!, ...others]) each.leave()
   }
 
-  private sendOn(lanes: (Lane | null)[], place: number, request: CommandRequest, settle: Listener): Lane {
-    let lane = lanes[place] ?? null
-    if (lane === null) {
-      lane = this.openLane(ended => {
-        if (lanes[place] === ended) lanes[place] = null
+  private sendOn(
+    streams: (CommandStream | null)[],
+    shard: number,
+    request: CommandRequest,
+    settle: Listener,
+  ): CommandStream {
+    let stream = streams[shard] ?? null
+    if (stream === null) {
+      stream = this.openStream(ended => {
+        if (streams[shard] === ended) streams[shard] = null
       })
-      lanes[place] = lane
+      streams[shard] = stream
     }
-    lane.send(request, settle)
-    return lane
+    stream.send(request, settle)
+    return stream
   }
 
-  private openLane(onEnd: (lane: Lane) => void): Lane {
-    const { wire } = this
-    const lane: Lane = new Lane(
-      wire.stub(ClusterNodeClient).streamCommand(),
+  private openStream(onEnd: (stream: CommandStream) => void): CommandStream {
+    const { connection } = this
+    const stream: CommandStream = new CommandStream(
+      connection.stub(ClusterNodeClient).streamCommand(),
       this.address,
       commandFailureIn,
-      () => onEnd(lane),
+      () => onEnd(stream),
     )
-    wire.openCalls++
-    this.lanes.add(lane)
-    lane.onGone = () => {
-      wire.ended()
-      this.lanes.delete(lane)
+    connection.openCalls++
+    this.streams.add(stream)
+    stream.onGone = () => {
+      connection.ended()
+      this.streams.delete(stream)
     }
-    return lane
+    return stream
   }
 }

@@ -35,15 +35,15 @@ const plain = (name: string) => name.toLowerCase().replaceAll(/[-_]/g, '')
 /** Throws a TypeError whose message starts with `where`. */
 export function optionsOf<Known extends Kinds>(given: unknown, known: Known, where: string): Options<Known> {
   if (given === undefined) return {}
-  const refuse = (what: string) =>
-    new TypeError(`${where}: ${what}; the options are ${Object.keys(known).join(', ')}`)
+  const reject = (description: string) =>
+    new TypeError(`${where}: ${description}; the options are ${Object.keys(known).join(', ')}`)
   if (typeof given !== 'object' || given === null || Array.isArray(given))
-    throw refuse(`expected an object, got ${JSON.stringify(given)}`)
+    throw reject(`expected an object, got ${JSON.stringify(given)}`)
   const found: Record<string, unknown> = {}
   for (const [key, value] of Object.entries(given)) {
     if (value === undefined) continue
     const name = Object.hasOwn(known, key) ? key : nameOf(key, known)
-    if (name === undefined) throw refuse(`unknown option ${key}`)
+    if (name === undefined) throw reject(`unknown option ${key}`)
     const { read, accepted } = known[name]!
     const option = read(value)
     if (option === undefined)
@@ -54,9 +54,9 @@ export function optionsOf<Known extends Kinds>(given: unknown, known: Known, whe
 }
 
 function nameOf(key: string, known: Kinds): string | undefined {
-  const isMeant = (name = '') => plain(name) === plain(key)
+  const matches = (name = '') => plain(name) === plain(key)
   const [name] =
-    Object.entries(known).find(([name, { alias, word }]) => [name, alias, word].some(isMeant)) ?? []
+    Object.entries(known).find(([name, { alias, word }]) => [name, alias, word].some(matches)) ?? []
   return name
 }
 

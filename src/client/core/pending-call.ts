@@ -6,7 +6,7 @@
 
 import type { SequenceNumber } from '../../api/sessions.ts'
 import { Aborts } from './aborts.ts'
-import { type AttemptResult, aborted, cutOff, givenUp } from './call.ts'
+import { type AttemptResult, aborted, destroyedError, givenUp } from './call.ts'
 import { CallError } from './call-error.ts'
 import type { Engine } from './engine.ts'
 import { type Attempt, type Failure, isOfSession, unreachable } from './failure.ts'
@@ -59,8 +59,8 @@ export async function deliver<Response>(
   let address: string | null = null
   for (let tries = 1; ; tries++) {
     const link = await engine.nodes.nodeFor(key, address)
-    const askedMs = performance.now()
-    const leftMs = deadlineMs - askedMs
+    const sentMs = performance.now()
+    const leftMs = deadlineMs - sentMs
     if (signal.aborted || (tries > 1 && !hasTimeForAttempt(deadlineMs))) return { ok: false, tried }
     let failure = unreachable('any node', 'no connection')
     if (link !== null) {
@@ -76,7 +76,7 @@ export async function deliver<Response>(
       failure = attempt.failure
       if (failure.isFromNode) link.noteContact()
       else {
-        link.timedOut(askedMs)
+        link.timedOut(sentMs)
         link.suspect()
       }
       engine.nodes.doubt(key, address)
@@ -93,7 +93,9 @@ export interface Deadline {
   readonly signal: AbortSignal | null
 }
 
-export interface AskFacts extends Deadline, Pick<PendingCall<unknown>, 'name' | 'access' | 'attemptMs'> {
+export interface RequestOptions
+  extends Deadline,
+    Pick<PendingCall<unknown>, 'name' | 'access' | 'attemptMs'> {
   readonly key?: Buffer | number | null
   /** For a write: true if it is idempotent. */
   readonly isRepeatable?: boolean
@@ -104,9 +106,9 @@ export interface AskFacts extends Deadline, Pick<PendingCall<unknown>, 'name' | 
 const aborts = new Aborts()
 
 /** Sends one request within the client's limits. Rejects with CallError. */
-export async function ask<Response>(
+export async function sendRequest<Response>(
   engine: Engine,
-  { name, access, attemptMs, key = null, isRepeatable = true, bytes = 0, timeoutMs, signal }: AskFacts,
+  { name, access, attemptMs, key = null, isRepeatable = true, bytes = 0, timeoutMs, signal }: RequestOptions,
   send: Send<Response>,
 ): Promise<Response> {
   const end = new AbortController()
@@ -136,9 +138,9 @@ export async function ask<Response>(
     const { tried } = outcome
     const ending = { access, isSent: false, ...tried }
     // A final error is reported even if the call was aborted meanwhile.
-    const isRefused = tried.last?.retry === 'never' && tried.undecided === null
-    if (isDestroyed && !isRefused) throw cutOff(ending)
-    if (signal?.aborted && !isRefused) throw aborted(name, signal, ending)
+    const isRejected = tried.last?.retry === 'never' && tried.undecided === null
+    if (isDestroyed && !isRejected) throw destroyedError(ending)
+    if (signal?.aborted && !isRejected) throw aborted(name, signal, ending)
     throw givenUp(tried)
   } finally {
     unlisten?.()
@@ -146,7 +148,7 @@ export async function ask<Response>(
   }
 }
 
-/** For `ask`: sends the same request to whichever node is selected. */
+/** For `sendRequest`: sends the same request to whichever node is selected. */
 export function unary<Service, Request, Response>(
   service: Stub<Service>,
   method: (service: Service) => UnaryMethod<Request, Response>,
@@ -159,19 +161,19 @@ export function unary<Service, Request, Response>(
  * Sends a write to one shard under a session, so that it can be retried. If it is rejected only because of the session,
  * it was not applied, and it is sent once more without a session.
  */
-export async function askOnce<Response>(
+export async function sendWrite<Response>(
   engine: Engine,
-  facts: Omit<AskFacts, 'access' | 'isRepeatable'>,
+  facts: Omit<RequestOptions, 'access' | 'isRepeatable'>,
   send: (number: SequenceNumber | null) => Send<Response>,
 ): Promise<Response> {
   const number = await engine.sequence(facts.signal)
   if (number === null) throw aborted(facts.name, facts.signal!)
   try {
-    return await ask(engine, { access: 'write', ...facts }, send(number))
+    return await sendRequest(engine, { access: 'write', ...facts }, send(number))
   } catch (error) {
     if (!(error instanceof CallError && error.outcome === 'refused' && isOfSession(error))) throw error
   } finally {
     number.settle()
   }
-  return await ask(engine, { ...facts, access: 'write', isRepeatable: false }, send(null))
+  return await sendRequest(engine, { ...facts, access: 'write', isRepeatable: false }, send(null))
 }

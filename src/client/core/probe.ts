@@ -17,7 +17,7 @@ const words: Readonly<Record<string, string>> = {
   ENETUNREACH: 'no route to the network',
 }
 
-export interface Trouble {
+export interface ConnectFailure {
   readonly address: string
   readonly text: string
   /** True if the host name could not be resolved. */
@@ -26,15 +26,15 @@ export interface Trouble {
   readonly tls: string | null
 }
 
-export async function probe(address: string, tls: Certificates | null): Promise<Trouble> {
+export async function probe(address: string, tls: Certificates | null): Promise<ConnectFailure> {
   const { host, port } = splitAddress(address)
   const found = { address, isName: false, tls: null }
   const rejection = await new Promise<NodeJS.ErrnoException | null>(resolve => {
     const socket = connect({ host, port })
-    const end = (why: NodeJS.ErrnoException | null) => {
+    const end = (reason: NodeJS.ErrnoException | null) => {
       clearTimeout(timer)
       socket.destroy()
-      resolve(why)
+      resolve(reason)
     }
     const timer = setTimeout(() => end(new Error(`no connection within ${probeMsMax} ms`)), probeMsMax)
     socket.once('connect', () => end(null))
@@ -44,12 +44,12 @@ export async function probe(address: string, tls: Certificates | null): Promise<
     const isName = rejection.syscall === 'getaddrinfo'
     return { ...found, isName, text: words[rejection.code ?? ''] ?? rejection.message }
   }
-  const trouble = await tlsProblem(host, port, tls)
-  if (trouble === null) return { ...found, text: 'the server on this port does not speak gRPC' }
+  const failure = await tlsProblem(host, port, tls)
+  if (failure === null) return { ...found, text: 'the server on this port does not speak gRPC' }
   // The text after the semicolon is advice for the CLI.
   const text =
     tls === null
       ? "the node requires TLS: pass the tls option to connect, with the cluster's CA and, if required, your certificate"
-      : trouble.split('; ')[0]!
-  return { ...found, text, tls: trouble }
+      : failure.split('; ')[0]!
+  return { ...found, text, tls: failure }
 }

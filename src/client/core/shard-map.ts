@@ -29,7 +29,7 @@ export class ShardMap {
   private members: readonly Member[] = []
   /** The leader's address for each shard, or null. */
   private leaders: readonly (string | null)[] = []
-  /** Keyed by `placeOf`, so there is at most one per slot. */
+  /** Keyed by `shardOf`, so there is at most one per slot. */
   private readonly hints = new Map<number, Hint>()
   /** True if the seeds are peer addresses. The other nodes are then reached by their peer addresses too. */
   private usesPeerAddresses = false
@@ -43,19 +43,19 @@ export class ShardMap {
   }
 
   /** Returns the unit of routing for a key: its shard, or its slot if there is no map. */
-  placeOf(key: Uint8Array): number {
+  shardOf(key: Uint8Array): number {
     const slot = slotOf(key)
     return this.isKnown ? shardOfSlot(slot, this.seen.shardCount) : slot
   }
 
   /** Returns the unit of routing for all keys of a database other than 0. Without a map, it is a number above all slots. */
-  placeOfDatabase(database: number): number {
+  shardOfDatabase(database: number): number {
     return this.isKnown ? shardOfDatabase(database, this.seen.shardCount) : slotCount
   }
 
   /** Returns `host:port`, or null if the leader is unknown. */
-  leaderOf(place: number): string | null {
-    return this.hints.get(place)?.address ?? this.leaders[place] ?? null
+  leaderOf(shard: number): string | null {
+    return this.hints.get(shard)?.address ?? this.leaders[shard] ?? null
   }
 
   /** Returns the live members, followed by the seeds. */
@@ -68,17 +68,17 @@ export class ShardMap {
   }
 
   /** Records a redirect to `address`, which may be a client address or a peer address. */
-  learn(place: number, address: string): string {
+  learn(shard: number, address: string): string {
     const member = this.members.find(each => each.clientAddress === address || each.address === address)
     const known = member === undefined ? address : this.addressOf(member)
-    this.hints.set(place, { address: known, at: ++this.seen.events })
+    this.hints.set(shard, { address: known, at: ++this.seen.events })
     return known
   }
 
   /** Records that `address` is not the leader or does not respond. */
-  forget(place: number, address: string): void {
-    if (this.hints.get(place)?.address === address) this.hints.delete(place)
-    if (this.leaders[place] === address) this.leaders = this.leaders.with(place, null)
+  forget(shard: number, address: string): void {
+    if (this.hints.get(shard)?.address === address) this.hints.delete(shard)
+    if (this.leaders[shard] === address) this.leaders = this.leaders.with(shard, null)
   }
 
   /**
@@ -90,7 +90,7 @@ export class ShardMap {
   }
 
   /** Returns false if the map is older than the current one. */
-  take(map: MapResponse, askedAt: number): boolean {
+  take(map: MapResponse, requestedAt: number): boolean {
     const { epoch, shardCount, nodes, leaders } = map
     if (!isShardCount(shardCount) || epoch < this.seen.epoch) return false
     if (shardCount !== this.seen.shardCount) this.hints.clear()
@@ -101,7 +101,7 @@ export class ShardMap {
     this.usesPeerAddresses = isOf('address') && !isOf('clientAddress')
     const byId = new Map(nodes.map(node => [node.nodeId, this.addressOf(node)]))
     this.leaders = leaders.map(id => byId.get(id) ?? null)
-    for (const [place, hint] of this.hints) if (hint.at <= askedAt) this.hints.delete(place)
+    for (const [shard, hint] of this.hints) if (hint.at <= requestedAt) this.hints.delete(shard)
     return true
   }
 

@@ -30,14 +30,14 @@ const randomRange = 2 ** 32
 /** A process that makes more writes than this gets its own session. */
 const sharedMax = 4
 
-/** `place` identifies the machine and the user whose processes share the session. */
+/** `origin` identifies the machine and the user whose processes share the session. */
 export function sharedSequence(
   wallMs: number,
-  place = `${hostname()} ${process.getuid?.() ?? 0}`,
+  origin = `${hostname()} ${process.getuid?.() ?? 0}`,
 ): SequenceNumber {
   const periodStartMs = Math.floor(wallMs / periodMs) * periodMs
-  const ofPlace = createHash('sha256').update(`${periodStartMs} ${place}`).digest()
-  const id = sessionId(periodStartMs, ofPlace.subarray(0, 10))
+  const ofOrigin = createHash('sha256').update(`${periodStartMs} ${origin}`).digest()
+  const id = sessionId(periodStartMs, ofOrigin.subarray(0, 10))
   const first = (ms: number) => (1 + ms) * randomRange
   const givenUpBefore = wallMs - periodStartMs - givenUpMs
   return {

@@ -37,7 +37,7 @@ const messageBytesMax = 32 * 2 ** 20
 /** HTTP/2's default window would cost a round trip per 64 KiB, which is too slow for a stream of records. */
 const receiveWindowBytes = 2 * 2 ** 20
 
-export class Wire {
+export class NodeConnection {
   /** The number of calls that have not ended. */
   openCalls = 0
   private readonly address: string

@@ -1,12 +1,12 @@
 /** Writes geo objects in the file formats that file.ts reads. */
 import { jsonOf } from '../../api/json/bytes.ts'
-import type { GeoThing } from './types.ts'
+import type { GeoObject } from './types.ts'
 
 export const geoFormats = ['csv', 'geojson', 'jsonl'] as const
 export type GeoFormat = (typeof geoFormats)[number]
 
 export async function* exportObjects(
-  objects: AsyncIterable<GeoThing<unknown>>,
+  objects: AsyncIterable<GeoObject<unknown>>,
   format: GeoFormat,
 ): AsyncGenerator<string, void, void> {
   if (format === 'csv') yield 'id,latitude,longitude\n'

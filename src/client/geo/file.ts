@@ -54,10 +54,10 @@ const quoted = (text: string) => JSON.stringify(text.slice(0, 60))
 /** Returns the reason if the row is invalid. */
 function objectOf(row: ObjectRow): GeoFileObject | string {
   const [latitude, longitude] = [degreesOf(row.latitude, 90), degreesOf(row.longitude, 180)]
-  const invalid = (what: string, text: string | undefined, max: number) =>
+  const invalid = (description: string, text: string | undefined, max: number) =>
     text === undefined || text.trim() === ''
-      ? `the ${what} is missing`
-      : `invalid ${what} ${quoted(text)}: expected decimal degrees from -${max} to ${max}`
+      ? `the ${description} is missing`
+      : `invalid ${description} ${quoted(text)}: expected decimal degrees from -${max} to ${max}`
   if (row.id === undefined || row.id === '') return 'the ID is missing'
   if (latitude === undefined) return invalid('latitude', row.latitude, 90)
   if (longitude === undefined) return invalid('longitude', row.longitude, 180)

@@ -5,10 +5,10 @@ import type { Duration, Input } from '../commands/table.ts'
 import { amount, flag, integer, oneOf, optionsOf, text, wordsOf } from '../core/options.ts'
 import type { Watcher } from '../watch/watch.ts'
 import { exportObjects, type GeoFormat, geoFormats } from './export.ts'
-import type { GeoArea, GeoFenceEvent, GeoPosition, GeoThing } from './types.ts'
+import type { GeoArea, GeoFenceEvent, GeoObject, GeoPosition } from './types.ts'
 import { GeoWatcher, type GeoWatchOptions } from './watch.ts'
 
-export interface NearThing<Data> extends GeoThing<Data> {
+export interface NearbyObject<Data> extends GeoObject<Data> {
   readonly meters: number
 }
 
@@ -90,11 +90,11 @@ type Watch<Data> = (
 
 export class Geo<Data> {
   private readonly run: Run<Data>
-  private readonly watchThings: Watch<Data>
+  private readonly watchObjects: Watch<Data>
 
   constructor(run: Run<Data>, watch: Watch<Data>) {
     this.run = run
-    this.watchThings = watch
+    this.watchObjects = watch
   }
 
   /** Creates or moves an object. */
@@ -109,13 +109,13 @@ export class Geo<Data> {
   }
 
   /** Saves objects concurrently, in no particular order. */
-  async saveAll(namespace: Input, things: Iterable<GeoThing<Input>>): Promise<void> {
+  async saveAll(namespace: Input, objects: Iterable<GeoObject<Input>>): Promise<void> {
     // The workers share one generator, so the first failure also ends the other loops.
     const left = (function* () {
-      yield* things
+      yield* objects
     })()
     const work = async () => {
-      for (const thing of left) await this.save(namespace, thing.id, thing)
+      for (const object of left) await this.save(namespace, object.id, object)
     }
     await Promise.all(Array.from({ length: savesAtOnce }, work))
   }
@@ -183,11 +183,11 @@ export class Geo<Data> {
   }
 
   /** Yields the objects in an area, unordered. An object that stays in the area appears exactly once, even if it moves. */
-  async *within(namespace: Input, area: GeoArea): AsyncGenerator<GeoThing<Data>, void, void> {
+  async *within(namespace: Input, area: GeoArea): AsyncGenerator<GeoObject<Data>, void, void> {
     const words = areaWords(area)
     for (let cursor = '0'; ; ) {
       const page = (await this.run('GEO.WITHIN', namespace, ...words, 'CURSOR', cursor)) as Page<Data>
-      for (const item of page.items) yield thingOf(item as [Data, Data])
+      for (const item of page.items) yield objectOf(item as [Data, Data])
       cursor = page.cursor
       if (cursor === '0') return
     }
@@ -198,7 +198,7 @@ export class Geo<Data> {
     namespace: Input,
     { latitude, longitude }: GeoPosition,
     options?: GeoNearestOptions,
-  ): Promise<NearThing<Data>[]> {
+  ): Promise<NearbyObject<Data>[]> {
     const { count, within } = optionsOf(
       options,
       { count: integer(1, 1_000_000), within: meters },
@@ -210,7 +210,7 @@ export class Geo<Data> {
     ]
     const items = await this.run('GEO.NEAREST', namespace, degrees(latitude), degrees(longitude), ...words)
     return (items as unknown as [Data, Data][]).map(item => ({
-      ...thingOf(item),
+      ...objectOf(item),
       meters: numbersIn(item[1])[2]!,
     }))
   }
@@ -223,7 +223,7 @@ export class Geo<Data> {
   watch(namespace: Input, options: GeoWatchOptions = {}): GeoWatcher<Data> {
     const { area, from, signal } = options
     return new GeoWatcher(
-      this.watchThings(namespace, area === undefined ? [] : areaWords(area), from, signal),
+      this.watchObjects(namespace, area === undefined ? [] : areaWords(area), from, signal),
     )
   }
 
@@ -270,7 +270,7 @@ const degrees = (value: number) => (Object.is(value, -0) ? '-0' : String(value))
 
 const numbersIn = (text: unknown) => String(text).split(' ').map(Number)
 
-function thingOf<Data>([id, position]: readonly [Data, Data]): GeoThing<Data> {
+function objectOf<Data>([id, position]: readonly [Data, Data]): GeoObject<Data> {
   const [latitude, longitude] = numbersIn(position)
   return { id, latitude: latitude!, longitude: longitude! }
 }

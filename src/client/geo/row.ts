@@ -79,15 +79,15 @@ export function columnError(
   names: readonly string[],
   chosen: GeoColumns,
 ): string {
-  const what = { id: 'ID', lat: 'latitude', lon: 'longitude' }[field]
+  const description = { id: 'ID', lat: 'latitude', lon: 'longitude' }[field]
   const list = (some: readonly string[]) =>
     some
       .slice(0, 30)
       .map(name => name.trim().slice(0, 60))
       .join(', ')
   if (found.length > 1)
-    return `several columns could be the ${what} (${list(found.map(i => names[i]!))}); choose one with --${field}, or rename the others`
-  const missing = chosen[field] === undefined ? `no ${what} column` : `no column "${chosen[field]}"`
+    return `several columns could be the ${description} (${list(found.map(i => names[i]!))}); choose one with --${field}, or rename the others`
+  const missing = chosen[field] === undefined ? `no ${description} column` : `no column "${chosen[field]}"`
   return names.length === 0 ? missing : `${missing}; --${field} COLUMN names one of ${list(names)}`
 }
 

@@ -6,7 +6,7 @@ export interface GeoPosition {
   readonly longitude: number
 }
 
-export interface GeoThing<Data> extends GeoPosition {
+export interface GeoObject<Data> extends GeoPosition {
   readonly id: Data
 }
 

@@ -1,7 +1,7 @@
 /** Watches the geo objects of a namespace as they move, relative to an area. */
 import type { WatchCursor } from '../../api/watch-cursor.ts'
 import type { WatchEvent, Watcher } from '../watch/watch.ts'
-import type { GeoArea, GeoFenceEvent, GeoThing } from './types.ts'
+import type { GeoArea, GeoFenceEvent, GeoObject } from './types.ts'
 
 export interface GeoWatchOptions {
   /** Defaults to the whole earth. */
@@ -11,7 +11,7 @@ export interface GeoWatchOptions {
   readonly signal?: AbortSignal | undefined
 }
 
-export interface GeoEvent<Data> extends GeoThing<Data> {
+export interface GeoEvent<Data> extends GeoObject<Data> {
   /** `exit` means that the object left the area, was deleted or expired. */
   readonly event: GeoFenceEvent
   /** The shard's time, in ms since 1970. */

@@ -7,7 +7,7 @@
 import { ConsumeRequest, From, LogClient } from '../../gen/log/v1/log.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
-import { ask, type Deadline, unary } from '../core/pending-call.ts'
+import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
 import type { Start } from '../streams/partition-reader.ts'
 import type { PartitionInfo } from '../streams/streams.ts'
 import { type GroupMember, isOut, type Offsets } from './member.ts'
@@ -105,7 +105,11 @@ export class GroupStart {
     })
     try {
       const call = unary(LogClient, log => log.consume, request)
-      const { record } = await ask(engine, { name: 'CONSUME', access: 'read', timeoutMs, signal }, call)
+      const { record } = await sendRequest(
+        engine,
+        { name: 'CONSUME', access: 'read', timeoutMs, signal },
+        call,
+      )
       return record === undefined ? null : Number(record.offset)
     } catch (error) {
       if (error instanceof CallError && error.code === 'OFFSET_OUT_OF_RANGE') return null

@@ -1,6 +1,6 @@
 /** `client.lock` and `client.tryLock`. The protocol is described in lease.ts. */
 import type { Duration, Input } from '../commands/table.ts'
-import { aborted, refused } from '../core/call.ts'
+import { aborted, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { toBytes } from '../core/input.ts'
@@ -92,17 +92,17 @@ async function attempt(
   const { name, signal } = target
   const lease = new Lease(target, ttlMs, payload)
   // If this release fails too, the lease expires by itself.
-  const giveBack = () => lease.release().catch(() => {})
+  const release = () => lease.release().catch(() => {})
   const sent = new Moment()
   const token = await lease.acquire().catch((error: unknown) => {
-    if (error instanceof CallError && error.outcome !== 'refused') void giveBack()
+    if (error instanceof CallError && error.outcome !== 'refused') void release()
     throw error
   })
   if (token === null) return null
   const isLate = sent.elapsedMs > ttlMs * lateShare
   if (!isLate && !isClosing() && signal?.aborted !== true) return new Lock(lease, token, sent)
-  await giveBack()
+  await release()
   if (signal?.aborted) throw aborted(name, signal)
-  if (isClosing()) throw refused(name, 'CLOSED', 'the client is closed')
-  throw refused(name, 'DEADLINE', `the reply took most of the ${ttlMs} ms lease; use a longer ttl`)
+  if (isClosing()) throw rejectionOf(name, 'CLOSED', 'the client is closed')
+  throw rejectionOf(name, 'DEADLINE', `the reply took most of the ${ttlMs} ms lease; use a longer ttl`)
 }

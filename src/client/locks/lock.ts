@@ -6,7 +6,7 @@
  * it. A process can still be paused between checking the lock and using it; only the fencing token protects against that.
  */
 import type { AtomicCommand } from '../commands/atomic.ts'
-import { refused } from '../core/call.ts'
+import { rejectionOf } from '../core/call.ts'
 import type { Lease } from './lease.ts'
 
 /** The share of the lease that the holder relies on. */
@@ -117,13 +117,15 @@ export class Lock implements AsyncDisposable {
     this.end('LOCK_LOST', `was lost: its lease of ${this.lease.ttlMs} ms was not renewed in time`)
   }
 
-  private end(code: 'LOCK_LOST' | 'LOCK_RELEASED', what: string): void {
+  private end(code: 'LOCK_LOST' | 'LOCK_RELEASED', description: string): void {
     if (this.ended.signal.aborted) return
     const { engine, name, key } = this.lease.target
     clearTimeout(this.renewalTimer)
     clearTimeout(this.expiryTimer)
     // The holder is notified before anyone else can acquire the lock.
-    this.ended.abort(refused(name, code, `${JSON.stringify(key.toString())} ${what}`, this.lastError))
+    this.ended.abort(
+      rejectionOf(name, code, `${JSON.stringify(key.toString())} ${description}`, this.lastError),
+    )
     // After a loss, a late renewal may have extended the lease. The release frees it early; if it fails, the lease expires.
     const releasing = this.lease.release()
     const settled = releasing.catch(() => {})

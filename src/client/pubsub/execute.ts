@@ -9,7 +9,7 @@ import { isBlockingPop, type PlainPop, parseBlockingPop } from '../../api/pubsub
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { WaitForElementRequest_Type } from '../../gen/roundhouse/v1/pubsub.ts'
-import { aborted, type CallSpec, type EngineReply, refused } from '../core/call.ts'
+import { aborted, type CallSpec, type EngineReply, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'
 import { blockingRead } from '../redis-streams/blocking-read.ts'
@@ -25,7 +25,7 @@ export function executeCommand(engine: Engine, spec: CallSpec): Promise<EngineRe
 async function publishCommand(engine: Engine, spec: CallSpec): Promise<EngineReply> {
   const [channel, message, extra] = spec.args
   if (channel === undefined || message === undefined || extra !== undefined)
-    throw refused('PUBLISH', 'WRONG_ARITY', 'wrong number of arguments: expected channel message')
+    throw rejectionOf('PUBLISH', 'WRONG_ARITY', 'wrong number of arguments: expected channel message')
   const receivers = await publish(engine, channel, message, spec)
   const response = CommandResponse.fromPartial({ response: { $case: 'count', value: BigInt(receivers) } })
   return { response, address: '' }
@@ -41,8 +41,8 @@ export async function blockingPop(
   const pop = parseBlockingPop(name, args)
   if ('problem' in pop)
     throw pop.problem === 'timeout'
-      ? refused(name, 'SYNTAX', pop.text)
-      : refused(name, 'WRONG_ARITY', `wrong number of arguments: expected ${pop.usage}`)
+      ? rejectionOf(name, 'SYNTAX', pop.text)
+      : rejectionOf(name, 'WRONG_ARITY', `wrong number of arguments: expected ${pop.usage}`)
   const { timeoutMs, signal } = deadline
   const endMs = pop.waitMs === 0 ? Number.POSITIVE_INFINITY : performance.now() + pop.waitMs
   const send = ({ command, args: plainArgs }: PlainPop, keys: readonly Buffer[]) => {

@@ -2,7 +2,7 @@
 import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js'
 import { keepAliveMs } from '../../api/pubsub/keep-alive.ts'
 import { Aborts } from '../core/aborts.ts'
-import { aborted, refused } from '../core/call.ts'
+import { aborted, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
@@ -51,7 +51,7 @@ export class Follow<Response> {
   async *responses(): AsyncGenerator<Response, void, void> {
     const { engine, name, key, signal, timeoutMs, retryUntilMs, onInterrupt } = this.options
     if (this.isClosed) return
-    if (!engine.watching(this)) throw refused(name, 'CLOSED', 'the client is closed')
+    if (!engine.watching(this)) throw rejectionOf(name, 'CLOSED', 'the client is closed')
     if (signal !== null) this.unlisten = aborts.listen(signal, () => this.close())
     if (signal?.aborted) this.close()
     const firstDeadlineMs = performance.now() + timeoutMs
@@ -61,7 +61,7 @@ export class Follow<Response> {
         const failure = link === null ? unreachable('any node', 'no connection') : yield* this.attempt(link)
         if (failure === null) break
         const isLate = performance.now() >= (this.hasResponded ? retryUntilMs : firstDeadlineMs)
-        if (failure.retry === 'never' || isLate) throw refused(name, failure.code, failure.text)
+        if (failure.retry === 'never' || isLate) throw rejectionOf(name, failure.code, failure.text)
         onInterrupt?.()
       }
       if (signal?.aborted) throw aborted(name, signal)
@@ -84,7 +84,7 @@ export class Follow<Response> {
     call.on('end', () => this.wake())
     let lastContactMs = performance.now()
     // A node responds at once to a new call, so it gets less time for that than for a keep-alive.
-    let patienceMs = keepAliveMs
+    let timeoutMs = keepAliveMs
     try {
       while (!this.isClosed) {
         const response = call.read() as Response | null
@@ -93,11 +93,11 @@ export class Follow<Response> {
           yield response
           // The time that the application took does not count as silence.
           lastContactMs = performance.now()
-          patienceMs = silenceMsMax
+          timeoutMs = silenceMsMax
         } else if (error !== null) return statusFailure(error, link.address)
         else if (call.readableEnded) return brokenOff(link.address, 'the node ended the call')
-        else if (performance.now() - lastContactMs < patienceMs)
-          await this.wait(lastContactMs + patienceMs - performance.now())
+        else if (performance.now() - lastContactMs < timeoutMs)
+          await this.wait(lastContactMs + timeoutMs - performance.now())
         else {
           link.timedOut(lastContactMs)
           return brokenOff(link.address, 'the node stopped responding')

@@ -5,7 +5,7 @@
 import { PubSubClient } from '../../gen/roundhouse/v1/pubsub.ts'
 import { Fifo } from '../../lib/fifo.ts'
 import { Aborts } from '../core/aborts.ts'
-import { aborted, cutOff, givenUp } from '../core/call.ts'
+import { aborted, destroyedError, givenUp } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Deadline, deliver, unary } from '../core/pending-call.ts'
@@ -77,7 +77,7 @@ class Publisher {
           if (typeof result === 'number') resolve(result)
           else reject(result)
         },
-        destroy: () => queued.settle(cutOff({ ...progress(), command: name })),
+        destroy: () => queued.settle(destroyedError({ ...progress(), command: name })),
       }
       const rejection = engine.enter(queued, { name, bytes, signal })
       if (rejection !== null) throw rejection

@@ -1,5 +1,5 @@
 import { PubSubClient, WaitForElementRequest } from '../../gen/roundhouse/v1/pubsub.ts'
-import { refused } from '../core/call.ts'
+import { rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'
 import { Follow } from './follow.ts'
@@ -28,5 +28,5 @@ export async function waitForElement(
   })
   for await (const { result } of follow.responses())
     if (result !== undefined) return result.$case === 'readyKey' ? result.value : null
-  throw refused(name, 'CLOSED', 'the client is closed')
+  throw rejectionOf(name, 'CLOSED', 'the client is closed')
 }

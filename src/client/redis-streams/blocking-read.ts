@@ -5,7 +5,7 @@
 import { waitMsMax } from '../../api/pubsub/blocking-pops.ts'
 import { type ReadArguments, splitRead, withoutBlock } from '../../api/redis-streams/read-arguments.ts'
 import { WaitForElementRequest_Type } from '../../gen/roundhouse/v1/pubsub.ts'
-import { aborted, type CallSpec, type EngineReply, refused } from '../core/call.ts'
+import { aborted, type CallSpec, type EngineReply, rejectionOf } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { waitForElement } from '../pubsub/wait.ts'
 
@@ -14,7 +14,7 @@ export async function blockingRead(engine: Engine, spec: CallSpec): Promise<Engi
   const split = splitRead(spec.args) as ReadArguments<Buffer>
   const option = (name: string) => split.options.findLast(([each]) => each === name)?.[1]
   const block = String(option('BLOCK'))
-  if (!/^\d+$/.test(block)) throw refused(command, 'SYNTAX', 'timeout is negative or not an integer')
+  if (!/^\d+$/.test(block)) throw rejectionOf(command, 'SYNTAX', 'timeout is negative or not an integer')
   const endMs =
     Number(block) === 0 ? Number.POSITIVE_INFINITY : performance.now() + Math.min(Number(block), waitMsMax)
   const group = option('GROUP')

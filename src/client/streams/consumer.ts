@@ -9,7 +9,7 @@
 
 import { isTransient } from '../../errors.ts'
 import type { Decode } from '../commands/reply.ts'
-import { aborted, refused } from '../core/call.ts'
+import { aborted, rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { any, flag, integer, oneOf, optionsOf, text } from '../core/options.ts'
@@ -66,17 +66,17 @@ export interface ConsumerOptions<Data> extends Deadline {
   readonly partitions: Partitions
   readonly streams: Streams
   readonly stream: string
-  readonly asked: ConsumeOptions
+  readonly options: ConsumeOptions
   readonly decode: Decode<Data>
 }
 
 export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private readonly options: ConsumerOptions<Data>
-  private readonly asked: ReturnType<typeof checked>
-  private readonly places: Record<number, number> = {}
+  private readonly requested: ReturnType<typeof checked>
+  private readonly offsets: Record<number, number> = {}
   private readers = new Map<number, PartitionReader>()
   private streamId = 0
-  private began: Promise<void> | null = null
+  private started: Promise<void> | null = null
   private closed: Promise<void> | null = null
   private isIterated = false
   /** Ends the current wait. */
@@ -99,7 +99,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   /** Use `Client.consume`. Throws TypeError. */
   constructor(options: ConsumerOptions<Data>) {
-    this.asked = checked(options.asked)
+    this.requested = checked(options.options)
     this.options = options
   }
 
@@ -108,13 +108,13 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
    * in a group to one of its members. Iterating waits for this too.
    */
   ready(): Promise<void> {
-    this.began ??= this.begin()
-    return this.began
+    this.started ??= this.start()
+    return this.started
   }
 
   /** The offset after the last delivered record of each partition, where another consumer can resume. Empty until ready. */
   get positions(): Positions {
-    return { ...this.places }
+    return { ...this.offsets }
   }
 
   /**
@@ -123,14 +123,15 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
    * member, nothing is committed, the call rejects with STALE_GENERATION or NO_SUCH_MEMBER, and its new owner repeats the records.
    */
   async commit(through: Committable = this.positions): Promise<void> {
-    if (this.asked.group === undefined) throw new TypeError('commit: this consumer has no group to commit to')
+    if (this.requested.group === undefined)
+      throw new TypeError('commit: this consumer has no group to commit to')
     const { member } = this
     if (this.hasLeft) {
       const text = 'the consumer has left its group; commit inside the loop or in onRevoke'
-      throw refused('COMMIT', 'CLOSED', text)
+      throw rejectionOf('COMMIT', 'CLOSED', text)
     }
     const offsets = offsetsToCommit(through, each =>
-      Math.max(this.places[each] ?? 0, this.reached[each] ?? 0),
+      Math.max(this.offsets[each] ?? 0, this.reached[each] ?? 0),
     )
     await member?.commit(offsets)
   }
@@ -152,7 +153,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
             const next = Number(record.offset) + 1
             // The partition had not reached the start offset when the reader opened.
             if (next <= reader.from) continue
-            this.places[reader.partition] = next
+            this.offsets[reader.partition] = next
             this.onReturn = () => {}
             yield readRecord(record, reader.partition, decode)
             this.onReturn()
@@ -167,7 +168,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
         const isAtEnd = [...this.readers.values()].every(reader => reader.isDone)
         if (
           isAtEnd &&
-          !this.asked.follow &&
+          !this.requested.follow &&
           (this.member === null || (await this.member.isRestRead(each => this.readers.has(each))))
         )
           break
@@ -201,14 +202,15 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     engine.unwatch(this)
   }
 
-  private async begin(): Promise<void> {
+  private async start(): Promise<void> {
     const { engine, partitions, streams, stream, signal, timeoutMs } = this.options
-    const { partition, group, assign = 'sticky' } = this.asked
-    if (this.closed !== null || !engine.watching(this)) throw refused(name, 'CLOSED', 'the client is closed')
+    const { partition, group, assign = 'sticky' } = this.requested
+    if (this.closed !== null || !engine.watching(this))
+      throw rejectionOf(name, 'CLOSED', 'the client is closed')
     signal?.addEventListener('abort', this.onAbort)
     if (group === undefined) {
       const count =
-        partition === undefined ? (await partitions.ask(stream, { timeoutMs, signal })).partitions : null
+        partition === undefined ? (await partitions.lookUp(stream, { timeoutMs, signal })).partitions : null
       await this.read(count === null ? [partition!] : Array.from({ length: count }, (_, i) => i))
       return
     }
@@ -217,7 +219,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     const member = new GroupMember(engine, {
       ...{ group, assign, streamId: id, partitions: parts.length, timeoutMs, signal },
     })
-    const { from } = this.asked
+    const { from } = this.requested
     this.groupStart = new GroupStart({
       engine,
       member,
@@ -257,7 +259,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   /** A null `start` means that there is nothing to read. */
   private open(partition: number, start: Start | null, committed: number | null): void {
     const { engine, partitions, stream, timeoutMs } = this.options
-    if (start?.kind === 'offset') this.places[partition] = start.offset
+    if (start?.kind === 'offset') this.offsets[partition] = start.offset
     const reader = new PartitionReader({
       ...{
         engine,
@@ -269,8 +271,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
         timeoutMs,
         committed,
       },
-      from: committed === null && typeof this.asked.from === 'number' ? this.asked.from : 0,
-      isFollowing: this.asked.follow === true,
+      from: committed === null && typeof this.requested.from === 'number' ? this.requested.from : 0,
+      isFollowing: this.requested.follow === true,
       wake: () => this.wake(),
     })
     reader.isDone = start === null
@@ -279,9 +281,9 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   /** The start of each partition. A partition with nothing to read is left out. */
   private async startsOf(partitions: readonly number[]): Promise<Map<number, Start>> {
-    const { from } = this.asked
+    const { from } = this.requested
     if (from === 'latest') return await this.endsOf(partitions)
-    const isOfAll = typeof from === 'number' && this.asked.partition === undefined
+    const isOfAll = typeof from === 'number' && this.requested.partition === undefined
     const parts = isOfAll ? (await this.options.streams.describe(this.options.stream)).parts : []
     return new Map(
       parts.length > 1
@@ -300,13 +302,13 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     partitions: readonly number[],
   ): [number, Start][] {
     const isShort = ({ end }: PartitionInfo) => end !== null && from > end
-    const isNowhere = !this.asked.follow && parts.every(isShort)
+    const isNowhere = !this.requested.follow && parts.every(isShort)
     return partitions.flatMap((partition): [number, Start][] => {
       const part = parts[partition]
       const [first, end] = [part?.start ?? from, part?.end ?? from]
       if (from > end) this.skipped(partition, `nothing from ${from} on, its next record gets ${end}`)
       if (from < first) this.skipped(partition, `${from} to ${first - 1} are gone`)
-      if (from > end && !this.asked.follow && !isNowhere) return []
+      if (from > end && !this.requested.follow && !isNowhere) return []
       return [
         [partition, { kind: 'offset', offset: isNowhere ? from : Math.min(Math.max(from, first), end) }],
       ]
@@ -329,23 +331,27 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       // Offsets of a deleted stream mean nothing in the stream that replaced it.
       if (id !== this.streamId) known = []
       if (id !== this.streamId && this.groupStart !== null)
-        throw refused(name, 'STREAM_REMADE', `${stream} was deleted and created again; create a new consumer`)
+        throw rejectionOf(
+          name,
+          'STREAM_REMADE',
+          `${stream} was deleted and created again; create a new consumer`,
+        )
       this.streamId = id
       known = parts.map((part, i) => (known[i]?.error === null ? known[i] : part))
       const missing = required.find(each => known[each]?.error !== null)
       if (missing === undefined) return known
       const found = parts.find(({ partition }) => partition === missing)
       const count = `${stream} has ${parts.length} partitions, there is no ${missing}`
-      if (found === undefined) throw refused(name, 'NO_SUCH_PARTITION', count)
+      if (found === undefined) throw rejectionOf(name, 'NO_SUCH_PARTITION', count)
       if (performance.now() >= deadlineMs)
-        throw refused(name, 'DEADLINE', `the end of ${stream}/${missing} is not known: ${found.error}`)
+        throw rejectionOf(name, 'DEADLINE', `the end of ${stream}/${missing} is not known: ${found.error}`)
       await this.until(pollMs)
       await this.check()
     }
   }
 
-  private skipped(partition: number, what: string): void {
-    this.asked.onSkip?.(`partition ${partition}: ${what}`)
+  private skipped(partition: number, description: string): void {
+    this.requested.onSkip?.(`partition ${partition}: ${description}`)
   }
 
   // --- The group --------------------------------------------------------------------------------------------------------
@@ -398,11 +404,11 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     }
   }
 
-  private async carryOut(member: GroupMember, asked: Membership | 'out'): Promise<void> {
+  private async carryOut(member: GroupMember, options: Membership | 'out'): Promise<void> {
     // A removed member rejoins, and the records since its last commit are delivered again.
-    const now = asked === 'out' ? await member.join() : asked
-    const going = [...this.readers.keys()].filter(each => asked === 'out' || !now.assigned.includes(each))
-    if (asked !== 'out' && going.length > 0) {
+    const now = options === 'out' ? await member.join() : options
+    const going = [...this.readers.keys()].filter(each => options === 'out' || !now.assigned.includes(each))
+    if (options !== 'out' && going.length > 0) {
       // Both commits precede `accept`: only the old generation may commit the revoked partitions.
       await this.revoke(going)
       await this.autoCommit(member)
@@ -410,8 +416,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     for (const partition of going) {
       this.readers.get(partition)!.close()
       this.readers.delete(partition)
-      this.reached[partition] = Math.max(this.reached[partition] ?? 0, this.places[partition] ?? 0)
-      delete this.places[partition]
+      this.reached[partition] = Math.max(this.reached[partition] ?? 0, this.offsets[partition] ?? 0)
+      delete this.offsets[partition]
     }
     member.accept(now)
     await this.read(now.assigned.filter(partition => !this.readers.has(partition)))
@@ -420,11 +426,11 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   private async revoke(partitions: readonly number[]): Promise<void> {
-    if (partitions.length > 0) await this.asked.onRevoke?.(partitions)
+    if (partitions.length > 0) await this.requested.onRevoke?.(partitions)
   }
 
   private async autoCommit(member: GroupMember): Promise<void> {
-    if (this.asked.autoCommit === false) return
+    if (this.requested.autoCommit === false) return
     const moved = [...this.readers.values()].filter(
       ({ read, committed }) => read !== null && read !== committed,
     )
@@ -493,7 +499,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 }
 
-function checked(asked: ConsumeOptions) {
+function checked(requested: ConsumeOptions) {
   const isOffset = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
   const known = {
     from: any<NonNullable<ConsumeOptions['from']>>(),
@@ -503,7 +509,7 @@ function checked(asked: ConsumeOptions) {
     onSkip: any<(text: string) => void>(),
     signal: any<AbortSignal>(),
   }
-  const options = optionsOf(asked, known, name)
+  const options = optionsOf(requested, known, name)
   const { from } = options
   const isRight =
     from === undefined ||

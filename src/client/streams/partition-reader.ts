@@ -7,9 +7,9 @@ import {
   type ConsumeResponse,
   From,
   LogClient,
-  type Record as WireRecord,
+  type Record as ProtoRecord,
 } from '../../gen/log/v1/log.ts'
-import { refused } from '../core/call.ts'
+import { rejectionOf } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
@@ -59,7 +59,7 @@ export class PartitionReader {
   private readonly options: ReaderOptions
   private next: Start
   private call: ClientReadableStream<ConsumeResponse> | null = null
-  private isBegun = false
+  private isStarted = false
   private isClosed = false
   /** Ends the attempt or the pause. */
   private end: (failure: Failure | null) => void = () => {}
@@ -85,10 +85,10 @@ export class PartitionReader {
   }
 
   /** Returns the next records that have arrived, or null. The first call starts the reader. */
-  take(): readonly WireRecord[] | null {
-    if (this.isDone && !this.isBegun) return null
-    if (!this.isBegun) {
-      this.isBegun = true
+  take(): readonly ProtoRecord[] | null {
+    if (this.isDone && !this.isStarted) return null
+    if (!this.isStarted) {
+      this.isStarted = true
       void this.run()
     }
     const message = this.call?.read() as ConsumeResponse | null | undefined
@@ -141,7 +141,7 @@ export class PartitionReader {
       isHealthy ||= wasHealthy()
       const isLate = performance.now() - this.lastSuccessMs >= timeoutMs
       if (failure.retry === 'never' || (isLate && !(isFollowing && isHealthy))) {
-        this.error = refused('CONSUME', failure.code, failure.text)
+        this.error = rejectionOf('CONSUME', failure.code, failure.text)
         wake()
         return
       }

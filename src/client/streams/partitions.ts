@@ -8,7 +8,7 @@ import { type Partitioning, parsePartitioner, partitionOfKey } from '../../api/s
 import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
-import { ask, type Deadline, unary } from '../core/pending-call.ts'
+import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
 
 const ageMsMax = 60_000
 /** The maximum number of cached streams. Beyond it, the oldest entry is dropped. */
@@ -47,7 +47,7 @@ export class Partitions {
     return found !== undefined && performance.now() - found.atMs < ageMsMax ? found : null
   }
 
-  /** `partitioning` must be a result of `cached` or `ask`, which loads the hash. */
+  /** `partitioning` must be a result of `cached` or `lookUp`, which loads the hash. */
   ofKey(key: Buffer, partitioning: Partitioning): number {
     return partitionOfKey(this.hash64!, key, partitioning)
   }
@@ -63,7 +63,7 @@ export class Partitions {
   }
 
   /** Looks up a stream. Rejects with CallError, for example NO_SUCH_STREAM. */
-  async ask(stream: string, deadline: Deadline): Promise<Partitioning> {
+  async lookUp(stream: string, deadline: Deadline): Promise<Partitioning> {
     const found = (await this.listed(stream, deadline)) ?? (await this.described(stream, deadline))
     const { partitions, slots } = found ?? { partitions: 1, slots: [] }
     this.hash64 ??= (await xxhash()).h64
@@ -80,7 +80,7 @@ export class Partitions {
 
   /** Queries any node's copy of the catalog. Returns null if that node does not know the stream yet. */
   private async listed(stream: string, deadline: Deadline): Promise<Stream | null> {
-    const { streams } = await ask(
+    const { streams } = await sendRequest(
       this.engine,
       { ...facts, ...deadline },
       unary(StreamsClient, each => each.list, {}),
@@ -92,7 +92,7 @@ export class Partitions {
   private async described(stream: string, deadline: Deadline): Promise<Stream | null> {
     const describe = unary(StreamsClient, each => each.describe, { name: nameOf(stream) })
     try {
-      return (await ask(this.engine, { ...facts, ...deadline }, describe)).stream ?? null
+      return (await sendRequest(this.engine, { ...facts, ...deadline }, describe)).stream ?? null
     } catch (error) {
       if (nameOf(stream) === defaultStream && error instanceof CallError && error.code === 'NO_SUCH_STREAM')
         return null

@@ -12,10 +12,10 @@ import {
   LogClient,
   type ProduceRequest,
   type ProduceResponse,
-  type Record as WireRecord,
+  type Record as ProtoRecord,
 } from '../../gen/log/v1/log.ts'
 import { Aborts } from '../core/aborts.ts'
-import { type AttemptResult, aborted, carriedBy, cutOff, givenUp, lateFailure } from '../core/call.ts'
+import { type AttemptResult, aborted, carriedBy, destroyedError, givenUp, lateFailure } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import type { ActiveCall } from '../core/engine-options.ts'
@@ -39,7 +39,7 @@ export interface Produced {
 
 export interface ProduceInput extends Deadline {
   readonly stream: string
-  readonly records: readonly WireRecord[]
+  readonly records: readonly ProtoRecord[]
   /** null selects the partition by key, or any partition for a record without a key. */
   readonly partition: number | null
 }
@@ -112,36 +112,37 @@ class StreamProducer {
     const { partition } = call.options
     const partitioning = partition === null ? this.partitions.cached(this.name) : null
     if (this.waiting.length === 0 && (partition !== null || partitioning !== null)) {
-      this.place(call, partitioning)
+      this.assignPartitions(call, partitioning)
       return
     }
     this.waiting.push(call)
-    if (this.waiting.length === 1) void this.ask()
+    if (this.waiting.length === 1) void this.loadPartitions()
   }
 
-  private async ask(): Promise<void> {
+  private async loadPartitions(): Promise<void> {
     // The lookup uses the first call's timeout. Calls that arrive during it cause another lookup.
     const [{ options }] = this.waiting as [ProduceCall]
-    const asked = this.waiting.length
+    const requested = this.waiting.length
     let partitioning: Partitioning | null = null
     let failure: unknown = null
     try {
-      partitioning = await this.partitions.ask(this.name, options)
+      partitioning = await this.partitions.lookUp(this.name, options)
     } catch (error) {
       failure = error
     }
     const calls = this.waiting
     this.waiting = []
     for (const [i, call] of calls.entries()) {
-      if (partitioning !== null || call.options.partition !== null) this.place(call, partitioning)
-      else if (i < asked || (failure as CallError).code === 'NO_SUCH_STREAM') call.fail(failure as CallError)
+      if (partitioning !== null || call.options.partition !== null) this.assignPartitions(call, partitioning)
+      else if (i < requested || (failure as CallError).code === 'NO_SUCH_STREAM')
+        call.fail(failure as CallError)
       else this.add(call)
     }
     this.forgetIdle()
   }
 
   /** `partitioning` may be null if the call names its partition. */
-  private place(call: ProduceCall, partitioning: Partitioning | null): void {
+  private assignPartitions(call: ProduceCall, partitioning: Partitioning | null): void {
     if (call.isSettled) return
     const { records, partition } = call.options
     if (partition !== null || partitioning === null || partitioning.partitions === 1) {
@@ -153,8 +154,8 @@ class StreamProducer {
       const { key } = records[i]!
       return key === undefined ? keyless : this.partitions.ofKey(key, partitioning)
     })
-    const units = [...byPartition].map(([place, indexes]) => [place, call.unit(indexes)] as const)
-    for (const [place, unit] of units) this.line(place).add(unit)
+    const units = [...byPartition].map(([index, indexes]) => [index, call.unit(indexes)] as const)
+    for (const [index, unit] of units) this.line(index).add(unit)
   }
 
   /** A waiting batch is filled before another one is started. */
@@ -253,8 +254,8 @@ class PartitionLine {
       if (--left === 0) end.abort()
     }
     for (const { call } of batch) {
-      call.begin()
-      call.gaveUp.push(onGivenUp)
+      call.start()
+      call.onAbandoned.push(onGivenUp)
     }
     try {
       const outcome = await this.attempt(batch, end.signal, false)
@@ -264,7 +265,7 @@ class PartitionLine {
         !outcome.ok && outcome.tried.undecided === null && isOfSession(outcome.tried.last ?? { code: '' })
       return goesOn ? await this.attempt(batch, end.signal, true) : outcome
     } finally {
-      for (const { call } of batch) call.gaveUp.splice(call.gaveUp.indexOf(onGivenUp), 1)
+      for (const { call } of batch) call.onAbandoned.splice(call.onAbandoned.indexOf(onGivenUp), 1)
     }
   }
 
@@ -332,7 +333,7 @@ function isDefiniteFailure({ last, undecided }: AttemptResult): boolean {
 /** The records of one call for one partition. */
 interface Unit {
   readonly call: ProduceCall
-  readonly records: WireRecord[]
+  readonly records: ProtoRecord[]
   /** The indexes of the records in the call. */
   readonly indexes: readonly number[]
   readonly bytes: number
@@ -346,11 +347,11 @@ class ProduceCall implements ActiveCall {
   attempts = 0
   onSettled: () => void = () => {}
   /** Called if the call settles before its units do. */
-  readonly gaveUp: (() => void)[] = []
+  readonly onAbandoned: (() => void)[] = []
   private startedMs = 0
-  private readonly resolve: (places: readonly Produced[]) => void
+  private readonly resolve: (results: readonly Produced[]) => void
   private readonly reject: (error: CallError) => void
-  private readonly places: Produced[]
+  private readonly results: Produced[]
   private unitsLeft = 0
   private unitsDone = 0
   private firstError: CallError | null = null
@@ -359,17 +360,17 @@ class ProduceCall implements ActiveCall {
 
   constructor(
     options: ProduceInput,
-    resolve: (places: readonly Produced[]) => void,
+    resolve: (results: readonly Produced[]) => void,
     reject: (error: CallError) => void,
   ) {
     this.options = options
     this.resolve = resolve
     this.reject = reject
-    this.places = new Array(options.records.length)
+    this.results = new Array(options.records.length)
   }
 
   /** The timeout starts when the first unit is sent. */
-  begin(): void {
+  start(): void {
     if (this.timer !== null) return
     const { timeoutMs } = this.options
     this.startedMs = performance.now()
@@ -390,7 +391,7 @@ class ProduceCall implements ActiveCall {
   }
 
   appended({ indexes }: Unit, partition: number, offset: number): void {
-    for (const [i, place] of indexes.entries()) this.places[place] = { partition, offset: offset + i }
+    for (const [i, index] of indexes.entries()) this.results[index] = { partition, offset: offset + i }
     this.unitsDone++
     this.unitSettled()
   }
@@ -403,18 +404,18 @@ class ProduceCall implements ActiveCall {
   fail(error: CallError): void {
     if (this.isSettled) return
     this.end()
-    for (const each of [...this.gaveUp]) each()
+    for (const each of [...this.onAbandoned]) each()
     this.reject(error)
   }
 
   finish(): void {
     if (this.isSettled) return
     this.end()
-    this.resolve(this.places)
+    this.resolve(this.results)
   }
 
   destroy(): void {
-    this.fail(cutOff({ command: name, ...this.ending }))
+    this.fail(destroyedError({ command: name, ...this.ending }))
   }
 
   private unitSettled(): void {
@@ -430,8 +431,8 @@ class ProduceCall implements ActiveCall {
   }
 
   private late(): void {
-    const why = this.attempts === 0 ? 'it was not sent in time' : 'no node responded'
-    const failure = { ...lateFailure(why), outcome: this.attempts === 0 ? 'refused' : 'unknown' } as const
+    const reason = this.attempts === 0 ? 'it was not sent in time' : 'no node responded'
+    const failure = { ...lateFailure(reason), outcome: this.attempts === 0 ? 'refused' : 'unknown' } as const
     this.fail(
       givenUp({
         ...{ command: name, startedMs: this.startedMs, attempts: this.attempts, last: failure },

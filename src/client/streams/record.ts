@@ -1,5 +1,5 @@
 /** Converts records between the forms that callers use and the form that is sent. */
-import type { Record as WireRecord } from '../../gen/log/v1/log.ts'
+import type { Record as ProtoRecord } from '../../gen/log/v1/log.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
 import { toBytes } from '../core/input.ts'
@@ -66,7 +66,7 @@ export interface StreamRecord<Data> {
 const recordBytes = 64
 
 /** Throws a TypeError whose message starts with `where`. */
-export function wireRecord(given: Input | NewRecord, common: RecordOptions, where: string): WireRecord {
+export function protoRecord(given: Input | NewRecord, common: RecordOptions, where: string): ProtoRecord {
   const record: NewRecord =
     typeof given === 'object' && given !== null && !(given instanceof Uint8Array) ? given : { value: given }
   const own = optionsOf(record, { value: any<Input>(), ...recordOptions }, where)
@@ -78,7 +78,7 @@ export function wireRecord(given: Input | NewRecord, common: RecordOptions, wher
     term: 0n,
     type,
     key: key === undefined ? undefined : toBytes(key, `${where}: key`),
-    headers: headers === undefined ? [] : wireHeaders(headers, where),
+    headers: headers === undefined ? [] : protoHeaders(headers, where),
     timestampMs: 0n,
     crc: undefined,
     producerTimestampMs: producerTimestampMs === undefined ? undefined : BigInt(producerTimestampMs),
@@ -86,7 +86,7 @@ export function wireRecord(given: Input | NewRecord, common: RecordOptions, wher
   }
 }
 
-function wireHeaders(headers: HeadersInput, where: string): WireRecord['headers'] {
+function protoHeaders(headers: HeadersInput, where: string): ProtoRecord['headers'] {
   const pairs = Symbol.iterator in headers ? [...headers] : Object.entries(headers)
   return pairs.map(([name, value]) =>
     value === null
@@ -95,7 +95,7 @@ function wireHeaders(headers: HeadersInput, where: string): WireRecord['headers'
   )
 }
 
-/** The inverse of `wireRecord`. */
+/** The inverse of `protoRecord`. */
 export function newRecord({
   value,
   key,
@@ -103,7 +103,7 @@ export function newRecord({
   headers,
   producerTimestampMs,
   isNull,
-}: WireRecord): NewRecord & { readonly key: Buffer | undefined } {
+}: ProtoRecord): NewRecord & { readonly key: Buffer | undefined } {
   return {
     value,
     key,
@@ -115,14 +115,14 @@ export function newRecord({
 }
 
 /** Returns the approximate size of a record in memory and on the network. */
-export function bytesOf({ value, key, headers }: WireRecord): number {
+export function bytesOf({ value, key, headers }: ProtoRecord): number {
   let bytes = recordBytes + value.byteLength + (key?.byteLength ?? 0)
   for (const header of headers) bytes += recordBytes + header.name.length + header.value.byteLength
   return bytes
 }
 
 export function readRecord<Data>(
-  { value, offset, key, headers, type, timestampMs, producerTimestampMs, isNull }: WireRecord,
+  { value, offset, key, headers, type, timestampMs, producerTimestampMs, isNull }: ProtoRecord,
   partition: number,
   decode: Decode<Data>,
 ): StreamRecord<Data> {

@@ -6,15 +6,15 @@ import {
   partitioners,
 } from '../../api/streams/partitioner.ts'
 import {
+  type StreamPartition as ProtoPartition,
+  type Stream as ProtoStream,
   StreamsClient,
-  type StreamPartition as WirePartition,
-  type Stream as WireStream,
 } from '../../gen/roundhouse/v1/streams.ts'
 import type { Duration } from '../commands/table.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { duration, flag, integer, type Options, oneOf, optionsOf, orNull, size } from '../core/options.ts'
-import { ask, type Deadline, unary } from '../core/pending-call.ts'
+import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
 import type { UnaryMethod } from '../core/wire.ts'
 import type { Partitions } from './partitions.ts'
 
@@ -104,10 +104,10 @@ export class Streams {
       ifMissing = false,
       compactAfterMs,
       partitioner,
-      ...kept
+      ...retained
     } = optionsOf(options, known, create)
     const request = {
-      ...{ name, partitions, ifMissing, ...wireRetention(kept, undefined) },
+      ...{ name, partitions, ifMissing, ...protoRetention(retained, undefined) },
       ...(compactAfterMs == null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
       ...partitionerField(partitioner),
     }
@@ -119,7 +119,7 @@ export class Streams {
 
   async list(): Promise<StreamInfo[]> {
     const facts = { name: 'STREAM LIST', access: 'read', ...this.deadline } as const
-    const { streams } = await ask(
+    const { streams } = await sendRequest(
       this.engine,
       facts,
       unary(StreamsClient, each => each.list, {}),
@@ -131,14 +131,17 @@ export class Streams {
   async describe(name: string): Promise<StreamDescription> {
     const facts = { name: 'STREAM DESCRIBE', access: 'read', ...this.deadline } as const
     const call = unary(StreamsClient, each => each.describe, { name })
-    const { stream, partitions } = await ask(this.engine, facts, call)
+    const { stream, partitions } = await sendRequest(this.engine, facts, call)
     return { ...infoOf(stream), parts: partitions.map(partOf) }
   }
 
   /** Changes the given settings and keeps the others. */
   async change(name: string, options: Retention): Promise<StreamInfo> {
-    const kept = optionsOf(options, retention, change)
-    const { stream } = await this.write(change, each => each.change, { name, ...wireRetention(kept, 0n) })
+    const retained = optionsOf(options, retention, change)
+    const { stream } = await this.write(change, each => each.change, {
+      name,
+      ...protoRetention(retained, 0n),
+    })
     return infoOf(stream)
   }
 
@@ -169,7 +172,7 @@ export class Streams {
     isRepeatable = true,
   ): Promise<Response> {
     const facts = { name, access: 'write', isRepeatable, ...this.deadline } as const
-    return ask(this.engine, facts, unary(StreamsClient, method, request))
+    return sendRequest(this.engine, facts, unary(StreamsClient, method, request))
   }
 }
 
@@ -183,13 +186,16 @@ export interface TruncateOptions {
 }
 
 /** `none` means no limit. */
-function wireRetention({ retentionMs, retentionBytes }: Options<typeof retention>, none: bigint | undefined) {
-  const wire = (value: number | null | undefined) =>
+function protoRetention(
+  { retentionMs, retentionBytes }: Options<typeof retention>,
+  none: bigint | undefined,
+) {
+  const toProto = (value: number | null | undefined) =>
     value === undefined ? undefined : value === null ? none : BigInt(value)
-  return { retentionMs: wire(retentionMs), retentionBytes: wire(retentionBytes) }
+  return { retentionMs: toProto(retentionMs), retentionBytes: toProto(retentionBytes) }
 }
 
-function infoOf(stream: WireStream | undefined): StreamInfo {
+function infoOf(stream: ProtoStream | undefined): StreamInfo {
   if (stream === undefined)
     throw new CallError({
       code: 'UNEXPECTED_REPLY',
@@ -206,7 +212,7 @@ function infoOf(stream: WireStream | undefined): StreamInfo {
   }
 }
 
-function partOf({ partition, shardId, leader, replicas, ...rest }: WirePartition): PartitionInfo {
+function partOf({ partition, shardId, leader, replicas, ...rest }: ProtoPartition): PartitionInfo {
   const isKnown = rest.error === ''
   return {
     ...{ partition, shard: shardId, leader: leader === '' ? null : leader, replicas },

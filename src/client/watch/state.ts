@@ -22,7 +22,7 @@ export interface ReceivedChange {
   readonly timestampMs: number
   readonly value: Buffer | null
   /** The shard's cursor after this change, or null if the entry has more changes. */
-  readonly place: number | null
+  readonly position: number | null
 }
 
 /** The message for a COMPACTED error whose status did not arrive. */
@@ -36,67 +36,67 @@ const kinds: Readonly<Record<WatchChange_Kind, ChangeKind>> = {
 }
 
 export class WatchState {
-  private readonly places = new Map<number, number>()
+  private readonly positions = new Map<number, number>()
   /** The changes of an entry that has not arrived completely. */
-  private cut: WatchChange[] = []
+  private partial: WatchChange[] = []
   isCreated = false
   /** True if the node reported a gap in the history. `cursor` is then where to continue. */
   isCompacted = false
 
   constructor(from: WatchCursor | null) {
-    for (const [shard, place] of Object.entries(from ?? {})) this.places.set(Number(shard), place)
+    for (const [shard, position] of Object.entries(from ?? {})) this.positions.set(Number(shard), position)
   }
 
   get cursor(): WatchCursor {
-    return Object.fromEntries(this.places)
+    return Object.fromEntries(this.positions)
   }
 
   /** The cursor in the form of the request. */
-  get asked(): { [shard: number]: bigint } {
-    return Object.fromEntries([...this.places].map(([shard, place]) => [shard, BigInt(place)]))
+  get requested(): { [shard: number]: bigint } {
+    return Object.fromEntries([...this.positions].map(([shard, position]) => [shard, BigInt(position)]))
   }
 
   /** Called when the call is interrupted. */
   broken(): void {
-    this.cut = []
+    this.partial = []
   }
 
   /** Returns the changes in a message. A `progress` message only advances the cursor. */
-  take({ news }: WatchResponse): readonly ReceivedChange[] {
+  take({ news: update }: WatchResponse): readonly ReceivedChange[] {
     // A newer release may send kinds of message that this client does not know.
-    if (news === undefined) return []
-    switch (news.$case) {
+    if (update === undefined) return []
+    switch (update.$case) {
       case 'changes': {
-        const { shard, isCut, place } = news.value
-        let changes = [...this.cut, ...news.value.changes]
-        this.cut = []
-        if (isCut) {
+        const { shard, isCut: isPartial, place: position } = update.value
+        let changes = [...this.partial, ...update.value.changes]
+        this.partial = []
+        if (isPartial) {
           const last = changes.at(-1)?.index
-          this.cut = changes.filter(each => each.index === last)
+          this.partial = changes.filter(each => each.index === last)
           changes = changes.filter(each => each.index !== last)
         }
-        this.places.set(shard, Number(place))
+        this.positions.set(shard, Number(position))
         return changes.map((each, i) => {
           const next = changes[i + 1]
           const isLast = next?.index !== each.index
           return received(
             shard,
             each,
-            next === undefined ? Number(place) : isLast ? Number(each.index) : null,
+            next === undefined ? Number(position) : isLast ? Number(each.index) : null,
           )
         })
       }
       default:
-        for (const [shard, place] of Object.entries(news.value.places))
-          this.places.set(Number(shard), Number(place))
-        if (news.$case === 'created') this.isCreated = true
-        if (news.$case === 'compacted') this.isCompacted = true
+        for (const [shard, position] of Object.entries(update.value.places))
+          this.positions.set(Number(shard), Number(position))
+        if (update.$case === 'created') this.isCreated = true
+        if (update.$case === 'compacted') this.isCompacted = true
         return []
     }
   }
 }
 
-function received(shard: number, change: WatchChange, place: number | null): ReceivedChange {
+function received(shard: number, change: WatchChange, position: number | null): ReceivedChange {
   const { index, number, kind, key, type, timestampMs, value } = change
   return {
     shard,
@@ -107,6 +107,6 @@ function received(shard: number, change: WatchChange, place: number | null): Rec
     type,
     timestampMs: Number(timestampMs),
     value: value ?? null,
-    place,
+    position,
   }
 }

@@ -13,7 +13,7 @@ import { parseCursor, type WatchCursor } from '../../api/watch-cursor.ts'
 import { WatchClient, WatchRequest, type WatchResponse } from '../../gen/roundhouse/v1/watch.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
-import { aborted, refused } from '../core/call.ts'
+import { aborted, rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
@@ -80,7 +80,7 @@ export interface WatcherOptions<Data> {
   readonly key: Buffer | null
   readonly prefix: Buffer | null
   /** Watches the geo objects of a namespace instead of keys. `area` holds the arguments of GEO.WITHIN. */
-  readonly things?: { readonly namespace: Buffer; readonly area: readonly Buffer[] }
+  readonly geo?: { readonly namespace: Buffer; readonly area: readonly Buffer[] }
   readonly from: WatchCursor | number | null
   readonly hasValues: boolean
   /** The time limit for the watch to become ready for the first time. */
@@ -96,7 +96,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   private overtaken: Failure | null = null
   /** True once a node has started the watch. */
   private isReady = false
-  private places: WatchCursor
+  private positions: WatchCursor
   private readonly changes: AsyncGenerator<ReceivedChange | null, void, void>
   private first: Promise<unknown> | null = null
   private isIterated = false
@@ -110,7 +110,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   constructor(options: WatcherOptions<Data>) {
     this.options = options
     this.state = new WatchState(typeof options.from === 'number' ? null : options.from)
-    this.places = this.state.cursor
+    this.positions = this.state.cursor
     this.changes = this.receive()
   }
 
@@ -128,7 +128,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
    * have been delivered.
    */
   get cursor(): WatchCursor {
-    return this.places
+    return this.positions
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent<Data>, void, void> {
@@ -141,8 +141,9 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         const { value: change, done } = await this.changes.next()
         if (done === true) return
         if (change === null) continue
-        const { shard, place, index, key, value, kind, type, number, timestampMs } = change as ReceivedChange
-        if (place !== null) this.places = { ...this.places, [shard]: place }
+        const { shard, position, index, key, value, kind, type, number, timestampMs } =
+          change as ReceivedChange
+        if (position !== null) this.positions = { ...this.positions, [shard]: position }
         const { decode } = this.options
         yield {
           ...{ kind, type, number, shard, timestampMs, revision: index },
@@ -173,7 +174,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     const { engine, key, timeoutMs, signal } = this.options
     const deadlineMs = performance.now() + timeoutMs
     const isOpen = engine.watching(this)
-    if (!isOpen) throw refused('WATCH', 'CLOSED', 'the client is closed')
+    if (!isOpen) throw rejectionOf('WATCH', 'CLOSED', 'the client is closed')
     signal?.addEventListener('abort', this.onAbort)
     const isClosed = () => this.isClosed || signal?.aborted === true
     try {
@@ -188,15 +189,18 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         if (isClosed()) break
         // This also covers a call interrupted between the message and its status: there is a gap before the new cursor.
         if (this.state.isCompacted || failure === this.overtaken) {
-          this.places = this.state.cursor
-          throw new CompactedError(failure.code === 'COMPACTED' ? failure.text : compactedText, this.places)
+          this.positions = this.state.cursor
+          throw new CompactedError(
+            failure.code === 'COMPACTED' ? failure.text : compactedText,
+            this.positions,
+          )
         }
         if (failure.code === 'COMPACTED') {
           this.overtaken = failure
           this.state = new WatchState(null)
         } else {
           const isLate = !this.isReady && performance.now() >= deadlineMs
-          if (failure.retry === 'never' || isLate) throw refused('WATCH', failure.code, failure.text)
+          if (failure.retry === 'never' || isLate) throw rejectionOf('WATCH', failure.code, failure.text)
         }
       }
       if (signal?.aborted) throw aborted('WATCH', signal)
@@ -232,7 +236,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
           }
           if (changes.length === 0 && !this.state.isCompacted) {
             // All earlier changes have been delivered.
-            this.places = this.state.cursor
+            this.positions = this.state.cursor
             yield null
           }
           yield* changes
@@ -257,16 +261,16 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   }
 
   private request(): WatchRequest {
-    const { key, prefix, things, from, hasValues } = this.options
+    const { key, prefix, geo, from, hasValues } = this.options
     const isResumed = this.isReady || this.overtaken !== null || typeof from !== 'number'
     const keys =
       key !== null
         ? ({ $case: 'key', value: key } as const)
         : ({ $case: 'prefix', value: prefix ?? Buffer.alloc(0) } as const)
     return WatchRequest.fromPartial({
-      target: things === undefined ? keys : { $case: 'things', value: things.namespace },
-      area: [...(things?.area ?? [])],
-      ...(isResumed ? { cursor: this.state.asked } : { revision: BigInt(from as number) }),
+      target: geo === undefined ? keys : { $case: 'things', value: geo.namespace },
+      area: [...(geo?.area ?? [])],
+      ...(isResumed ? { cursor: this.state.requested } : { revision: BigInt(from as number) }),
       values: hasValues,
       database: this.options.engine.database,
       progressMs,
@@ -286,7 +290,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
 }
 
 /** Throws TypeError. */
-export function placeOf(
+export function positionOf(
   from: WatchCursor | string | number | undefined,
   isKey: boolean,
 ): WatchCursor | number | null {

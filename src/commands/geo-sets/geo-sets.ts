@@ -12,10 +12,10 @@ import {
   findMembers,
   membersReply,
   parseSearch,
-  placesValue,
   positionValue,
   readPosition,
   readUnit,
+  resultsValue,
   storeMembers,
 } from './search.ts'
 
@@ -48,13 +48,13 @@ function parseGeoadd([, ...args]: readonly Bytes[]) {
     if (!['NX', 'XX', 'CH'].includes(option)) break
     options.add(option)
   }
-  const places = args.slice(at)
-  if (places.length === 0 || places.length % 3 !== 0)
+  const pointArgs = args.slice(at)
+  if (pointArgs.length === 0 || pointArgs.length % 3 !== 0)
     rejectSyntax('each member needs a longitude and a latitude')
   if (options.has('NX') && options.has('XX')) rejectOptions('syntax error')
   const pairs: [score: number, member: Bytes][] = []
-  for (let i = 0; i < places.length; i += 3)
-    pairs.push([scoreOf(readPosition(places[i]!, places[i + 1]!)), places[i + 2]!])
+  for (let i = 0; i < pointArgs.length; i += 3)
+    pairs.push([scoreOf(readPosition(pointArgs[i]!, pointArgs[i + 1]!)), pointArgs[i + 2]!])
   const only = options.has('NX') ? ('new' as const) : options.has('XX') ? ('present' as const) : null
   return { pairs, only, countsChanges: options.has('CH') }
 }
@@ -147,7 +147,7 @@ const geosearch = read({
     since: '6.2.0',
     group: 'geo',
     reply: 'array',
-    value: (reply, args) => placesValue(reply, parseGeosearch(args)),
+    value: (reply, args) => resultsValue(reply, parseGeosearch(args)),
   },
   since: 3,
   check: args => void parseGeosearch(args),
@@ -158,7 +158,7 @@ const geosearch = read({
 })
 
 const parseGeosearch = (args: readonly Bytes[]) =>
-  parseSearch(args.slice(1), { command: 'GEOSEARCH', begins: 'options', stores: 'none' })
+  parseSearch(args.slice(1), { command: 'GEOSEARCH', starts: 'options', stores: 'none' })
 
 const geosearchstore = write({
   name: 'GEOSEARCHSTORE',
@@ -179,7 +179,7 @@ const geosearchstore = write({
 })
 
 const parseGeosearchstore = (args: readonly Bytes[]) =>
-  parseSearch(args.slice(2), { command: 'GEOSEARCHSTORE', begins: 'options', stores: 'flag' })
+  parseSearch(args.slice(2), { command: 'GEOSEARCHSTORE', starts: 'options', stores: 'flag' })
 
 const georadius = radiusCommand('GEORADIUS', 'position', '3.2.0')
 

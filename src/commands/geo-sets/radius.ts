@@ -5,22 +5,22 @@ import {
   findMembers,
   membersReply,
   parseSearch,
-  placesValue,
+  resultsValue,
   type SearchForm,
   storeMembers,
 } from './search.ts'
 
 /** Defines GEORADIUS, GEORADIUSBYMEMBER and their read-only forms (_RO). */
-export function radiusCommand(name: string, begins: 'position' | 'member', redisSince: string): Command {
+export function radiusCommand(name: string, starts: 'position' | 'member', redisSince: string): Command {
   const isReadOnly = name.endsWith('_RO')
-  const form: SearchForm = { command: name, begins, stores: isReadOnly ? 'none' : 'key' }
+  const form: SearchForm = { command: name, starts, stores: isReadOnly ? 'none' : 'key' }
   const parse = (args: readonly Bytes[]) => parseSearch(args.slice(1), form)
   return {
     name,
     isReplyLong: true,
-    summary: `Returns the members within a radius of a ${begins}; an older form of GEOSEARCH`,
-    usage: `key ${begins === 'member' ? 'member' : 'longitude latitude'} radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]${isReadOnly ? '' : ' [STORE key | STOREDIST key]'}`,
-    arity: { min: begins === 'member' ? 4 : 5, max: Number.POSITIVE_INFINITY },
+    summary: `Returns the members within a radius of a ${starts}; an older form of GEOSEARCH`,
+    usage: `key ${starts === 'member' ? 'member' : 'longitude latitude'} radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]${isReadOnly ? '' : ' [STORE key | STOREDIST key]'}`,
+    arity: { min: starts === 'member' ? 4 : 5, max: Number.POSITIVE_INFINITY },
     keys: isReadOnly ? 'first' : 'stored',
     ...(isReadOnly ? {} : { destination: args => parse(args).destination }),
     access: isReadOnly ? 'read' : 'write',
@@ -29,7 +29,7 @@ export function radiusCommand(name: string, begins: 'position' | 'member', redis
       group: 'geo',
       ...(isReadOnly ? {} : { flags: 'denyoom' }),
       reply: args => (parse(args).destination === undefined ? 'array' : 'integer'),
-      value: (reply, args) => placesValue(reply, parse(args)),
+      value: (reply, args) => resultsValue(reply, parse(args)),
     },
     events: 'georadiusstore',
     returns: {

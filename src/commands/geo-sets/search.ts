@@ -20,7 +20,7 @@ import { parseScore, readScore } from '../shared/score.ts'
 
 /** A search for members near a location. GEOSEARCH and the GEORADIUS commands express it in different syntax. */
 export interface GeoSearch {
-  readonly centre: Position | { readonly member: Bytes }
+  readonly center: Position | { readonly member: Bytes }
   readonly shape: Shape
   readonly unitMeters: number
   readonly order: 'nearest' | 'farthest' | null
@@ -54,29 +54,28 @@ export function readUnit(text: Bytes): number {
 /** Throws NOT_FLOAT, SYNTAX. */
 export function readPosition(longitudeText: Bytes, latitudeText: Bytes): Position {
   const [longitude, latitude] = [readScore(longitudeText), readScore(latitudeText)]
-  const isThere =
+  const exists =
     longitude >= world.west && longitude <= world.east && latitude >= world.south && latitude <= world.north
-  if (!isThere)
-    rejectOptions(`invalid longitude,latitude pair ${longitude.toFixed(6)},${latitude.toFixed(6)}`)
+  if (!exists) rejectOptions(`invalid longitude,latitude pair ${longitude.toFixed(6)},${latitude.toFixed(6)}`)
   return { longitude, latitude }
 }
 
-function readLength(text: Bytes, what: string, negative: string): number {
-  const length = parseScore(text) ?? rejectOptions(`need numeric ${what}`)
+function readLength(text: Bytes, description: string, negative: string): number {
+  const length = parseScore(text) ?? rejectOptions(`need numeric ${description}`)
   return length < 0 ? rejectOptions(negative) : length
 }
 
 export interface SearchForm {
   readonly command: string
   /** GEOSEARCH gives the center and shape as options. The older commands start with them. */
-  readonly begins: 'options' | 'position' | 'member'
+  readonly starts: 'options' | 'position' | 'member'
   /** Whether the command takes STORE or STOREDIST with a key, STOREDIST as a flag, or neither. */
   readonly stores: 'key' | 'flag' | 'none'
 }
 
 /** `args` are the arguments after the keys. Throws SYNTAX, NOT_FLOAT, NOT_INTEGER. */
-export function parseSearch(args: readonly Bytes[], { command, begins, stores }: SearchForm): GeoSearch {
-  let centre: GeoSearch['centre'] | null = null
+export function parseSearch(args: readonly Bytes[], { command, starts, stores }: SearchForm): GeoSearch {
+  let center: GeoSearch['center'] | null = null
   let shape: Shape | null = null
   let unitMeters = 1
   let order: GeoSearch['order'] = null
@@ -89,13 +88,13 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
     unitMeters = readUnit(args[at++]!)
     shape = { kind: 'circle', radius: radius * unitMeters }
   }
-  if (begins === 'position') centre = readPosition(args[at++]!, args[at++]!)
-  if (begins === 'member') centre = { member: args[at++]! }
-  if (begins !== 'options') circle()
+  if (starts === 'position') center = readPosition(args[at++]!, args[at++]!)
+  if (starts === 'member') center = { member: args[at++]! }
+  if (starts !== 'options') circle()
   const hasMore = (words: number) => at + words <= args.length
   while (at < args.length) {
     const option = toLatin1(args[at++]!).toUpperCase()
-    const isFree = begins === 'options'
+    const isFree = starts === 'options'
     if (['WITHDIST', 'WITHHASH', 'WITHCOORD', 'ANY'].includes(option)) given.add(option)
     else if (option === 'ASC') order = 'nearest'
     else if (option === 'DESC') order = 'farthest'
@@ -107,10 +106,10 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
       if (option === 'STOREDIST') given.add(option)
       else given.delete('STOREDIST')
     } else if (option === 'STOREDIST' && stores === 'flag') given.add(option)
-    else if (option === 'FROMMEMBER' && isFree && centre === null && hasMore(1))
-      centre = { member: args[at++]! }
-    else if (option === 'FROMLONLAT' && isFree && centre === null && hasMore(2))
-      centre = readPosition(args[at++]!, args[at++]!)
+    else if (option === 'FROMMEMBER' && isFree && center === null && hasMore(1))
+      center = { member: args[at++]! }
+    else if (option === 'FROMLONLAT' && isFree && center === null && hasMore(2))
+      center = readPosition(args[at++]!, args[at++]!)
     else if (option === 'BYRADIUS' && isFree && shape === null && hasMore(2)) circle()
     else if (option === 'BYBOX' && isFree && shape === null && hasMore(3)) {
       const sides = ['width', 'height'].map(side =>
@@ -130,14 +129,14 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
     rejectOptions(`${storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`)
   }
   const name = command.toLowerCase()
-  if (centre === null) rejectOptions(`exactly one of FROMMEMBER or FROMLONLAT can be specified for ${name}`)
+  if (center === null) rejectOptions(`exactly one of FROMMEMBER or FROMLONLAT can be specified for ${name}`)
   if (shape === null) rejectOptions(`exactly one of BYRADIUS and BYBOX can be specified for ${name}`)
   const isAny = given.has('ANY')
   if (isAny && count === 0) rejectOptions('the ANY argument requires COUNT argument')
   // COUNT without ANY returns the nearest members.
   if (count > 0 && order === null && !isAny) order = 'nearest'
   return {
-    centre,
+    center,
     shape,
     unitMeters,
     order,
@@ -154,15 +153,15 @@ export function findMembers(keyspace: Keyspace, key: Bytes, search: GeoSearch): 
   const { sortedSets } = keyspace
   const { shape, unitMeters, order, count, isAny } = search
   if (sortedSets.count(key) === 0) return []
-  const centre = centreOf(keyspace, key, search)
+  const center = centerOf(keyspace, key, search)
   const found: FoundMember[] = []
-  for (const cell of cellsAround(shape, centre)) {
+  for (const cell of cellsAround(shape, center)) {
     const [from, to] = scoresOf(cell)
     const ranks = sortedSets.countBefore(key, { score: from, member: '' }, { score: to, member: '' })
     for (const { score, member } of sortedSets.slice(key, ranks[0]!, ranks[1]!)) {
       if (isAny && found.length >= count) break
       const position = positionOf(score)
-      const meters = distanceWithin(shape, centre, position)
+      const meters = distanceWithin(shape, center, position)
       if (meters !== null)
         found.push({ member: fromLatin1(member), score, position, distance: meters / unitMeters })
     }
@@ -172,9 +171,9 @@ export function findMembers(keyspace: Keyspace, key: Bytes, search: GeoSearch): 
   return count > 0 ? found.slice(0, count) : found
 }
 
-function centreOf(keyspace: Keyspace, key: Bytes, { centre }: GeoSearch): Position {
-  if (!('member' in centre)) return centre
-  const score = keyspace.sortedSets.score(key, centre.member)
+function centerOf(keyspace: Keyspace, key: Bytes, { center }: GeoSearch): Position {
+  if (!('member' in center)) return center
+  const score = keyspace.sortedSets.score(key, center.member)
   return score === undefined ? rejectOptions('could not decode requested zset member') : positionOf(score)
 }
 
@@ -210,7 +209,7 @@ export function membersReply(matches: readonly FoundMember[], { shows }: GeoSear
 }
 
 /** Converts the reply to Redis's form, which is an array of arrays if it has more than the members. */
-export function placesValue(reply: Reply, { shows }: GeoSearch): RedisValue | null {
+export function resultsValue(reply: Reply, { shows }: GeoSearch): RedisValue | null {
   if (reply.kind !== 'list' || !(shows.distance || shows.hash || shows.position)) return null
   const items = reply.items.map(({ key, value }): RedisValue => {
     const words = toLatin1(value!).split(' ')

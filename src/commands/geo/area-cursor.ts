@@ -19,7 +19,7 @@ export function writeAreaCursor(cursor: AreaCursor): Bytes {
 /** Throws INVALID_ARGUMENT. */
 export function readAreaCursor(bytes: Bytes): AreaCursor {
   const text = toLatin1(bytes)
-  const [, place, view] = /^(.*)~(0|[1-9][0-9]{0,14})$/.exec(text) ?? []
-  const { shard, after } = readKeyCursor(place === undefined ? bytes : fromLatin1(place))
+  const [, location, view] = /^(.*)~(0|[1-9][0-9]{0,14})$/.exec(text) ?? []
+  const { shard, after } = readKeyCursor(location === undefined ? bytes : fromLatin1(location))
   return { shard, after, view: view === undefined ? null : Number(view) }
 }

@@ -36,11 +36,11 @@ export function readPosition(latitude: Bytes, longitude: Bytes): Position {
   }
 }
 
-function readDegrees(what: string, text: Bytes, max: number): number {
+function readDegrees(description: string, text: Bytes, max: number): number {
   const degrees = parseScore(text)
   if (degrees === undefined || Math.abs(degrees) > max)
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${what} ${quote(text)}`,
+      what: `${description} ${quote(text)}`,
       accepted: `degrees from -${max} to ${max}`,
     })
   return degrees

@@ -21,7 +21,7 @@ export const fenceSet = write({
     const { version, fences } = fencesOf(args)
     keyspace.fences.replace(version, fences)
     // The sweep processes the remaining objects.
-    keyspace.geoObjects.beginFences(fenceLimits.initialObjectsMax)
+    keyspace.geoObjects.startFences(fenceLimits.initialObjectsMax)
     return count(keyspace.fences.version)
   },
 })

@@ -30,8 +30,10 @@ export const geoDrop = write({
   },
   plan([namespace], shardCount) {
     let dropped = 0
-    const ask = (steps: readonly { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => ({
-      ask: steps,
+    const planFor = (
+      steps: readonly { readonly shard: number; readonly args: readonly Bytes[] }[],
+    ): Plan => ({
+      request: steps,
       next(replies): Plan | Reply {
         const left = steps.flatMap(({ shard }, i) => {
           const reply = replies[i]!
@@ -40,10 +42,10 @@ export const geoDrop = write({
           dropped += revisionOf(key!)
           return toLatin1(reply.cursor) === '0' ? [] : [{ shard, args: [namespace!, reply.cursor, value!] }]
         })
-        return left.length === 0 ? count(dropped) : ask(left)
+        return left.length === 0 ? count(dropped) : planFor(left)
       },
     })
-    return ask(Array.from({ length: shardCount }, (_, shard) => ({ shard, args: [namespace!] })))
+    return planFor(Array.from({ length: shardCount }, (_, shard) => ({ shard, args: [namespace!] })))
   },
   /** Returns the number of objects deleted, and the index of the first step. */
   run(keyspace, [namespace, after = scanEnd, first]) {

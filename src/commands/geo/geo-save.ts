@@ -24,11 +24,19 @@ export const geoSave = write({
   prepare(args, { wallMs }) {
     const { latitude, longitude } = readPosition(args[2]!, args[3]!)
     // The entry stores the shortest form that round-trips, so every replica parses the same number.
-    const place = [args[0]!, args[1]!, fromLatin1(degreesText(latitude)), fromLatin1(degreesText(longitude))]
+    const objectArgs = [
+      args[0]!,
+      args[1]!,
+      fromLatin1(degreesText(latitude)),
+      fromLatin1(degreesText(longitude)),
+    ]
     const expiry = readExpiry(args)
     if (expiry !== null)
-      place.push(fromLatin1('PXAT'), integerBytes(absoluteMs('geo.save', expiry.amount, expiry.unit, wallMs)))
-    return hasNx(args) ? [...place, args.at(-1)!] : place
+      objectArgs.push(
+        fromLatin1('PXAT'),
+        integerBytes(absoluteMs('geo.save', expiry.amount, expiry.unit, wallMs)),
+      )
+    return hasNx(args) ? [...objectArgs, args.at(-1)!] : objectArgs
   },
   run(keyspace, args) {
     const [namespace, id, latitude, longitude, unit, expiry] = args as [

@@ -41,22 +41,22 @@ export const geoWithin = read({
     const { objectsMax, cursor, rest } = readAreaQuery(words)
     const first = readAreaCursor(cursor)
     if (first.shard >= shardCount) rejectCursor(cursor)
-    const most = Math.min(objectsMax ?? replyObjectsMax, replyObjectsMax)
+    const max = Math.min(objectsMax ?? replyObjectsMax, replyObjectsMax)
     const items: ListItem[] = []
     let bytes = 0
     let finished = 0
-    const ask = ({ shard: from, after, view }: AreaCursor, atOnce: number): Plan => {
+    const planFor = ({ shard: from, after, view }: AreaCursor, atOnce: number): Plan => {
       const to = Math.min(shardCount, from + atOnce)
-      const left = most - items.length
+      const left = max - items.length
       const share = Math.min(left, Math.max(pageObjectsMin, Math.ceil((4 * left) / (to - from))))
       const limit = [fromLatin1('LIMIT'), integerBytes(share), fromLatin1('CURSOR')]
       return {
-        ask: Array.from({ length: to - from }, (_, i) => {
+        request: Array.from({ length: to - from }, (_, i) => {
           // Only the first shard needs a view. If another one has several pages, the next call queries it again.
-          const place = i === 0 ? { after, view: view ?? 0 } : { after: null, view: null }
+          const cursor = i === 0 ? { after, view: view ?? 0 } : { after: null, view: null }
           return {
             shard: from + i,
-            args: [namespace!, ...rest, ...limit, writeAreaCursor({ shard: from + i, ...place })],
+            args: [namespace!, ...rest, ...limit, writeAreaCursor({ shard: from + i, ...cursor })],
           }
         }),
         next(replies): Plan | Reply {
@@ -66,27 +66,27 @@ export const geoWithin = read({
             const isWhole = next.shard !== from + i
             // A shard's objects must be from one revision: either its whole page is used, or it is queried again for as
             // many as fit.
-            if (i > 0 && (!isWhole || items.length + reply.items.length > most))
-              return items.length === most
+            if (i > 0 && (!isWhole || items.length + reply.items.length > max))
+              return items.length === max
                 ? pageTo({ shard: from + i, after: null, view: null })
-                : ask({ shard: from + i, after: null, view: null }, 1)
+                : planFor({ shard: from + i, after: null, view: null }, 1)
             for (const item of reply.items) {
               items.push(item)
               bytes += item.key!.length + item.value!.length + 16
             }
             if (next.shard === shardCount) return { kind: 'list', items, cursor: scanEnd }
-            if (items.length === most || bytes > replyBytesMax)
+            if (items.length === max || bytes > replyBytesMax)
               return pageTo(isWhole ? { ...next, view: null } : next)
-            if (!isWhole) return ask(next, 1)
+            if (!isWhole) return planFor(next, 1)
             finished++
           }
-          const wanted = Math.ceil((most - items.length) / Math.max(1, items.length / finished))
-          return ask({ shard: to, after: null, view: null }, Math.min(shardsAtOnceMax, wanted))
+          const wanted = Math.ceil((max - items.length) / Math.max(1, items.length / finished))
+          return planFor({ shard: to, after: null, view: null }, Math.min(shardsAtOnceMax, wanted))
         },
       }
     }
     const pageTo = (cursor: AreaCursor): Reply => ({ kind: 'list', items, cursor: writeAreaCursor(cursor) })
-    return ask(first, first.shard === 0 && first.after === null ? shardsAtOnceMax : 1)
+    return planFor(first, first.shard === 0 && first.after === null ? shardsAtOnceMax : 1)
   },
   /**
    * Returns one shard's page. After its last object, the cursor is the start of the next shard, even if there is none.

@@ -73,10 +73,10 @@ const expireForm: FieldsForm = {
 const unitName = ({ ms }: TimeUnit): string => (ms === 1n ? 'milliseconds' : 'seconds')
 
 function expireCommand(name: string, unit: TimeUnit): Command {
-  const what = unit.isRelative ? 'time to live of fields' : 'expiry of fields as Unix time'
+  const description = unit.isRelative ? 'time to live of fields' : 'expiry of fields as Unix time'
   return write({
     name,
-    summary: `Sets the ${what} in ${unitName(unit)}; returns for each 1 (set), 0 (condition not met), 2 (deleted) or -2 (missing)`,
+    summary: `Sets the ${description} in ${unitName(unit)}; returns for each 1 (set), 0 (condition not met), 2 (deleted) or -2 (missing)`,
     usage: `key ${unit.isRelative ? '' : 'unix-time-'}${unitName(unit)} [NX | XX | GT | LT] ${fieldsUsage}`,
     returns: 'integers',
     rights: writeOnly,
@@ -109,10 +109,10 @@ function expireCommand(name: string, unit: TimeUnit): Command {
 }
 
 function expiryQuery(name: string, unit: TimeUnit): Command {
-  const what = unit.isRelative ? 'time to live of fields' : 'expiry of fields as Unix time'
+  const description = unit.isRelative ? 'time to live of fields' : 'expiry of fields as Unix time'
   return read({
     name,
-    summary: `Returns the ${what} in ${unitName(unit)}, with -1 for no expiry and -2 for a missing field`,
+    summary: `Returns the ${description} in ${unitName(unit)}, with -1 for no expiry and -2 for a missing field`,
     usage: `key ${fieldsUsage}`,
     returns: 'integers',
     redis: { since: '7.4.0', group: 'hash', flags: 'fast', reply: 'integers' },

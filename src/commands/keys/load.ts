@@ -51,10 +51,10 @@ function loadKey(
   key: Bytes,
   { type, how, expiresAtMs, elements }: WholeValue,
 ): keyof typeof outcomes {
-  const isThere = keyspace.has(key)
-  if (how === 'new' && isThere) return 'kept'
+  const exists = keyspace.has(key)
+  if (how === 'new' && exists) return 'kept'
   // The key has expired since its first elements were loaded.
-  if (how === 'more' && !isThere) return 'expired'
+  if (how === 'more' && !exists) return 'expired'
   if (how === 'replace') keyspace.deleteKey(key)
   if (expiresAtMs !== null && expiresAtMs <= keyspace.nowMs) return 'expired'
   if (type === 'string') {
@@ -78,14 +78,14 @@ function loadKey(
 }
 
 function putFields(keyspace: Keyspace, key: Bytes, elements: readonly Bytes[]): void {
-  const lasting: [Bytes, Bytes][] = []
+  const persistent: [Bytes, Bytes][] = []
   for (let i = 0; i < elements.length; i += 3) {
     const pair: [Bytes, Bytes] = [elements[i]!, elements[i + 1]!]
     const expiresAtMs = expiryOf(elements[i + 2]!)
-    if (expiresAtMs === null) lasting.push(pair)
+    if (expiresAtMs === null) persistent.push(pair)
     else if (expiresAtMs > keyspace.nowMs) keyspace.hashes.put(key, [pair], expiresAtMs)
   }
-  if (lasting.length > 0) keyspace.hashes.put(key, lasting, null)
+  if (persistent.length > 0) keyspace.hashes.put(key, persistent, null)
 }
 
 /** Returns null for no expiry. Throws INVALID_ARGUMENT. */

@@ -33,8 +33,8 @@ export const keys = read({
     const budget = new ReplyBudget('ask for pages with SCAN')
     const found: ListItem[] = []
     let nextShard = 0
-    const ask = (open: readonly { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => ({
-      ask: open,
+    const planFor = (open: readonly { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => ({
+      request: open,
       next(replies): Plan | Reply {
         const left: { shard: number; args: readonly Bytes[] }[] = []
         for (const [i, reply] of replies.entries()) {
@@ -46,11 +46,11 @@ export const keys = read({
         }
         while (left.length < shardsAtOnce && nextShard < shardCount)
           left.push({ shard: nextShard++, args: [pattern!, scanEnd] })
-        return left.length === 0 ? { kind: 'list', items: found } : ask(left)
+        return left.length === 0 ? { kind: 'list', items: found } : planFor(left)
       },
     })
     const first = Array.from({ length: Math.min(shardsAtOnce, shardCount) }, () => nextShard++)
-    return ask(first.map(shard => ({ shard, args: [pattern!, scanEnd] })))
+    return planFor(first.map(shard => ({ shard, args: [pattern!, scanEnd] })))
   },
   run(keyspace, [pattern, cursor = scanEnd]) {
     const text = toLatin1(pattern!)

@@ -21,9 +21,9 @@ export const memory = read({
   keys: 'second',
   redis: { since: '4.0.0', group: 'server', reply: 'integer', subcommands: ['USAGE'] },
   since: 3,
-  check([what, , ...options]) {
-    if (toLatin1(what!).toUpperCase() !== 'USAGE')
-      rejectOptions(`unknown subcommand '${toLatin1(what!.subarray(0, 64))}'. Try MEMORY HELP.`)
+  check([description, , ...options]) {
+    if (toLatin1(description!).toUpperCase() !== 'USAGE')
+      rejectOptions(`unknown subcommand '${toLatin1(description!.subarray(0, 64))}'. Try MEMORY HELP.`)
     samplesOf(options)
   },
   run(keyspace, [, key, ...options]) {

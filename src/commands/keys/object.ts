@@ -16,15 +16,15 @@ export const object = read({
     since: '2.2.3',
     group: 'generic',
     subcommands: ['ENCODING', 'FREQ', 'IDLETIME', 'REFCOUNT'],
-    reply: ([what]) => (nameOf(what!) === 'ENCODING' ? 'bulk' : 'integer'),
+    reply: ([description]) => (nameOf(description!) === 'ENCODING' ? 'bulk' : 'integer'),
   },
   since: 3,
-  check([what]) {
-    if (!['ENCODING', 'REFCOUNT', 'IDLETIME', 'FREQ'].includes(nameOf(what!)))
-      rejectOptions(`unknown subcommand '${toLatin1(what!.subarray(0, 64))}'. Try OBJECT HELP.`)
+  check([description]) {
+    if (!['ENCODING', 'REFCOUNT', 'IDLETIME', 'FREQ'].includes(nameOf(description!)))
+      rejectOptions(`unknown subcommand '${toLatin1(description!.subarray(0, 64))}'. Try OBJECT HELP.`)
   },
-  run(keyspace, [what, key]) {
-    const name = nameOf(what!)
+  run(keyspace, [description, key]) {
+    const name = nameOf(description!)
     if (!keyspace.has(key!)) return nil
     if (name === 'ENCODING') return { kind: 'value', value: fromLatin1(encodingOf(keyspace, key!)) }
     if (name === 'FREQ')
@@ -35,4 +35,4 @@ export const object = read({
   },
 })
 
-const nameOf = (what: Bytes) => toLatin1(what).toUpperCase()
+const nameOf = (description: Bytes) => toLatin1(description).toUpperCase()

@@ -7,7 +7,7 @@ import { isRowOf, removal, removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
 import { readPop } from '../shared/counted-keys.ts'
 import { parseInt64 } from '../shared/integer.ts'
-import { parseIndex, popCommand, pushCommand, pushIfThereCommand } from '../shared/lists.ts'
+import { parseIndex, popCommand, pushCommand, pushIfExistsCommand } from '../shared/lists.ts'
 import { moveElement } from '../shared/move-element.ts'
 import { rejectIndex, rejectNoSuchKey, rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
@@ -116,9 +116,9 @@ const lrem = write({
     count(keyspace.lists.removeEqual(key!, parseIndex(wanted!), element!)),
 })
 
-const lpushx = pushIfThereCommand('LPUSHX', 'head')
+const lpushx = pushIfExistsCommand('LPUSHX', 'head')
 
-const rpushx = pushIfThereCommand('RPUSHX', 'tail')
+const rpushx = pushIfExistsCommand('RPUSHX', 'tail')
 
 const linsert = write({
   name: 'LINSERT',

@@ -170,8 +170,9 @@ function readEnvelope(reader: ByteReader): Envelope {
   const seen = reader.byte()
   if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
   const flags = reader.byte()
-  const isWide = (flags & flagLevel3) !== 0
-  const level4Flags = isWide && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase | flagLevel5 : 0
+  const hasLevel3Limits = (flags & flagLevel3) !== 0
+  const level4Flags =
+    hasLevel3Limits && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase | flagLevel5 : 0
   if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags)) !== 0)
     throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
   const timestampMs = reader.varint()
@@ -188,7 +189,7 @@ function readEnvelope(reader: ByteReader): Envelope {
     for (let k = 0; k < args.length; k++) args[k] = reader.sized()
     operations[i] = { command, args }
   }
-  const level = (flags & flagLevel5) !== 0 ? 5 : (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
+  const level = (flags & flagLevel5) !== 0 ? 5 : (flags & flagLevel4) !== 0 ? 4 : hasLevel3Limits ? 3 : 1
   const isIndependent = (flags & flagIndependent) !== 0
   return database === 0
     ? { timestampMs, session, operations, level, isIndependent }

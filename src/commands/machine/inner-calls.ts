@@ -37,7 +37,7 @@ export class InnerCalls {
       return reply
     } catch (error) {
       if (savepoint !== null) rows.rollBack(savepoint)
-      events.refused()
+      events.discard()
       throw error
     } finally {
       rows.meter = null

@@ -20,16 +20,16 @@ export class KeyEvents implements EventSource {
   private events: (string | undefined)[] = []
   private count = 0
   /** Index of the current operation's first change. */
-  private begun = 0
+  private operationStart = 0
   private byRow: Map<string, string> | null = null
 
-  begin(): void {
+  start(): void {
     if (this.count > retainedMax) {
       this.rows = []
       this.kinds = []
       this.events = []
     }
-    this.count = this.begun = 0
+    this.count = this.operationStart = 0
     this.byRow = null
   }
 
@@ -42,36 +42,36 @@ export class KeyEvents implements EventSource {
   /** Assigns events to the changes of the current operation, which succeeded. */
   applied(command: Command, args: readonly Bytes[]): void {
     const { rows, kinds, events, count } = this
-    let kept = this.begun
-    for (let i = kept; i < count; i++) {
+    let retained = this.operationStart
+    for (let i = retained; i < count; i++) {
       const row = rows[i]!
       const isOver = kinds[i] === 'expire' || command === sweep
       const isRepeated = i + 1 < count && row === rows[i + 1]
       // A sweep reports expired fields as `set`. If they were the last ones, the key's deletion comes just before.
       if (command === sweep && (kinds[i] === 'set' || (isRepeated && kinds[i + 1] === 'set'))) {
-        rows[kept] = row
-        events[kept++] = kinds[i] === 'set' ? 'hexpired' : 'hexpired del'
+        rows[retained] = row
+        events[retained++] = kinds[i] === 'set' ? 'hexpired' : 'hexpired del'
         if (kinds[i] !== 'set') i++
         continue
       }
       // The operation wrote the same key again, so only the last change counts.
       if (!isOver && isRepeated) continue
-      rows[kept] = row
-      events[kept++] = isOver
+      rows[retained] = row
+      events[retained++] = isOver
         ? 'expired'
         : (events[i] ?? eventsOf(command.events ?? '', args, rowInDatabase(row), kinds[i] === 'delete'))
     }
-    this.count = this.begun = kept
+    this.count = this.operationStart = retained
   }
 
   /** The number of changes before the current operation. */
   get position(): number {
-    return this.begun
+    return this.operationStart
   }
 
   /** Discards the changes of the current operation, which was rejected. A script's began at an earlier `position`. */
-  refused(position = this.begun): void {
-    this.count = this.begun = position
+  discard(position = this.operationStart): void {
+    this.count = this.operationStart = position
   }
 
   of(row: string): string {

@@ -21,7 +21,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
-import { refusedReply } from '../server/exec.ts'
+import { rejectedReply } from '../server/exec.ts'
 import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import { skipLockedLevel, sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
@@ -41,7 +41,7 @@ export type Applied = EntryResult & { readonly isDuplicate: boolean; readonly is
 
 export type ReadResult =
   | { readonly kind: 'reply'; readonly reply: Reply; readonly revision: number }
-  | { readonly kind: 'refused'; readonly error: RoundhouseError; readonly revision: number }
+  | { readonly kind: 'rejected'; readonly error: RoundhouseError; readonly revision: number }
   /** The result depends on an expiry between the log clock and the wall clock. Commit a clock entry and read again. */
   | { readonly kind: 'clock-wanted' }
 
@@ -185,16 +185,16 @@ export class StateMachine {
 
   private applyWrite(index: number, revision: number, term: number, envelope: Envelope | null): Applied {
     const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
-    this.keyspace.beginEntry(revision, nowMs, term, envelope?.level)
-    this.events.begin()
+    this.keyspace.startEntry(revision, nowMs, term, envelope?.level)
+    this.events.start()
     const isSweep = envelope?.operations[0]?.command === sweep.name
-    this.participant.begin(isSweep ? 'sweep' : 'entry')
+    this.participant.start(isSweep ? 'sweep' : 'entry')
     const applied: Applied =
       envelope === null
         ? { kind: 'replies', replies: [], revision, isDuplicate: false }
         : this.applyEnvelope(index, revision, envelope, nowMs)
-    this.changes?.begin(revision, nowMs, isSweep, this.events)
-    this.movements?.begin(revision, nowMs, isSweep)
+    this.changes?.startOperation(revision, nowMs, isSweep, this.events)
+    this.movements?.startOperation(revision, nowMs, isSweep)
     const { rowsWritten } = this
     this.rows.commit(this.beforeCommit)
     // Otherwise sweeps would cause further sweeps.
@@ -233,21 +233,24 @@ export class StateMachine {
     if (session === null) return this.run(keyspace, revision, commands, operations, isIndependent)
     const check = this.keyspace.sessions.check(session, nowMs, level)
     switch (check.kind) {
-      case 'refused':
-        return { kind: 'refused', error: check.error, operation: 0, revision, isDuplicate: false }
+      case 'rejected':
+        return { kind: 'rejected', error: check.error, operation: 0, revision, isDuplicate: false }
       case 'repeated':
         return { ...decodeResult(check.result), isDuplicate: true }
       case 'new': {
         const applied = this.run(keyspace, revision, commands, operations, isIndependent)
         // The write will be proposed again under the same sequence.
-        if (applied.kind === 'refused' && isContention(applied.error)) return applied
+        if (applied.kind === 'rejected' && isContention(applied.error)) return applied
         if (applied.isWithdrawn === true) return applied
         // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
         const isTaken =
           level >= largeLimitsLevel &&
           commands.some(({ takes, takesOf }, i) => takes === true || takesOf?.(operations[i]!.args) === true)
-        const answer = encodeResult(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
-        this.keyspace.sessions.keep(session, nowMs, level, answer)
+        const response = encodeResult(
+          applied,
+          isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax,
+        )
+        this.keyspace.sessions.keep(session, nowMs, level, response)
         return applied
       }
     }
@@ -305,7 +308,7 @@ export class StateMachine {
         return { kind: 'replies', replies: [error.reply], revision, isDuplicate: false, isWithdrawn: true }
       if (!(isRejection(error) || isContention(error)) || isOfLaterRelease(error)) throw error
       return {
-        kind: 'refused',
+        kind: 'rejected',
         error: this.participant.met ?? error,
         operation: done,
         revision,
@@ -330,8 +333,8 @@ export class StateMachine {
       if (!(isRejection(error) || isContention(error)) || command.isGuard === true) throw error
       if (keyspace.level >= limitsRejectAllLevel && isLimitError(error)) throw error
       this.rows.rollBack(savepoint)
-      this.events.refused(position)
-      return refusedReply(error)
+      this.events.discard(position)
+      return rejectedReply(error)
     }
   }
 
@@ -363,14 +366,14 @@ export class StateMachine {
     { wallNowMs, nowMs, database = 0 }: ReadOptions,
   ): ReadResult {
     assert(command.access === 'read', () => `${command.name} run as a read`)
-    this.keyspace.beginRead(this.revision, Math.max(this.clockMs, nowMs ?? 0), wallNowMs)
-    this.participant.begin(wallNowMs === null || nowMs !== undefined ? 'stale read' : 'read')
+    this.keyspace.startRead(this.revision, Math.max(this.clockMs, nowMs ?? 0), wallNowMs)
+    this.participant.start(wallNowMs === null || nowMs !== undefined ? 'stale read' : 'read')
     const keyspace = this.keyspace.inDatabase(database)
-    const result = this.answer(keyspace, command, args)
+    const result = this.runRead(keyspace, command, args)
     return keyspace.clockWanted ? { kind: 'clock-wanted' } : result
   }
 
-  private answer(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
+  private runRead(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
     try {
       const reply = command.run(keyspace, args, this.inner)
       this.participant.checkUnlocked()
@@ -378,7 +381,7 @@ export class StateMachine {
     } catch (error) {
       if (error instanceof Withdrawal) return { kind: 'reply', reply: error.reply, revision: this.revision }
       if (!isError(error)) throw error
-      return { kind: 'refused', error: this.participant.met ?? error, revision: this.revision }
+      return { kind: 'rejected', error: this.participant.met ?? error, revision: this.revision }
     } finally {
       this.inner.budget = null
     }

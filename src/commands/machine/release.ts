@@ -45,11 +45,11 @@ export function levelOf(
     const command = table.get(name)
     level = Math.max(level, command?.since ?? 1, command?.sinceOf?.(args) ?? 1)
     if (level >= largeLimitsLevel) continue
-    const isWide =
+    const hasLevel3Limits =
       args.length > limits.firstArgumentsMax ||
       args.some(arg => arg.length > limits.valueBytesMax && command?.isPacked !== true) ||
       command?.names?.(args).some(name => name.length > shortNameBytesMax)
-    if (isWide) level = largeLimitsLevel
+    if (hasLevel3Limits) level = largeLimitsLevel
   }
   return level
 }

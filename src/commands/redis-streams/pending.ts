@@ -60,12 +60,12 @@ interface PendingQuery {
 function parsePending(args: readonly Bytes[]): PendingQuery | null {
   if (args.length === 2) return null
   const hasIdle = wordOf(args[2]) === 'IDLE'
-  const [start, end, most, consumer, extra] = args.slice(hasIdle ? 4 : 2)
-  if (most === undefined || extra !== undefined)
+  const [start, end, max, consumer, extra] = args.slice(hasIdle ? 4 : 2)
+  if (max === undefined || extra !== undefined)
     rejectSyntax('expected [IDLE milliseconds] start end count [consumer]')
   return {
     idleMsMin: hasIdle ? readInteger(args[3]!) : 0,
-    count: readInteger(most),
+    count: readInteger(max),
     start: readStart(start!),
     end: readEnd(end!),
     consumer: consumer && readName(consumer),

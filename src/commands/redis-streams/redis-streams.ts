@@ -32,13 +32,13 @@ function rangeCommand(name: string, isReversed: boolean): Command {
   const parse = ([, first, second, ...options]: readonly Bytes[]) => {
     const start = readStart(isReversed ? second! : first!)
     const end = readEnd(isReversed ? first! : second!)
-    let most = Number.POSITIVE_INFINITY
+    let max = Number.POSITIVE_INFINITY
     for (let at = 0; at < options.length; at += 2) {
       if (wordOf(options[at]) !== 'COUNT' || at + 1 === options.length)
         rejectSyntax('the only option is COUNT')
-      most = readInteger(options[at + 1]!)
+      max = readInteger(options[at + 1]!)
     }
-    return { start, end, most }
+    return { start, end, max }
   }
   return read({
     name,
@@ -49,13 +49,13 @@ function rangeCommand(name: string, isReversed: boolean): Command {
     since: 4,
     check: args => void parse(args),
     run({ keys }, args) {
-      const { start, end, most } = parse(args)
+      const { start, end, max } = parse(args)
       const stream = Stream.find(keys, args[0]!)
       if (stream === undefined) return nested(array([]))
-      if (most <= 0) return nil
+      if (max <= 0) return nil
       let [from, to] = [stream.countBefore(start), stream.countThrough(end)]
-      if (isReversed) from = Math.max(from, to - most)
-      else to = Math.min(to, from + most)
+      if (isReversed) from = Math.max(from, to - max)
+      else to = Math.min(to, from + max)
       const space = ReplySpace.ofWhole(keys)
       return nested(array(Array.from(stream.entries(from, to, isReversed), entry => space.entry(entry))))
     },

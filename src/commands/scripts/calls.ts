@@ -93,7 +93,7 @@ export class ScriptCalls implements ScriptHost {
     const isCurrent = this.backend.level >= 5
     if (args.length < min || args.length > max) return isCurrent ? arityErrorOf(command, args) : wrongArity
     if (command.redis!.group === 'scripting') return notFromScript
-    if (asksToBlock(name, args))
+    if (wouldBlock(name, args))
       return failure(`${name.toLowerCase()} command is not allowed with BLOCK option from scripts`)
     if (this.backend.may !== null) {
       const rejection = this.authorize(scriptNeedsOf(command, args), meter)
@@ -196,7 +196,7 @@ function nameOf(words: readonly Bytes[]): string {
 
 const isPublish = (name: string) => name === 'PUBLISH' || name === 'SPUBLISH'
 
-function asksToBlock(name: string, args: readonly Bytes[]): boolean {
+function wouldBlock(name: string, args: readonly Bytes[]): boolean {
   if (name !== 'XREAD' && name !== 'XREADGROUP') return false
   for (let i = 0; i < args.length; i++) {
     const option = nameOf([args[i]!])

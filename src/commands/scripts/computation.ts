@@ -55,7 +55,7 @@ export function computationOf(
     case 'HSCAN':
     case 'SSCAN':
     case 'ZSCAN':
-      return { steps: 0, stepsPerByte: args.reduce((most, { length }) => Math.max(most, length >> 4), 1) }
+      return { steps: 0, stepsPerByte: args.reduce((max, { length }) => Math.max(max, length >> 4), 1) }
     default:
       return none
   }

@@ -102,7 +102,7 @@ export function compile(source: ScriptSource, budget: Budget): Program {
   })
   let program = programs.get(source.digest)
   if (program === undefined) {
-    program = compileAnew(source, budget)
+    program = compileUncached(source, budget)
     programs.set(source.digest, program)
   }
   budget.steps = Math.max(0, budget.steps - program.compileSteps)
@@ -111,7 +111,7 @@ export function compile(source: ScriptSource, budget: Budget): Program {
 }
 
 /** Compiling has a full budget of its own, so that its result can be cached. A failure is never cached, and is charged here. */
-function compileAnew({ sha, body }: ScriptSource, budget: Budget): Program {
+function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
   const { isReadOnly, code } = splitShebang(body())
   const { lua, image: base, state } = loaded()
   const own = new Budget()

@@ -21,7 +21,7 @@ export interface Finished {
 }
 
 /** The entry changed nothing and is not stored in the session, so the node can try again in another way. */
-export type Detour =
+export type RetryRequest =
   /** The shard lacks the script. */
   | { readonly kind: 'script' }
   /** The grants do not say whether this is allowed. */
@@ -72,18 +72,26 @@ export function finishedIn(reply: Reply): Finished {
 }
 
 /** No scan produces this cursor. */
-const detourMark = 'detour'
+const retryRequestMark = 'detour'
 
-export function detourReply(detour: Detour): Reply {
+export function retryRequestReply(retryRequest: RetryRequest): Reply {
   const value =
-    detour.kind === 'right' ? needBytes(detour.need) : detour.kind === 'moved' ? detour.key : emptyBytes
-  return { kind: 'list', items: [{ key: fromLatin1(detour.kind), value }], cursor: fromLatin1(detourMark) }
+    retryRequest.kind === 'right'
+      ? needBytes(retryRequest.need)
+      : retryRequest.kind === 'moved'
+        ? retryRequest.key
+        : emptyBytes
+  return {
+    kind: 'list',
+    items: [{ key: fromLatin1(retryRequest.kind), value }],
+    cursor: fromLatin1(retryRequestMark),
+  }
 }
 
-export function detourIn(reply: Reply): Detour | null {
-  if (reply.kind !== 'list' || reply.cursor === undefined || toLatin1(reply.cursor) !== detourMark)
+export function retryRequestIn(reply: Reply): RetryRequest | null {
+  if (reply.kind !== 'list' || reply.cursor === undefined || toLatin1(reply.cursor) !== retryRequestMark)
     return null
   const { key, value = emptyBytes } = reply.items[0]!
-  const kind = toLatin1(key!) as Detour['kind']
+  const kind = toLatin1(key!) as RetryRequest['kind']
   return kind === 'right' ? { kind, need: needIn(value) } : kind === 'moved' ? { kind, key: value } : { kind }
 }

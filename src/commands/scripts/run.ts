@@ -11,7 +11,7 @@ import { ScriptCalls } from './calls.ts'
 import { Budget, compile, forgetPrograms, runScript, scriptError } from './engine.ts'
 import { finishedReply } from './outcome.ts'
 import { readRequest, type ScriptRequest } from './request.ts'
-import { type Commands, ShardBackend, takeDetour } from './shard-backend.ts'
+import { abortForRetry, type Commands, ShardBackend } from './shard-backend.ts'
 import { sourceOf } from './source.ts'
 import { findScript, flushScripts, storeScript } from './store.ts'
 
@@ -86,7 +86,7 @@ function evaluate(
   const { rows } = keyspace.root
   const { form, script, caller } = request
   const source = form === 'body' ? sourceOf(script) : findScript(rows, toLatin1(script))
-  if (source === null && form === 'sha') takeDetour({ kind: 'script' })
+  if (source === null && form === 'sha') abortForRetry({ kind: 'script' })
   if (source === null) throw new RoundhouseError('NO_SCRIPT', {})
   const budget = budgetOf(inner)
   const program = compile(source, budget)

@@ -118,7 +118,7 @@ function checkScript(args: readonly Bytes[]): void {
 }
 
 function planScript(args: readonly Bytes[], shardCount: number): Plan {
-  const atHome = (command: string, sha: string, ...rest: Bytes[]) => {
+  const atOwner = (command: string, sha: string, ...rest: Bytes[]) => {
     const key = fromLatin1(sha)
     return { shard: shardOfSlot(slotOf(key), shardCount), command, args: [key, ...rest] }
   }
@@ -126,17 +126,17 @@ function planScript(args: readonly Bytes[], shardCount: number): Plan {
   switch (subcommandOf(args)) {
     case 'LOAD': {
       const sha = sha1Hex(args[1]!)
-      const ask = [atHome(internalNames.put, sha, args[1]!, fromLatin1('loaded'))]
-      return { ask, next: () => valueOrNil(fromLatin1(sha)) }
+      const request = [atOwner(internalNames.put, sha, args[1]!, fromLatin1('loaded'))]
+      return { request, next: () => valueOrNil(fromLatin1(sha)) }
     }
     case 'EXISTS':
       return {
-        ask: args.slice(1).map(sha => atHome(internalNames.has, shaOf(sha))),
+        request: args.slice(1).map(sha => atOwner(internalNames.has, shaOf(sha))),
         next: replies => ({ kind: 'list', items: replies.map(digitOf) }),
       }
     case 'FLUSH':
       return {
-        ask: Array.from({ length: shardCount }, (_, shard) => ({
+        request: Array.from({ length: shardCount }, (_, shard) => ({
           shard,
           command: internalNames.clear,
           args: [],
@@ -145,7 +145,7 @@ function planScript(args: readonly Bytes[], shardCount: number): Plan {
       }
     default:
       return {
-        ask: [],
+        request: [],
         next: () => nested({ kind: 'array', items: help.map(text => ({ kind: 'status', text })) }),
       }
   }

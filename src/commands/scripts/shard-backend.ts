@@ -11,7 +11,7 @@ import { isRejection } from '../transactions/piece.ts'
 import type { Backend } from './calls.ts'
 import { computationOf, rowMeterOf } from './computation.ts'
 import { deciderOf, type ScriptNeed } from './grants.ts'
-import { type Detour, detourReply } from './outcome.ts'
+import { type RetryRequest, retryRequestReply } from './outcome.ts'
 import type { Meter } from './redis-library.ts'
 import type { ScriptRequest } from './request.ts'
 
@@ -22,8 +22,8 @@ export interface Commands {
   readonly check: (command: Command, args: readonly Bytes[], database: number) => void
 }
 
-export function takeDetour(detour: Detour): never {
-  throw new Withdrawal(detourReply(detour))
+export function abortForRetry(retryRequest: RetryRequest): never {
+  throw new Withdrawal(retryRequestReply(retryRequest))
 }
 
 export class ShardBackend implements Backend {
@@ -50,7 +50,7 @@ export class ShardBackend implements Backend {
     this.shardCount = keyspace.database === 0 ? request.shardCount : 1
     this.shard = this.shardOf(request.routingKey)
     const decide = request.grants === null ? null : deciderOf(request.grants)
-    this.may = decide && ((need: ScriptNeed) => decide(need) ?? takeDetour({ kind: 'right', need }))
+    this.may = decide && ((need: ScriptNeed) => decide(need) ?? abortForRetry({ kind: 'right', need }))
   }
 
   nowMs(): number {
@@ -69,7 +69,7 @@ export class ShardBackend implements Backend {
       this.commands.check(command, args, this.database)
       if (this.shardCount > 1) this.checkShard(command, args)
       if (command.keys !== 'none') this.isPure = false
-      if (command.plan === undefined) return this.runHere(command, args)
+      if (command.plan === undefined) return this.runLocally(command, args)
       return this.follow(command, command.plan(args, this.shardCount, this.keyspace.random))
     } catch (error) {
       if (!isRejection(error)) throw error
@@ -82,24 +82,24 @@ export class ShardBackend implements Backend {
   }
 
   private checkShard(command: Command, args: readonly Bytes[]): void {
-    if (command.keys === 'every-shard') takeDetour({ kind: 'across' })
+    if (command.keys === 'every-shard') abortForRetry({ kind: 'across' })
     const keys = keysOf(command, args)
     if (keys.every(key => this.shardOf(key) === this.shard)) return
-    takeDetour(this.isPure ? { kind: 'moved', key: keys[0]! } : { kind: 'across' })
+    abortForRetry(this.isPure ? { kind: 'moved', key: keys[0]! } : { kind: 'across' })
   }
 
   private follow(command: Command, plan: Plan): Reply {
     let step: Plan | Reply = plan
-    while ('ask' in step) {
-      if (step.ask.some(({ shard }) => shard !== this.shard)) takeDetour({ kind: 'across' })
+    while ('request' in step) {
+      if (step.request.some(({ shard }) => shard !== this.shard)) abortForRetry({ kind: 'across' })
       step = step.next(
-        step.ask.map(part => this.runHere(this.table.get(part.command ?? command.name)!, part.args)),
+        step.request.map(part => this.runLocally(this.table.get(part.command ?? command.name)!, part.args)),
       )
     }
     return step
   }
 
-  private runHere(command: Command, given: readonly Bytes[]): Reply {
+  private runLocally(command: Command, given: readonly Bytes[]): Reply {
     const { keyspace } = this
     const args = command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random }) ?? given
     const lengthOf = (key: Bytes) => keyspace.getIfString(key)?.length ?? 0

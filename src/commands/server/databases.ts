@@ -30,7 +30,7 @@ export const databaseSizes = read({
   plan(_args, shardCount) {
     const shards = new Set(singleShardDatabases.map(database => shardOfDatabase(database, shardCount)))
     return {
-      ask: [...shards].map(shard => ({ shard, args: [] })),
+      request: [...shards].map(shard => ({ shard, args: [] })),
       next: replies => replyOf(replies.flatMap(reply => [...sizesIn(reply)]).sort(([a], [b]) => a - b)),
     }
   },

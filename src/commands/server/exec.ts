@@ -21,17 +21,17 @@ export const exec: Command = {
 }
 
 /** No scan produces this cursor. */
-const refusedMark: Bytes = fromLatin1('refused')
+const rejectedMark: Bytes = fromLatin1('refused')
 
 /** Encodes an error as its code and facts, so that sessions store the same bytes on replicas of different releases. */
-export function refusedReply({ code, facts }: RoundhouseError): Reply {
+export function rejectedReply({ code, facts }: RoundhouseError): Reply {
   const items = [{ key: fromLatin1(code), value: fromUtf8(JSON.stringify(facts)) }]
-  return { kind: 'list', items, cursor: refusedMark }
+  return { kind: 'list', items, cursor: rejectedMark }
 }
 
 /** Returns the error of a failed command, or undefined if it was applied. */
 export function rejectionIn(reply: Reply): RoundhouseError | undefined {
-  if (reply.kind !== 'list' || reply.cursor === undefined || !equalBytes(reply.cursor, refusedMark))
+  if (reply.kind !== 'list' || reply.cursor === undefined || !equalBytes(reply.cursor, rejectedMark))
     return undefined
   const [item] = reply.items
   const code = toLatin1(item!.key!)

@@ -4,7 +4,7 @@
  */
 import { type ErrorCode, isError, LimitError, RoundhouseError } from '../../errors.ts'
 import type { Reply } from '../command.ts'
-import { refusedReply, rejectionIn } from './exec.ts'
+import { rejectedReply, rejectionIn } from './exec.ts'
 
 /** From this feature level on, a shard rejects the whole entry or piece. */
 export const limitsRejectAllLevel = 5
@@ -22,10 +22,10 @@ export function isLimitError(error: unknown): error is RoundhouseError {
   )
 }
 
-/** Like `refusedReply`, but `isLimitError` recognizes the decoded error too. */
+/** Like `rejectedReply`, but `isLimitError` recognizes the decoded error too. */
 export function errorReply(error: RoundhouseError): Reply {
-  if (!(error instanceof LimitError)) return refusedReply(error)
-  return refusedReply(new RoundhouseError(error.code, { ...(error.facts as object), isLimit: true }))
+  if (!(error instanceof LimitError)) return rejectedReply(error)
+  return rejectedReply(new RoundhouseError(error.code, { ...(error.facts as object), isLimit: true }))
 }
 
 /** Throws the error in the reply if it is that of a limit. */

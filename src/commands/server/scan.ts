@@ -33,12 +33,12 @@ export const scan = read({
     const { count } = parse(args)
     const items: ListItem[] = []
     let bytes = 0
-    let asked = 0
-    const ask = (from: number, cursor: Bytes, atOnce: number): Plan => {
+    let requested = 0
+    const planFor = (from: number, cursor: Bytes, atOnce: number): Plan => {
       const to = Math.min(shardCount, from + atOnce)
-      asked += to - from
+      requested += to - from
       return {
-        ask: Array.from({ length: to - from }, (_, i) => ({
+        request: Array.from({ length: to - from }, (_, i) => ({
           shard: from + i,
           args: [i === 0 ? cursor : writeKeyCursor({ shard: from + i, after: null }), ...args.slice(1)],
         })),
@@ -54,11 +54,13 @@ export const scan = read({
             if (next === from + i || isFull) return { kind: 'list', items, cursor: reply.cursor }
           }
           const cursor = writeKeyCursor({ shard: to, after: null })
-          return asked >= shardsPerPageMax ? { kind: 'list', items, cursor } : ask(to, cursor, shardsAtOnce)
+          return requested >= shardsPerPageMax
+            ? { kind: 'list', items, cursor }
+            : planFor(to, cursor, shardsAtOnce)
         },
       }
     }
-    return ask(shard, args[0]!, 1)
+    return planFor(shard, args[0]!, 1)
   },
   /** Returns one shard's page. After its last key, the cursor is the start of the next shard, even if there is none. */
   run(keyspace, args) {

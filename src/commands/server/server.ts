@@ -97,13 +97,13 @@ const randomkey = read({
     const args = [integerBytes(seed)]
     const first = seed % shardCount
     return {
-      ask: [{ shard: first, args }],
+      request: [{ shard: first, args }],
       next([reply]): Plan | Reply {
         if (reply!.kind !== 'nil' || shardCount === 1) return reply!
         // Start after the first shard, so that the seed also chooses among the shards that have keys.
         const others = Array.from({ length: shardCount - 1 }, (_, i) => (first + 1 + i) % shardCount)
         return {
-          ask: others.map(shard => ({ shard, args })),
+          request: others.map(shard => ({ shard, args })),
           next: replies => replies.find(({ kind }) => kind !== 'nil') ?? nil,
         }
       },
@@ -138,18 +138,18 @@ const flushall = write({
   mayBeAtomic: false,
   check,
   plan(_args, shardCount) {
-    const ask = (shards: readonly number[]): Plan => ({
-      ask: shards.map(shard => ({ shard, args: [] })),
+    const planFor = (shards: readonly number[]): Plan => ({
+      request: shards.map(shard => ({ shard, args: [] })),
       next(replies): Plan | Reply {
         const left = shards.filter((_, i) => {
           const reply = replies[i]!
           assert(reply.kind === 'count', 'a shard says how many keys it has left')
           return reply.count !== 0
         })
-        return left.length === 0 ? done : ask(left)
+        return left.length === 0 ? done : planFor(left)
       },
     })
-    return ask(Array.from({ length: shardCount }, (_, shard) => shard))
+    return planFor(Array.from({ length: shardCount }, (_, shard) => shard))
   },
   run(keyspace) {
     const filled = keyspace.everyDatabase().filter(({ keyCount }) => keyCount > 0)

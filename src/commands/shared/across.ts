@@ -35,7 +35,7 @@ export function planAcross(command: Command, args: readonly Bytes[], shardCount:
       command: 'ATOMIC',
       args: atomicArgs(destination, operations),
     }
-    return { ask: [write], next: () => reply }
+    return { request: [write], next: () => reply }
   })
 }
 
@@ -50,12 +50,12 @@ type Shards = (key: Bytes) => number
 function popPlan(command: Command, args: readonly Bytes[], shardOf: Shards): Plan {
   const keys = keysOf(command, args)
   return {
-    ask: keys.map(key => ({ shard: shardOf(key), command: 'TYPE', args: [key] })),
+    request: keys.map(key => ({ shard: shardOf(key), command: 'TYPE', args: [key] })),
     next(types) {
       const key = keys[types.findIndex(type => type.kind === 'value' && toLatin1(type.value) !== 'none')]
       if (key === undefined) return nil
       const popped = [fromLatin1('1'), key, ...args.slice(1 + keys.length)]
-      return { ask: [{ shard: shardOf(key), args: popped }], next: ([reply]) => reply! }
+      return { request: [{ shard: shardOf(key), args: popped }], next: ([reply]) => reply! }
     },
   }
 }
@@ -84,12 +84,12 @@ interface OpenRead {
 
 function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keyspace) => Plan | Reply): Plan {
   const scratch = new Keyspace(new MemoryRows())
-  scratch.beginEntry(1, 0, 0, readLevel)
+  scratch.startEntry(1, 0, 0, readLevel)
   let bytes = 0
   const read = (open: readonly OpenRead[]): Plan | Reply => {
     if (open.length === 0) return then(scratch)
     return {
-      ask: open.map(({ key, type, cursor }) => {
+      request: open.map(({ key, type, cursor }) => {
         const [command, args] = readers[type]!(key, cursor)
         return { shard: shardOf(key), command, args }
       }),
@@ -111,7 +111,7 @@ function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keysp
     }
   }
   return {
-    ask: keys.map(key => ({ shard: shardOf(key), command: 'TYPE', args: [key] })),
+    request: keys.map(key => ({ shard: shardOf(key), command: 'TYPE', args: [key] })),
     next(types) {
       const open = types.flatMap((reply, i): OpenRead[] => {
         assert(reply.kind === 'value', 'a type is a word')

@@ -10,7 +10,7 @@ import { readReply, writeReply } from '../machine/reply-codec.ts'
 export type EntryResult = { readonly revision: number } & (
   | { readonly kind: 'replies'; readonly replies: readonly Reply[] }
   /** Nothing was applied. `operation` is the index of the operation that failed. */
-  | { readonly kind: 'refused'; readonly error: RoundhouseError; readonly operation: number }
+  | { readonly kind: 'rejected'; readonly error: RoundhouseError; readonly operation: number }
 )
 
 /**
@@ -30,7 +30,7 @@ export type EntryResult = { readonly revision: number } & (
 export function encodeResult(result: EntryResult, bytesMax: number = limits.sessionReplyBytesMax): Bytes {
   const writer = new ByteWriter(32)
   writer.varint(result.revision)
-  if (result.kind === 'refused') {
+  if (result.kind === 'rejected') {
     writer.byte(1)
     writer.varint(result.operation)
     writer.sized(fromUtf8(result.error.code))
@@ -39,14 +39,14 @@ export function encodeResult(result: EntryResult, bytesMax: number = limits.sess
   }
   writer.byte(0)
   writer.varint(result.replies.length)
-  let isKept = true
+  let isRetained = true
   for (const reply of result.replies) {
     writeReply(writer, reply)
-    isKept = writer.written <= bytesMax
+    isRetained = writer.written <= bytesMax
     // The remaining replies would be discarded, so they are not encoded.
-    if (!isKept) break
+    if (!isRetained) break
   }
-  if (isKept) return writer.finish()
+  if (isRetained) return writer.finish()
   const applied = new ByteWriter(16)
   applied.varint(result.revision)
   applied.byte(2)
@@ -74,7 +74,7 @@ function readResult(reader: ByteReader): EntryResult {
     if (!isErrorCode(code)) throw new Malformed(`error ${code}`)
     const facts = JSON.parse(toUtf8(reader.sized())) as FactsOf<typeof code>
     reader.end()
-    return { kind: 'refused', revision, operation, error: new RoundhouseError(code, facts) }
+    return { kind: 'rejected', revision, operation, error: new RoundhouseError(code, facts) }
   }
   const count = reader.varint()
   if (count > limits.operationsMax) throw new Malformed(`${count} replies`)

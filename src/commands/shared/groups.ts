@@ -86,11 +86,16 @@ function checkName({ name }: Pick<Command, 'name'>, what: string, text: Bytes): 
 }
 
 /** Parses a safe integer from `min` to `max`. Throws INVALID_ARGUMENT. */
-export function parseNumber(what: string, text: Bytes, min: number, max = Number.MAX_SAFE_INTEGER): number {
+export function parseNumber(
+  description: string,
+  text: Bytes,
+  min: number,
+  max = Number.MAX_SAFE_INTEGER,
+): number {
   const number = parseSafeInteger(text)
   if (number === undefined || number < min || number > max)
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${what} ${quote(text)}`,
+      what: `${description} ${quote(text)}`,
       accepted:
         max === Number.MAX_SAFE_INTEGER
           ? `an integer of at least ${min}`

@@ -20,7 +20,7 @@ export function pushCommand(name: string, end: End): Command {
   })
 }
 
-export function pushIfThereCommand(name: string, end: End): Command {
+export function pushIfExistsCommand(name: string, end: End): Command {
   return write({
     name,
     summary: `Adds elements to the ${end} of a list only if it exists, and returns its length`,

@@ -1,5 +1,5 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import type { Place } from '../../keyspace/rows/counted-tree.ts'
+import type { Bound } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { parseIndex } from './lists.ts'
 import { rejectMemberBound, rejectScoreBound } from './refusals.ts'
@@ -28,11 +28,11 @@ export function byRank(startText: Bytes, stopText: Bytes, isReversed = false): R
  */
 export function byScore(low: Bytes, high: Bytes): Range {
   const [from, to] = [parseScoreBound(low), parseScoreBound(high)]
-  const places: Place[] = [
+  const bounds: Bound[] = [
     { score: from.score, member: from.isExcluded ? null : '' },
     { score: to.score, member: to.isExcluded ? '' : null },
   ]
-  return (keyspace, key) => keyspace.sortedSets.countBefore(key, ...places) as [number, number]
+  return (keyspace, key) => keyspace.sortedSets.countBefore(key, ...bounds) as [number, number]
 }
 
 function parseScoreBound(text: Bytes): { score: number; isExcluded: boolean } {
@@ -56,8 +56,8 @@ export function byMember(low: Bytes, high: Bytes, isReversed = false): Range {
     if (lowest === undefined) return [0, 0]
     const [highest] = sortedSets.slice(key, members - 1, members)
     if (members > keyspace.limits.listedMax || lowest.score === highest!.score) {
-      const places = [from, to].map(member => ({ score: lowest.score, member }))
-      return sortedSets.countBefore(key, ...places) as [number, number]
+      const bounds = [from, to].map(member => ({ score: lowest.score, member }))
+      return sortedSets.countBefore(key, ...bounds) as [number, number]
     }
     const isBefore = (member: string, bound: string | null) => bound === null || member < bound
     const names = sortedSets.slice(key, 0, members).map(({ member }) => member)

@@ -26,7 +26,7 @@ export function valueOrNil(value: Bytes | undefined): Reply {
 /** Builds a list reply. If it is too long, `hint` tells the client what to request instead. Throws REPLY_TOO_LARGE. */
 export function listOf<Value>(
   values: Iterable<Value>,
-  itemOf: (value: Value, place: number) => ListItem,
+  itemOf: (value: Value, index: number) => ListItem,
   hint: string,
 ): Reply {
   const budget = new ReplyBudget(hint)

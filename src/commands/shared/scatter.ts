@@ -38,7 +38,7 @@ export function sumCounts(parts: readonly GatherPart[]): Reply {
 }
 
 /** Puts each part's items at its keys' positions. Throws REPLY_TOO_LARGE. */
-export function placeItems(parts: readonly GatherPart[]): Reply {
+export function mergeItems(parts: readonly GatherPart[]): Reply {
   const budget = new ReplyBudget('ask for fewer keys at once')
   const items: ListItem[] = new Array(parts.reduce((sum, part) => sum + part.positions.length, 0))
   for (const { positions, reply } of parts) {

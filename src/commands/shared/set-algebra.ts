@@ -30,14 +30,14 @@ export function* difference({ sets }: Keyspace, [first, ...others]: readonly Byt
 interface About {
   readonly operation: SetOperation
   /** The result in words, for the summary: `the intersection of sets`. */
-  readonly what: string
+  readonly description: string
 }
 
 /** Defines SINTER, SUNION and SDIFF. */
-export function setAlgebra(name: string, { operation, what }: About): Command {
+export function setAlgebra(name: string, { operation, description }: About): Command {
   return read({
     name,
-    summary: `Returns ${what}`,
+    summary: `Returns ${description}`,
     usage: 'key [key …]',
     keys: 'all',
     redis: { since: '1.0.0', group: 'set', reply: 'set' },
@@ -48,10 +48,10 @@ export function setAlgebra(name: string, { operation, what }: About): Command {
 }
 
 /** Defines SINTERSTORE, SUNIONSTORE and SDIFFSTORE. */
-export function storedSetAlgebra(name: string, { operation, what }: About): Command {
+export function storedSetAlgebra(name: string, { operation, description }: About): Command {
   return write({
     name,
-    summary: `Stores ${what} and returns its size`,
+    summary: `Stores ${description} and returns its size`,
     usage: 'destination key [key …]',
     keys: 'all',
     redis: { since: '1.0.0', group: 'set', flags: 'denyoom', reply: 'integer' },
@@ -64,9 +64,9 @@ export function storedSetAlgebra(name: string, { operation, what }: About): Comm
   })
 }
 
-export const inter: About = { operation: intersection, what: 'the intersection of sets' }
-export const allOf: About = { operation: union, what: 'the union of sets' }
+export const inter: About = { operation: intersection, description: 'the intersection of sets' }
+export const allOf: About = { operation: union, description: 'the union of sets' }
 export const diff: About = {
   operation: difference,
-  what: 'the difference between the first set and the others',
+  description: 'the difference between the first set and the others',
 }

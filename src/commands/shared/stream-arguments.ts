@@ -17,20 +17,20 @@ export function partitionOf([, stream, partition]: readonly Bytes[]): PartitionI
   return { stream: amountOf(stream!, 'stream id', 1), partition: amountOf(partition!, 'partition', 0) }
 }
 
-/** Parses a safe integer of at least `least`. Throws INVALID_ARGUMENT. */
-export function amountOf(bytes: Bytes, what: string, least = 0): number {
+/** Parses a safe integer of at least `min`. Throws INVALID_ARGUMENT. */
+export function amountOf(bytes: Bytes, description: string, min = 0): number {
   const amount = parseSafeInteger(bytes)
-  if (amount === undefined || amount < least)
+  if (amount === undefined || amount < min)
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${what} ${quote(bytes)}`,
-      accepted: `an integer of at least ${least}`,
+      what: `${description} ${quote(bytes)}`,
+      accepted: `an integer of at least ${min}`,
     })
   return amount
 }
 
 /** Returns null for `-`, which means that the value is not given. Throws INVALID_ARGUMENT. */
-export function optionalAmountOf(bytes: Bytes, what: string): number | null {
-  return bytes.length === 1 && bytes[0] === 0x2d ? null : amountOf(bytes, what)
+export function optionalAmountOf(bytes: Bytes, description: string): number | null {
+  return bytes.length === 1 && bytes[0] === 0x2d ? null : amountOf(bytes, description)
 }
 
 /**

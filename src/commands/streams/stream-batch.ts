@@ -41,9 +41,9 @@ function hasExtensions(packed: Bytes): boolean {
  */
 export function checkPacked(packed: Bytes, recordsMax: number, earlier = 0): number {
   const { valueBytesMax } = limits
-  const notPacked = (why: string) =>
+  const notPacked = (reason: string) =>
     new RoundhouseError('INVALID_ARGUMENT', {
-      what: `records of ${packed.length} bytes: ${why}`,
+      what: `records of ${packed.length} bytes: ${reason}`,
       accepted: `1 to ${recordsMax} records, each prefixed with its length`,
     })
   let records = 0

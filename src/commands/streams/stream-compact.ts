@@ -26,23 +26,23 @@ export const streamCompact = write({
     if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.COMPACT', usage })
     partitionOf(args)
     amountOf(args[5]!, 'time')
-    const { from, to, offsets, records } = keptOf(args)
-    let least = from
+    const { from, to, offsets, records } = retainedOf(args)
+    let min = from
     for (const offset of [...offsets, to]) {
-      if (offset < least)
+      if (offset < min)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `offset ${offset}`,
           accepted: `ascending offsets from ${from} to ${to}`,
         })
-      least = offset + 1
+      min = offset + 1
     }
     records.forEach(checkStored)
   },
   run: (keyspace, args) =>
-    count(keyspace.partitions.compact(partitionOf(args), keptOf(args), amountOf(args[5]!, 'time'))),
+    count(keyspace.partitions.compact(partitionOf(args), retainedOf(args), amountOf(args[5]!, 'time'))),
 })
 
-function keptOf(args: readonly Bytes[]) {
+function retainedOf(args: readonly Bytes[]) {
   const offsets: number[] = []
   const records: Bytes[] = []
   for (let i = 6; i < args.length; i += 2) {

@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { PlacedRecord } from '../../keyspace/streams/partitions.ts'
+import type { CopiedRecord } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { administersStream } from '../rights.ts'
@@ -27,25 +27,30 @@ export const streamPlace = write({
   check(args) {
     if (args.length % 3 !== 1) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.PLACE', usage })
     partitionOf(args)
-    let least = amountOf(args[3]!, 'offset')
+    let min = amountOf(args[3]!, 'offset')
     for (const { offset, record } of recordsOf(args)) {
-      if (offset < least)
+      if (offset < min)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `offset ${offset}`,
-          accepted: `an integer of at least ${least}`,
+          accepted: `an integer of at least ${min}`,
         })
-      least = offset + 1
+      min = offset + 1
       checkRecord(record)
     }
   },
   run: (keyspace, args) =>
     count(
-      keyspace.partitions.place(partitionOf(args), args[0]!, amountOf(args[3]!, 'offset'), recordsOf(args)),
+      keyspace.partitions.copyCompacted(
+        partitionOf(args),
+        args[0]!,
+        amountOf(args[3]!, 'offset'),
+        recordsOf(args),
+      ),
     ),
 })
 
-function recordsOf(args: readonly Bytes[]): PlacedRecord[] {
-  const records: PlacedRecord[] = []
+function recordsOf(args: readonly Bytes[]): CopiedRecord[] {
+  const records: CopiedRecord[] = []
   for (let i = 4; i < args.length; i += 3)
     records.push({
       offset: amountOf(args[i]!, 'offset'),

@@ -165,7 +165,7 @@ const streamRetain = read({
   run(keyspace, args) {
     const bytesMax = optionalAmountOf(args[3]!, 'bytes')
     const expiredBeforeMs = optionalAmountOf(args[4]!, 'time')
-    return count(keyspace.partitions.cutFor(partitionOf(args), bytesMax, expiredBeforeMs))
+    return count(keyspace.partitions.trimOffsetFor(partitionOf(args), bytesMax, expiredBeforeMs))
   },
 })
 

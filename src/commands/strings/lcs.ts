@@ -124,7 +124,7 @@ function redisValueOf(reply: Reply, args: readonly Bytes[]): RedisValue | null {
   const parts = reply.items.slice(0, -1).map(item => {
     const ranges = toLatin1(item.key!)
       .split(' ')
-      .map(range => array(range.split('-').map(place => integer(Number(place)))))
+      .map(range => array(range.split('-').map(position => integer(Number(position)))))
     return array(withLengths ? [...ranges, lengthOf(item)] : ranges)
   })
   return { kind: 'map', items: [name('matches'), array(parts), name('len'), lengthOf(reply.items.at(-1)!)] }

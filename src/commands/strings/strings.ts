@@ -18,7 +18,7 @@ import { int64Min, integerBytes, parseAmount } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
 import { rejectFloat, rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
-import { placeItems } from '../shared/scatter.ts'
+import { mergeItems } from '../shared/scatter.ts'
 import { setWithExpiry } from '../shared/set-with-expiry.ts'
 import { lcs } from './lcs.ts'
 import { set } from './set.ts'
@@ -81,7 +81,7 @@ const mget = read({
   returns: 'values',
   keys: 'all',
   redis: { since: '1.0.0', group: 'string', flags: 'fast', reply: 'array' },
-  gather: placeItems,
+  gather: mergeItems,
   run: (keyspace, keys) =>
     valueList(
       keys.map(key => keyspace.getIfString(key)),

@@ -34,7 +34,7 @@ export interface PieceRequest {
 }
 
 export interface Prepare extends PieceRequest {
-  readonly home: number
+  readonly primaryShard: number
   readonly step: number
   /** Keys to lock in addition to those that the piece accesses. */
   readonly locks: KeyLocks
@@ -122,7 +122,7 @@ function decode<Request>(args: readonly Bytes[], read: (reader: ByteReader) => R
 
 export function encodePrepare(request: Prepare): Bytes[] {
   const writer = writerOf(request)
-  writer.varint(request.home)
+  writer.varint(request.primaryShard)
   writer.varint(request.step)
   writeLocks(writer, request.locks)
   if (request.unless !== undefined) {
@@ -135,7 +135,7 @@ export function encodePrepare(request: Prepare): Bytes[] {
 export function decodePrepare(args: readonly Bytes[]): Prepare {
   return decode(args, reader =>
     Object.assign(readRequest(reader), {
-      home: reader.varint(),
+      primaryShard: reader.varint(),
       step: reader.varint(),
       locks: readLocks(reader),
       unless: reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() },

@@ -19,7 +19,7 @@ import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
 import type { CommandTable, Reply } from '../command.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
-import { refusedReply } from '../server/exec.ts'
+import { rejectedReply } from '../server/exec.ts'
 import { done } from '../shared/replies.ts'
 import { type Commit, committedReply, type Finish, type Prepare, type Read, responseOf } from './messages.ts'
 import {
@@ -95,14 +95,14 @@ export class Participant {
   }
 
   /** Makes the next entry or read respect the locks. An entry waits for any lock, and a read for an exclusive one. */
-  begin(access: 'entry' | 'sweep' | 'read' | 'stale read'): void {
+  start(access: 'entry' | 'sweep' | 'read' | 'stale read'): void {
     this.isSweep = access === 'sweep'
     this.isEntry = this.isSweep || access === 'entry'
     this.met = null
     this.keyspace.keys.onAccess = this.locks.size === 0 || access === 'stale read' ? null : this.checkAccess
   }
 
-  /** Throws LOCKED if a locked key was accessed since `begin`. */
+  /** Throws LOCKED if a locked key was accessed since `start`. */
   checkUnlocked(): void {
     if (this.met !== null) throw this.met
   }
@@ -119,7 +119,7 @@ export class Participant {
 
   /** Responds with the piece's revision and replies, or with its rejection. Throws LOCKED, CONFLICT, OVERLOADED. */
   prepare(request: Prepare): Reply {
-    const { id, home, step, isDry, unless } = request
+    const { id, primaryShard, step, isDry, unless } = request
     if (unless !== undefined && this.hasApplied(unless)) return responseOf([0], emptyBytes)
     const held = this.preparedOf(id)
     if (held !== undefined && held.step > step) throw conflict('a later step has been prepared')
@@ -143,7 +143,7 @@ export class Participant {
     this.checkCapacity(locks.size)
     const { revision } = this.keyspace
     const writes = isDry ? emptyBytes : this.writesOf(piece)
-    this.rows.put(prefixes.prepared + id, encodePrepared({ home, revision, step, locks, writes }))
+    this.rows.put(prefixes.prepared + id, encodePrepared({ primaryShard, revision, step, locks, writes }))
     return responseOf([revision], replies)
   }
 
@@ -310,5 +310,5 @@ function rejectExpired(): never {
 
 function replyOf(error: unknown): Reply {
   if (!isRejection(error) || error.code === 'UNSUPPORTED_ENTRY') throw error
-  return refusedReply(error)
+  return rejectedReply(error)
 }

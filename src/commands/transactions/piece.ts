@@ -15,7 +15,7 @@ import type { Command, CommandTable, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
-import { refusedReply } from '../server/exec.ts'
+import { rejectedReply } from '../server/exec.ts'
 import { checkNoLimitError, errorReply, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import type { ResolvedCall } from '../shared/resolved-call.ts'
 import { keysOf } from '../shared/scatter.ts'
@@ -179,7 +179,7 @@ export class PieceRunner {
   static dry(base: RowStore, table: CommandTable, revision: number, nowMs: number): PieceRunner {
     const rows = new Overlay(base)
     const keyspace = new Keyspace(rows)
-    keyspace.beginEntry(revision, nowMs, 0, transactionLevel)
+    keyspace.startEntry(revision, nowMs, 0, transactionLevel)
     return new PieceRunner(keyspace, rows, table, null)
   }
 
@@ -231,8 +231,8 @@ export class PieceRunner {
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error
       this.rows.rollBack(savepoint)
-      this.events?.refused()
-      return piece.level >= limitsRejectAllLevel ? errorReply(error) : refusedReply(error)
+      this.events?.discard()
+      return piece.level >= limitsRejectAllLevel ? errorReply(error) : rejectedReply(error)
     } finally {
       this.rows.meter = null
       keys.logNowMs = logNowMs

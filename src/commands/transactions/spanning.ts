@@ -187,8 +187,8 @@ const elementArgumentsMax = 20_000
 
 function* follow(plan: Plan, name: string): Sequence {
   let step: Plan | Reply = plan
-  while ('ask' in step) {
-    const requests = step.ask.map(
+  while ('request' in step) {
+    const requests = step.request.map(
       ({ command = name, args }): Request =>
         isValueRead(command) ? { command, args, mayBeLong: true } : { command, args },
     )

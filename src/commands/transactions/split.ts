@@ -1,9 +1,9 @@
 /** Splits a transaction without data flow between shards into one piece per shard, and combines the pieces' replies. */
 import { shardOfSlot } from '../../api/slot.ts'
 import type { Reply } from '../command.ts'
-import { refusedReply, rejectionIn } from '../server/exec.ts'
+import { rejectedReply, rejectionIn } from '../server/exec.ts'
 import type { ResolvedCall } from '../shared/resolved-call.ts'
-import { argsOfPart, placeItems } from '../shared/scatter.ts'
+import { argsOfPart, mergeItems } from '../shared/scatter.ts'
 import { isRejection, type PieceOperation } from './piece.ts'
 
 /** One command of a transaction. */
@@ -58,12 +58,12 @@ export class Split {
     this.pieces = new Map([...pieces].sort(([a], [b]) => a - b))
     this.hasDataFlow = hasDataFlow
     this.mayOverflow = steps.some(
-      ({ command }, i) => command.gather === placeItems && this.parts[i]!.length > 1,
+      ({ command }, i) => command.gather === mergeItems && this.parts[i]!.length > 1,
     )
   }
 
   /** The highest shard. It is the same for every attempt, and it is last in the order in which locks are taken. */
-  get home(): number {
+  get primaryShard(): number {
     return [...this.pieces.keys()].at(-1)!
   }
 
@@ -80,7 +80,7 @@ export class Split {
         return rejected?.reply ?? command.gather!(parts, args)
       } catch (error) {
         if (!isRejection(error)) throw error
-        return refusedReply(error)
+        return rejectedReply(error)
       }
     })
   }

@@ -198,7 +198,7 @@ export class Fences {
   }
 
   /** Emits initial events for the objects after the fence's cursor, in ID order. Returns the number visited. */
-  begin(fence: Fence, objects: Iterable<OldObject & { readonly id: string }>, objectsMax: number): number {
+  start(fence: Fence, objects: Iterable<OldObject & { readonly id: string }>, objectsMax: number): number {
     const creation = this.creationOf(fence)
     const { area } = this.load().all.find(({ id }) => id === fence.id)!
     let visited = 0
@@ -210,16 +210,16 @@ export class Fences {
       }
       visited++
       after = id
-      const isThere = object.expiresAtMs === null || object.expiresAtMs > creation.clockMs
-      if (isThere && isUnreported(creation, id, object) && area.contains(object.position))
+      const exists = object.expiresAtMs === null || object.expiresAtMs > creation.clockMs
+      if (exists && isUnreported(creation, id, object) && area.contains(object.position))
         this.emit(fence, 'enter', id, object.position, creation.clockMs)
     }
     this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after: null }))
     return visited
   }
 
-  /** Returns the object ID after which `begin` resumes. */
-  placeOf(fence: Fence): string {
+  /** Returns the object ID after which `start` resumes. */
+  cursorOf(fence: Fence): string {
     return this.creationOf(fence).after ?? ''
   }
 }

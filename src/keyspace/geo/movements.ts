@@ -36,7 +36,7 @@ export interface Movement {
   readonly from: Position | null
 }
 
-const objectCode = prefixes.thing.charCodeAt(0)
+const objectCode = prefixes.geoObject.charCodeAt(0)
 /** Offset of the latitude and longitude in an object's row. */
 const positionAt = 8
 const positionBytes = 16
@@ -53,7 +53,7 @@ export function readMovement(key: string): Movement {
   const flags = key.charCodeAt(key.length - 1)
   const count = (flags & 1) + (flags >> 1)
   const end = key.length - 1 - positionBytes * count
-  const placeIn = (i: number) => {
+  const pointIn = (i: number) => {
     const bytes = new Uint8Array(positionAt + positionBytes)
     for (let at = 0; at < positionBytes; at++)
       bytes[positionAt + at] = key.charCodeAt(end + positionBytes * i + at)
@@ -61,7 +61,7 @@ export function readMovement(key: string): Movement {
   }
   return {
     id: key.slice(2 + key.charCodeAt(0) * 256 + key.charCodeAt(1), end),
-    to: (flags & 1) === 0 ? null : placeIn(0),
-    from: (flags & 2) === 0 ? null : placeIn(flags & 1),
+    to: (flags & 1) === 0 ? null : pointIn(0),
+    from: (flags & 2) === 0 ? null : pointIn(flags & 1),
   }
 }

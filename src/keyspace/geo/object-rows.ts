@@ -20,15 +20,15 @@ export function cellRow(name: string, id: string, position: Position): string {
 }
 
 /** Scratch buffer for positions. Creating a DataView per row would cost more than the rest of the work. */
-const place = new Uint8Array(16)
-const degrees = new DataView(place.buffer)
+const positionBytes = new Uint8Array(16)
+const degrees = new DataView(positionBytes.buffer)
 
 export function encode({ position, expiresAtMs, revision }: GeoObject): Uint8Array {
   const bytes = new Uint8Array(expiresAtMs === null ? 24 : 32)
   writeNumber(bytes, 0, revision)
   degrees.setFloat64(0, position.latitude)
   degrees.setFloat64(8, position.longitude)
-  bytes.set(place, 8)
+  bytes.set(positionBytes, 8)
   if (expiresAtMs !== null) writeNumber(bytes, 24, expiresAtMs)
   return bytes
 }
@@ -38,7 +38,7 @@ export function decode(bytes: Uint8Array): GeoObject {
 }
 
 export function positionIn(bytes: Uint8Array): Position {
-  for (let i = 0; i < 16; i++) place[i] = bytes[8 + i]!
+  for (let i = 0; i < 16; i++) positionBytes[i] = bytes[8 + i]!
   return { latitude: degrees.getFloat64(0), longitude: degrees.getFloat64(8) }
 }
 

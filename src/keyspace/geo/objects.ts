@@ -95,17 +95,17 @@ export class GeoObjects {
     const old = this.loadToChange(namespace, id)
     this.fences.changed(namespace, id, old, position)
     const cell = cellRow(name, id, position)
-    if (old === undefined) writeCount(rows, prefixes.things + namespace, this.stored(namespace) + 1)
+    if (old === undefined) writeCount(rows, prefixes.objects + namespace, this.stored(namespace) + 1)
     else {
       const oldCell = cellRow(name, id, old.position)
       if (oldCell !== cell) rows.delete(oldCell)
       if (old.expiresAtMs !== null && old.expiresAtMs !== expiresAtMs)
-        rows.delete(dueKey(old.expiresAtMs, 'thing', name + id))
+        rows.delete(dueKey(old.expiresAtMs, 'geoObject', name + id))
     }
     if (expiresAtMs !== null && old?.expiresAtMs !== expiresAtMs)
-      rows.put(dueKey(expiresAtMs, 'thing', name + id), emptyRow)
+      rows.put(dueKey(expiresAtMs, 'geoObject', name + id), emptyRow)
     const value = encode({ position, expiresAtMs, revision: this.keys.revision })
-    rows.put(prefixes.thing + name + id, value)
+    rows.put(prefixes.geoObject + name + id, value)
     rows.put(cell, value)
   }
 
@@ -132,16 +132,16 @@ export class GeoObjects {
           max: keys.limits.rowsVisitedMax,
         })
       const due = parseDueKey(row)
-      if (due.kind === 'thing' && due.name.startsWith(name) && keys.isExpired(due.dueMs)) expired++
+      if (due.kind === 'geoObject' && due.name.startsWith(name) && keys.isExpired(due.dueMs)) expired++
     }
     return stored - expired
   }
 
   /** Lists the namespaces by name. Counts include expired objects not yet swept. */
   namespaces(): { readonly namespace: string; readonly count: number }[] {
-    const { things } = prefixes
-    return Array.from(this.keys.rows.range(things, endOf(things)), ([row]) => {
-      const namespace = row.slice(things.length)
+    const { objects } = prefixes
+    return Array.from(this.keys.rows.range(objects, endOf(objects)), ([row]) => {
+      const namespace = row.slice(objects.length)
       return { namespace, count: this.stored(namespace) }
     })
   }
@@ -176,12 +176,12 @@ export class GeoObjects {
     // Return at least one object, or the cursor would not advance.
     for (let bytes = 0; count < found.length && (count === 0 || (count < objectsMax && bytes <= bytesMax)); )
       bytes += found[count++]!.id.length + objectBytes
-    const isCut = count < found.length
-    const next = isCut ? found[count - 1]!.id : upTo
+    const isTruncated = count < found.length
+    const next = isTruncated ? found[count - 1]!.id : upTo
     // A read that set `clockWanted` is discarded and retried, so it must not open a view.
     if (next !== null && view !== null && past === undefined && !keys.clockWanted)
       views.open(namespace, keys.revision, keys.logNowMs)
-    return { objects: isCut ? found.slice(0, count) : found, after: next, view: pageView }
+    return { objects: isTruncated ? found.slice(0, count) : found, after: next, view: pageView }
   }
 
   /** Finds all matches by cell, except objects changed since `past`. Returns null if that takes over `rowsMax` rows. */
@@ -230,7 +230,7 @@ export class GeoObjects {
     seen: (value: Uint8Array) => Position | null,
     past?: ReadView,
   ): FoundPart {
-    const prefix = prefixes.thing + nameOf(namespace)
+    const prefix = prefixes.geoObject + nameOf(namespace)
     const found: FoundObject[] = []
     let visited = 0
     let bytes = 0
@@ -248,7 +248,7 @@ export class GeoObjects {
   }
 
   /** Returns the nearest objects within `metersMax`, nearest first. Ties are broken by ID. */
-  nearest(namespace: string, centre: Position, objectsMax: number, metersMax: number): NearObject[] {
+  nearest(namespace: string, center: Position, objectsMax: number, metersMax: number): NearObject[] {
     const stored = this.stored(namespace)
     if (stored === 0) return []
     const halfway = Math.PI * earthRadiusMeters
@@ -257,7 +257,7 @@ export class GeoObjects {
     let radius = (halfway * Math.sqrt(objectsMax / stored)) / widening ** 2
     for (;;) {
       const isLast = radius >= farthest
-      const circle = circleArea(centre, isLast ? metersMax : radius)
+      const circle = circleArea(center, isLast ? metersMax : radius)
       const seen = (value: Uint8Array) => {
         const position = positionIn(value)
         return circle.contains(position) && !this.keys.isExpired(expiryIn(value)) ? position : null
@@ -265,7 +265,7 @@ export class GeoObjects {
       const { found } = this.inCells(namespace, circle, null, Number.POSITIVE_INFINITY, seen)!
       if (found.length >= objectsMax || isLast)
         return found
-          .map(object => ({ ...object, meters: distanceBetween(centre, object.position) }))
+          .map(object => ({ ...object, meters: distanceBetween(center, object.position) }))
           .sort(byDistance)
           .slice(0, objectsMax)
       radius *= widening
@@ -282,7 +282,7 @@ export class GeoObjects {
     revisionMax: number,
     objectsMax: number,
   ): { readonly dropped: number; readonly after: string | null } {
-    const prefix = prefixes.thing + nameOf(namespace)
+    const prefix = prefixes.geoObject + nameOf(namespace)
     const from = after === null ? prefix : `${prefix}${after}\0`
     const gone: (readonly [id: string, object: GeoObject])[] = []
     let last: string | null = null
@@ -306,20 +306,20 @@ export class GeoObjects {
   }
 
   /** Emits the initial events of new fences for objects that already existed. Returns the number of objects visited. */
-  beginFences(objectsMax: number, skipsLocked = false): number {
+  startFences(objectsMax: number, skipsLocked = false): number {
     let visited = 0
     for (const fence of this.fences.unfinished()) {
       if (visited >= objectsMax || this.fences.isBusy) break
       if (skipsLocked && this.fences.isLocked(fence.namespace)) continue
-      visited += 1 + this.fences.begin(fence, this.behind(fence), objectsMax - visited)
+      visited += 1 + this.fences.start(fence, this.behind(fence), objectsMax - visited)
     }
     return visited
   }
 
   private *behind(fence: Fence): Generator<GeoObject & { readonly id: string }> {
-    const prefix = prefixes.thing + nameOf(fence.namespace)
+    const prefix = prefixes.geoObject + nameOf(fence.namespace)
     for (const [row, value] of this.keys.rows.range(
-      `${prefix}${this.fences.placeOf(fence)}\0`,
+      `${prefix}${this.fences.cursorOf(fence)}\0`,
       endOf(prefix),
     ))
       yield { id: row.slice(prefix.length), ...decode(value) }
@@ -341,34 +341,34 @@ export class GeoObjects {
     const name = nameOf(namespace)
     const { position, expiresAtMs } = object
     this.fences.changed(namespace, id, object, null)
-    rows.delete(prefixes.thing + name + id)
+    rows.delete(prefixes.geoObject + name + id)
     rows.delete(cellRow(name, id, position))
-    if (expiresAtMs !== null) rows.delete(dueKey(expiresAtMs, 'thing', name + id))
+    if (expiresAtMs !== null) rows.delete(dueKey(expiresAtMs, 'geoObject', name + id))
     const left = this.stored(namespace) - 1
-    if (left === 0) rows.delete(prefixes.things + namespace)
-    else writeCount(rows, prefixes.things + namespace, left)
+    if (left === 0) rows.delete(prefixes.objects + namespace)
+    else writeCount(rows, prefixes.objects + namespace, left)
   }
 
   /** Counts the stored objects, including expired ones not yet swept. */
   private stored(namespace: string): number {
-    return readCount(this.keys.rows, prefixes.things + namespace)
+    return readCount(this.keys.rows, prefixes.objects + namespace)
   }
 
   /** Yields all objects of this shard, including expired ones not yet swept. */
   *all(): Generator<GeoObject & { readonly namespace: string; readonly id: string }> {
-    for (const [row, bytes] of this.keys.rows.range(prefixes.thing, endOf(prefixes.thing))) {
+    for (const [row, bytes] of this.keys.rows.range(prefixes.geoObject, endOf(prefixes.geoObject))) {
       const idAt = 3 + row.charCodeAt(1) * 256 + row.charCodeAt(2)
       yield { namespace: row.slice(3, idAt), id: row.slice(idAt), ...decode(bytes) }
     }
   }
 
   private load(name: string): GeoObject | undefined {
-    const value = this.keys.rows.get(prefixes.thing + name)
+    const value = this.keys.rows.get(prefixes.geoObject + name)
     return value && decode(value)
   }
 
   private loadToChange(namespace: string, id: string): GeoObject | undefined {
-    const value = this.keys.rows.get(prefixes.thing + nameOf(namespace) + id)
+    const value = this.keys.rows.get(prefixes.geoObject + nameOf(namespace) + id)
     this.views.note(namespace, id, value, this.keys.logNowMs)
     return value && decode(value)
   }

@@ -16,7 +16,7 @@ export interface ReadView {
   readonly old: ReadonlyMap<string, Bytes | null>
 }
 
-interface Kept extends ReadView {
+interface RetainedView extends ReadView {
   readonly namespace: string
   readonly old: Map<string, Bytes | null>
   usedMs: number
@@ -26,7 +26,7 @@ export const readViewLimits = { viewsMax: 32, changesMax: 200_000, idleMs: 30_00
 
 export class ReadViews {
   /** Ordered from least to most recently used. */
-  private readonly views = new Map<string, Kept>()
+  private readonly views = new Map<string, RetainedView>()
 
   /** Opens a view of the current state. Several queries may share it. */
   open(namespace: string, revision: number, nowMs: number): void {

@@ -33,14 +33,14 @@ function assignRange({ streams, readers }: AssignmentProblem): number[] {
   for (const stream of streams) sizes[stream]!++
   const seen = new Array<number>(readers.length).fill(0)
   return streams.map(stream => {
-    const [place, among] = [seen[stream]!++, readers[stream]!]
+    const [index, among] = [seen[stream]!++, readers[stream]!]
     if (among.length === 0) return -1
     const share = Math.floor(sizes[stream]! / among.length)
     const larger = sizes[stream]! % among.length
     const inLarger = larger * (share + 1)
-    return place < inLarger
-      ? among[Math.floor(place / (share + 1))]!
-      : among[larger + Math.floor((place - inLarger) / share)]!
+    return index < inLarger
+      ? among[Math.floor(index / (share + 1))]!
+      : among[larger + Math.floor((index - inLarger) / share)]!
   })
 }
 
@@ -55,8 +55,8 @@ class Balance {
   private readonly before: readonly number[]
   private readonly owners: number[]
   private readonly loads: number[]
-  /** Partitions by member and stream: `kept` were owned before, and `moved` are newly assigned. */
-  private readonly kept: number[][][]
+  /** Partitions by member and stream: `retained` were owned before, and `moved` are newly assigned. */
+  private readonly retained: number[][][]
   private readonly moved: number[][][]
 
   constructor(problem: AssignmentProblem, before: readonly number[]) {
@@ -66,18 +66,18 @@ class Balance {
     this.owners = new Array<number>(streams.length).fill(-1)
     this.loads = new Array<number>(members).fill(0)
     const none = () => Array.from({ length: members }, () => readers.map((): number[] => []))
-    this.kept = none()
+    this.retained = none()
     this.moved = none()
     const reads = readers.map(among => new Set(among))
     for (const [partition, member] of before.entries())
-      if (member !== -1 && reads[streams[partition]!]!.has(member)) this.give(partition, member)
+      if (member !== -1 && reads[streams[partition]!]!.has(member)) this.assign(partition, member)
   }
 
-  private give(partition: number, member: number): void {
+  private assign(partition: number, member: number): void {
     const stream = this.problem.streams[partition]!
     this.owners[partition] = member
     this.loads[member]!++
-    const list = this.before[partition] === member ? this.kept : this.moved
+    const list = this.before[partition] === member ? this.retained : this.moved
     list[member]![stream]!.push(partition)
   }
 
@@ -86,9 +86,9 @@ class Balance {
       if (owner !== -1) continue
       const readers = this.problem.readers[this.problem.streams[partition]!]!
       if (readers.length > 0)
-        this.give(
+        this.assign(
           partition,
-          readers.reduce((least, member) => (this.loads[member]! < this.loads[least]! ? member : least)),
+          readers.reduce((min, member) => (this.loads[member]! < this.loads[min]! ? member : min)),
         )
     }
     // Relieve the most loaded member first. If no chain relieves it now, none ever will: all members that it reaches
@@ -129,7 +129,7 @@ class Balance {
     if (this.loads[target]! > this.loads[source]! - 2) return false
     for (let to = target; to !== source; ) {
       const { member, stream } = via[to]!
-      this.give(this.take(member, stream, to), to)
+      this.assign(this.take(member, stream, to), to)
       to = member
     }
     return true
@@ -138,15 +138,15 @@ class Balance {
   /** Picks the partition to move: preferably one that `to` owned before, then one already moved, then the last. */
   private take(from: number, stream: number, to: number): number {
     const moved = this.moved[from]![stream]!
-    const home = moved.findIndex(partition => this.before[partition] === to)
-    const [taken] = home === -1 ? [] : moved.splice(home, 1)
-    const partition = taken ?? moved.pop() ?? this.kept[from]![stream]!.pop()
+    const ownedIndex = moved.findIndex(partition => this.before[partition] === to)
+    const [taken] = ownedIndex === -1 ? [] : moved.splice(ownedIndex, 1)
+    const partition = taken ?? moved.pop() ?? this.retained[from]![stream]!.pop()
     assert(partition !== undefined, 'each member in a chain of moves must own a partition')
     this.loads[from]!--
     return partition
   }
 
   private holds(member: number, stream: number): boolean {
-    return this.kept[member]![stream]!.length > 0 || this.moved[member]![stream]!.length > 0
+    return this.retained[member]![stream]!.length > 0 || this.moved[member]![stream]!.length > 0
   }
 }

@@ -406,10 +406,10 @@ function membershipOf({ generation }: GroupRow, { holds }: MemberRow): Membershi
 }
 
 function whose(holding: Holding | undefined, { stream, partition }: Partition): string {
-  const what = `partition ${partition} of stream ${stream}`
-  if (holding === undefined) return `${what} is not this member's`
+  const description = `partition ${partition} of stream ${stream}`
+  if (holding === undefined) return `${description} is not this member's`
   const { from, to } = holding
-  return `${what} is this member's from generation ${from}${to === null ? '' : ` to ${to - 1}`}`
+  return `${description} is this member's from generation ${from}${to === null ? '' : ` to ${to - 1}`}`
 }
 
 function throwStale(group: Bytes, member: Bytes, generation: number, current: number, why: string): never {

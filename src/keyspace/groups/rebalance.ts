@@ -19,29 +19,30 @@ export function rebalance(row: GroupRow, members: Members, nowMs: number): boole
   const partitions = streams.flatMap(({ stream, partitions }) =>
     Array.from({ length: partitions }, (_, partition) => ({ stream, partition })),
   )
-  const places = new Map(partitions.map((partition, place) => [partitionKey(partition), place]))
+  const positions = new Map(partitions.map((partition, index) => [partitionKey(partition), index]))
   const before = new Array<number>(total).fill(-1)
-  for (const [place, id] of ids.entries()) {
+  for (const [index, id] of ids.entries()) {
     // The current owner takes precedence over a waiting one, because a partition that stays needs no revocation.
-    for (const key of members.get(id)!.holds.keys()) if (places.has(key)) before[places.get(key)!] = place
+    for (const key of members.get(id)!.holds.keys())
+      if (positions.has(key)) before[positions.get(key)!] = index
     for (const key of members.get(id)!.awaits.keys())
-      if (before[places.get(key) ?? -1] === -1) before[places.get(key)!] = place
+      if (before[positions.get(key) ?? -1] === -1) before[positions.get(key)!] = index
   }
   const readers = streams.map(({ stream }) =>
-    [...ids.keys()].filter(place => members.get(ids[place]!)!.reads.some(read => read.stream === stream)),
+    [...ids.keys()].filter(index => members.get(ids[index]!)!.reads.some(read => read.stream === stream)),
   )
-  const streamOf = streams.flatMap(({ partitions }, place) => new Array<number>(partitions).fill(place))
+  const streamOf = streams.flatMap(({ partitions }, index) => new Array<number>(partitions).fill(index))
   const targets = assign(row.strategy, { streams: streamOf, readers, members: ids.length }, before)
 
   row.generation++
   let hasNewRevocation = false
   const held = new Set<string>()
-  for (const [place, id] of ids.entries()) {
+  for (const [index, id] of ids.entries()) {
     const member = members.get(id)!
     for (const [key, holding] of member.holds) {
       held.add(key)
-      const at = places.get(key)
-      if (at !== undefined && targets[at] === place) holding.to = null
+      const at = positions.get(key)
+      if (at !== undefined && targets[at] === index) holding.to = null
       else holding.to ??= row.generation
     }
     member.awaits.clear()
@@ -51,11 +52,11 @@ export function rebalance(row: GroupRow, members: Members, nowMs: number): boole
       hasNewRevocation = true
     }
   }
-  for (const [key, place] of places) {
-    const target = members.get(ids[targets[place]!] ?? '')
+  for (const [key, index] of positions) {
+    const target = members.get(ids[targets[index]!] ?? '')
     if (target === undefined || target.holds.has(key)) continue
-    if (held.has(key)) target.awaits.set(key, partitions[place]!)
-    else target.holds.set(key, { ...partitions[place]!, from: row.generation, to: null })
+    if (held.has(key)) target.awaits.set(key, partitions[index]!)
+    else target.holds.set(key, { ...partitions[index]!, from: row.generation, to: null })
   }
   row.streams = streams
   row.members = members.size

@@ -23,7 +23,7 @@ import { type Strategy, strategies } from './assignment.ts'
  *  'e' filed(8) 'o' name             when the sweep checks the group
  * ```
  * Numbers without a width are varints, and lists are sorted by (stream, partition). A name has no control characters,
- * so 0 terminates it. Offsets belong to one incarnation of the group (`life`), like the elements of a collection, so
+ * so 0 terminates it. Offsets belong to one incarnation of the group (`incarnation`), like the elements of a collection, so
  * deleting a group leaves a single garbage row.
  */
 export const groupKeys = {
@@ -35,7 +35,7 @@ export const groupKeys = {
   kafkaMembers: (name: string) => `${prefixes.group}n${name}\0`,
   kafkaMetadata: (name: string) => `${prefixes.group}p${name}\0`,
   kafkaAssignments: (name: string) => `${prefixes.group}a${name}\0`,
-  offsets: (life: string) => prefixes.field + life,
+  offsets: (incarnation: string) => prefixes.field + incarnation,
 } as const
 
 export interface Subscription {
@@ -57,7 +57,7 @@ export interface Holding extends Partition {
 }
 
 export interface GroupRow {
-  readonly life: string
+  readonly incarnation: string
   strategy: Strategy
   generation: number
   /** The time of the group's entry in the due index. */
@@ -124,7 +124,7 @@ const flagEmpty = 2
 
 export function encodeGroup(row: GroupRow): Bytes {
   const writer = new ByteWriter(64 + row.streams.length * 4)
-  for (let i = 0; i < row.life.length; i++) writer.byte(row.life.charCodeAt(i))
+  for (let i = 0; i < row.incarnation.length; i++) writer.byte(row.incarnation.charCodeAt(i))
   writer.byte(strategies.indexOf(row.strategy))
   writer.byte((row.isGraced ? flagGraced : 0) | (row.emptySinceMs === null ? 0 : flagEmpty))
   for (const number of [row.generation, row.filedMs, row.members, row.offsets]) writer.varint(number)
@@ -135,12 +135,12 @@ export function encodeGroup(row: GroupRow): Bytes {
 
 export function decodeGroup(bytes: Bytes): GroupRow {
   const reader = new ByteReader(bytes)
-  const life = String.fromCharCode(...reader.raw(12))
+  const incarnation = String.fromCharCode(...reader.raw(12))
   const strategy = strategies[reader.byte()]
   assert(strategy !== undefined, 'a group has an unknown strategy')
   const flags = reader.byte()
   const row: GroupRow = {
-    life,
+    incarnation,
     strategy,
     generation: reader.varint(),
     filedMs: reader.varint(),

@@ -60,7 +60,7 @@ export class GroupStore {
     if (this.count >= limits.groupsMax) throwFull('groups in this shard', limits.groupsMax)
     writeCount(this.keys.rows, systemRows.groups, this.count + 1)
     const row: GroupRow = {
-      life: this.keys.birth(),
+      incarnation: this.keys.birth(),
       strategy,
       generation: readCount(this.keys.rows, systemRows.groupGeneration),
       filedMs: 0,
@@ -83,7 +83,7 @@ export class GroupStore {
     for (const prefix of [members, beats, kafkaMembers, kafkaMetadata, kafkaAssignments].map(of => of(name)))
       for (const [key] of rows.range(prefix, endOf(prefix))) going.push(key)
     for (const key of going) rows.delete(key)
-    if (row.offsets > 0) rows.put(prefixes.garbage + row.life, emptyRow)
+    if (row.offsets > 0) rows.put(prefixes.garbage + row.incarnation, emptyRow)
     writeCount(rows, systemRows.groups, this.count - 1)
     const highest = readCount(rows, systemRows.groupGeneration)
     if (row.generation > highest) writeCount(rows, systemRows.groupGeneration, row.generation)
@@ -154,7 +154,7 @@ export class GroupStore {
   }
 
   offsetOf(row: GroupRow, partition: Partition): OffsetRow | undefined {
-    const bytes = this.keys.rows.get(groupKeys.offsets(row.life) + partitionKey(partition))
+    const bytes = this.keys.rows.get(groupKeys.offsets(row.incarnation) + partitionKey(partition))
     return bytes && decodeOffset(bytes)
   }
 
@@ -166,29 +166,29 @@ export class GroupStore {
     if (this.offsetOf(row, partition) === undefined && ++row.offsets > limits.groupOffsetsMax)
       throwFull('offsets of this group', limits.groupOffsetsMax)
     this.keys.rows.put(
-      groupKeys.offsets(row.life) + partitionKey(partition),
+      groupKeys.offsets(row.incarnation) + partitionKey(partition),
       encodeOffset({ offset, metadata, generation, committedMs: this.nowMs }),
     )
   }
 
   removeOffset(row: GroupRow, partition: Partition): void {
     if (this.offsetOf(row, partition) === undefined) return
-    this.keys.rows.delete(groupKeys.offsets(row.life) + partitionKey(partition))
+    this.keys.rows.delete(groupKeys.offsets(row.incarnation) + partitionKey(partition))
     row.offsets--
   }
 
   /** Lists committed offsets by stream and partition, optionally for one stream. */
   offsets(row: GroupRow, stream: number | null): (Partition & OffsetRow)[] {
-    const life = groupKeys.offsets(row.life)
-    const prefix = stream === null ? life : life + numberKey(stream)
+    const incarnation = groupKeys.offsets(row.incarnation)
+    const prefix = stream === null ? incarnation : incarnation + numberKey(stream)
     return Array.from(this.keys.rows.range(prefix, endOf(prefix)), ([key, bytes]) => ({
-      ...readPartitionKey(key, life.length),
+      ...readPartitionKey(key, incarnation.length),
       ...decodeOffset(bytes),
     }))
   }
 
   hasOffsets(row: GroupRow, stream: number): boolean {
-    const prefix = groupKeys.offsets(row.life) + numberKey(stream)
+    const prefix = groupKeys.offsets(row.incarnation) + numberKey(stream)
     for (const _ of this.keys.rows.range(prefix, endOf(prefix))) return true
     return false
   }

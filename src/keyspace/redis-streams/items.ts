@@ -73,8 +73,8 @@ export function entryBytes(fields: readonly Bytes[]): number {
 /** Throws Malformed. */
 export function parseItem(item: StreamItem): Parsed {
   const kind = toLatin1(item[0]?.subarray(0, 16) ?? new Uint8Array(0))
-  const reject = (what: string): never => {
-    throw new Malformed(`stream item ${JSON.stringify(kind)} with ${what}`)
+  const reject = (description: string): never => {
+    throw new Malformed(`stream item ${JSON.stringify(kind)} with ${description}`)
   }
   const name = (at: number) =>
     item[at]!.length > limits.streamNameBytesMax

@@ -44,7 +44,7 @@ export interface Entry {
 }
 
 /** A bound just before the entry equal to it. A null member sorts after every member with that score. */
-export interface Place {
+export interface Bound {
   readonly score: number
   readonly member: string | null
 }
@@ -95,12 +95,12 @@ export class CountedTree {
   /** The entry must not be in the tree. With `isHighest`, the caller promises that it sorts last, which saves the search. */
   insert(entry: Entry, isHighest = false): void {
     const { header } = this
-    if (header.root === 0) header.root = this.make(Uint8Array.of(0, 0, 0))
+    if (header.root === 0) header.root = this.create(Uint8Array.of(0, 0, 0))
     const left = header.root
     const right = this.insertUnder(left, entry, true, isHighest)
     if (right === null) return
     const node = this.node(left)
-    const root = this.make(Uint8Array.of(1, 0, 0))
+    const root = this.create(Uint8Array.of(1, 0, 0))
     const first = childBytes({ node: left, entries: entriesOf(node), bound: boundOf(node) })
     splice(this.node(root), headBytes, 0, first, 1)
     splice(this.node(root), headBytes + first.length, 0, childBytes(right), 1)
@@ -123,17 +123,17 @@ export class CountedTree {
   }
 
   /** Counts the entries before a bound. For an existing entry, this is its rank. */
-  countBefore(place: Place): number {
+  countBefore(bound: Bound): number {
     if (this.header.root === 0) return 0
     let before = 0
     let node = this.node(this.header.root)
     while (!isLeaf(node)) {
       // Descend into the last child that can have entries before the bound.
-      const down = childFor(node, place, false)
+      const down = childFor(node, bound, false)
       before += down.before
       node = this.node(readNumber(node.bytes, down.at))
     }
-    return before + entryFor(node, place).index
+    return before + entryFor(node, bound).index
   }
 
   /** Returns the entries with ranks in [from, to), lowest first. */
@@ -199,21 +199,21 @@ export class CountedTree {
     const count = countOf(node)
     const keyAt = isLeaf(node) ? 0 : childHeadBytes
     const half = (bytes.length + headBytes) / 2
-    let kept = 0
-    let cut = headBytes
-    while (kept < count - 1) {
-      const end = keyEnd(node, cut + keyAt)
-      if (!isAppended && kept > 0 && end > half) break
-      cut = end
-      kept++
+    let retained = 0
+    let splitAt = headBytes
+    while (retained < count - 1) {
+      const end = keyEnd(node, splitAt + keyAt)
+      if (!isAppended && retained > 0 && end > half) break
+      splitAt = end
+      retained++
     }
-    const rest = new Uint8Array(headBytes + bytes.length - cut)
+    const rest = new Uint8Array(headBytes + bytes.length - splitAt)
     rest[0] = bytes[0]!
-    rest.set(bytes.subarray(cut), headBytes)
-    const number = this.make(rest)
+    rest.set(bytes.subarray(splitAt), headBytes)
+    const number = this.create(rest)
     const right = this.node(number)
-    writeUint16(rest, 1, count - kept)
-    splice(node, cut, bytes.length - cut, nothing, kept - count)
+    writeUint16(rest, 1, count - retained)
+    splice(node, splitAt, bytes.length - splitAt, nothing, retained - count)
     return { node: number, entries: entriesOf(right), bound: boundOf(right) }
   }
 
@@ -264,7 +264,7 @@ export class CountedTree {
     return true
   }
 
-  private make(bytes: Uint8Array): number {
+  private create(bytes: Uint8Array): number {
     const number = this.header.nextNode++
     this.nodes.set(number, { bytes, isChanged: true })
     return number
@@ -302,10 +302,10 @@ const countOf = (node: Node) => readUint16(node.bytes, 1)
 const keyEnd = (node: Node, at: number) => at + keyHeadBytes + readUint16(node.bytes, at + 8)
 
 /** Compares the key at `at` with a bound. The result is negative if the key sorts first. */
-function compareAt({ bytes }: Node, at: number, place: Place): number {
+function compareAt({ bytes }: Node, at: number, bound: Bound): number {
   const score = decodeScore(bytes, at)
-  if (score !== place.score) return score < place.score ? -1 : 1
-  const { member } = place
+  if (score !== bound.score) return score < bound.score ? -1 : 1
+  const { member } = bound
   if (member === null) return -1
   const length = readUint16(bytes, at + 8)
   const common = Math.min(length, member.length)
@@ -317,11 +317,11 @@ function compareAt({ bytes }: Node, at: number, place: Place): number {
 }
 
 /** Finds the first entry of a leaf at or after the bound, or the end of the leaf if there is none. */
-function entryFor(leaf: Node, place: Place): { readonly at: number; readonly index: number } {
+function entryFor(leaf: Node, bound: Bound): { readonly at: number; readonly index: number } {
   const count = countOf(leaf)
   let at = headBytes
   let index = 0
-  for (; index < count && compareAt(leaf, at, place) < 0; index++) at = keyEnd(leaf, at)
+  for (; index < count && compareAt(leaf, at, bound) < 0; index++) at = keyEnd(leaf, at)
   return { at, index }
 }
 
@@ -331,7 +331,7 @@ function entryFor(leaf: Node, place: Place): { readonly at: number; readonly ind
  */
 function childFor(
   inner: Node,
-  place: Place,
+  bound: Bound,
   mayEqual: boolean,
 ): { readonly at: number; readonly index: number; readonly before: number } {
   const last = countOf(inner) - 1
@@ -340,7 +340,7 @@ function childFor(
   let before = 0
   for (; index < last; index++) {
     const next = keyEnd(inner, at + childHeadBytes)
-    const order = compareAt(inner, next + childHeadBytes, place)
+    const order = compareAt(inner, next + childHeadBytes, bound)
     if (order > 0 || (order === 0 && !mayEqual)) break
     before += readNumber(inner.bytes, at + 8)
     at = next

@@ -76,8 +76,8 @@ export class DatabaseRows implements RowStore {
     return this.lastRow
   }
 
-  get(key: string, isGlance = false): Bytes | undefined {
-    return this.base.get(this.rowOf(key), isGlance)
+  get(key: string, isHeaderOnly = false): Bytes | undefined {
+    return this.base.get(this.rowOf(key), isHeaderOnly)
   }
 
   getReplaced(key: string): Bytes | undefined {

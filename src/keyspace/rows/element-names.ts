@@ -27,6 +27,6 @@ export function isLongName(rowName: string): boolean {
 }
 
 /** Returns the full name, from the row key or, for a long name, from the row's value. */
-export function nameOf(rowName: string, kept: Bytes): Bytes {
-  return isLongName(rowName) ? kept : fromLatin1(rowName)
+export function nameOf(rowName: string, retained: Bytes): Bytes {
+  return isLongName(rowName) ? retained : fromLatin1(rowName)
 }

@@ -84,11 +84,12 @@ export class MemoryRecords implements RecordStore {
     return records.slice(start - base).reduce((sum, record) => sum + record.length, 0)
   }
 
-  cutFor(log: string, bytesMax: number): number {
+  trimOffsetFor(log: string, bytesMax: number): number {
     const { base, start, records } = this.find(log)
-    let cut = start
-    for (let bytes = this.bytesOf(log); bytes > bytesMax; cut++) bytes -= records[cut - base]!.length
-    return cut
+    let trimOffset = start
+    for (let bytes = this.bytesOf(log); bytes > bytesMax; trimOffset++)
+      bytes -= records[trimOffset - base]!.length
+    return trimOffset
   }
 
   private find(log: string): MemoryLog {

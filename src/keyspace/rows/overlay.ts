@@ -56,7 +56,7 @@ export class Overlay implements RowStore {
       read: (log, from, to, bytesMax) => base.records.read(log, from, to, bytesMax),
       seek: (log, timestampMs) => base.records.seek(log, timestampMs),
       bytesOf: log => base.records.bytesOf(log),
-      cutFor: (log, bytesMax) => base.records.cutFor(log, bytesMax),
+      trimOffsetFor: (log, bytesMax) => base.records.trimOffsetFor(log, bytesMax),
     }
   }
 
@@ -65,11 +65,11 @@ export class Overlay implements RowStore {
     return this.base
   }
 
-  get(key: string, isGlance = false): Bytes | undefined {
+  get(key: string, isHeaderOnly = false): Bytes | undefined {
     const at = this.indexOf(key)
-    const value = at === -1 ? this.base.get(key, isGlance) : (this.values[at] ?? undefined)
+    const value = at === -1 ? this.base.get(key, isHeaderOnly) : (this.values[at] ?? undefined)
     // The length of a glance depends on where this replica has the row, so it must not count.
-    this.meter?.read(isGlance ? 0 : (value?.length ?? 0))
+    this.meter?.read(isHeaderOnly ? 0 : (value?.length ?? 0))
     return value
   }
 

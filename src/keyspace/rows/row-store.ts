@@ -14,10 +14,10 @@ export interface RowStore {
   /** If this store buffers the writes of an entry, the store that they are committed to. */
   readonly committed?: RowStore
   /**
-   * With `isGlance`, the caller promises to be done with the bytes before its next call and to need only the first
-   * `glanceBytes` of a large row, so the store can avoid a copy.
+   * With `isHeaderOnly`, the caller promises to be done with the bytes before its next call and to need only the first
+   * `headerPrefixBytes` of a large row, so the store can avoid a copy.
    */
-  get(key: string, isGlance?: boolean): Bytes | undefined
+  get(key: string, isHeaderOnly?: boolean): Bytes | undefined
   /**
    * A glance at a header row that is about to be replaced. For a string without an expiry, the result may be a stand-in
    * with another revision and value, so the store need not read the row.
@@ -64,7 +64,7 @@ export interface RecordStore {
    * Returns the offset to trim to, by whole files, so that the rest fits in `bytesMax`; the log's start if it already
    * fits.
    */
-  cutFor(log: string, bytesMax: number): number
+  trimOffsetFor(log: string, bytesMax: number): number
 }
 
 export function getReplaced(rows: RowStore, key: string): Bytes | undefined {
@@ -72,4 +72,4 @@ export function getReplaced(rows: RowStore, key: string): Bytes | undefined {
 }
 
 /** Enough bytes for a string's header without its value. */
-export const glanceBytes = 32
+export const headerPrefixBytes = 32

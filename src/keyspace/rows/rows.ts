@@ -69,7 +69,7 @@ import type { RowStore } from './row-store.ts'
  */
 export const prefixes = {
   absence: 'w',
-  thing: 'a',
+  geoObject: 'a',
   cell: 'b',
   clock: 'c',
   database: 'd',
@@ -84,7 +84,7 @@ export const prefixes = {
   node: 'n',
   partition: 'p',
   producer: 'j',
-  things: 'q',
+  objects: 'q',
   receipt: 'r',
   session: 's',
   script: 'v',
@@ -198,7 +198,7 @@ const dueChars = {
   key: 'k',
   producer: 'j',
   session: 's',
-  thing: 't',
+  geoObject: 't',
 } as const
 export type DueKind = keyof typeof dueChars
 const dueKinds = new Map(Object.entries(dueChars).map(([kind, char]) => [char as string, kind as DueKind]))

@@ -58,9 +58,9 @@ export class CompactedRows {
       const row = this.keyRow(stored, at)
       const earlier = rows.get(row)
       if (earlier !== undefined) this.takeAway(readNumber(earlier, 0))
-      const place = new Uint8Array(8)
-      writeNumber(place, 0, offset)
-      rows.put(row, place)
+      const offsetBytes = new Uint8Array(8)
+      writeNumber(offsetBytes, 0, offset)
+      rows.put(row, offsetBytes)
       if (at.isTombstone)
         rows.put(prefixes.fieldDue + generation + numberKey(at.timestampMs) + numberKey(offset), emptyRow)
     }

@@ -99,7 +99,7 @@ export interface CompactionStep {
 }
 
 /** A record that is copied with its offset and timestamp. */
-export interface PlacedRecord {
+export interface CopiedRecord {
   readonly offset: number
   readonly timestampMs: number
   readonly record: Bytes
@@ -210,8 +210,8 @@ export class Partitions {
     if (from < start || from > end) throw outOfRange(id, from, start, end)
     if (from === end) return { start, end, records: [], offsets: null }
     if (compacted !== null && from < compacted.to) {
-      const kept = new CompactedRows(this.keys.rows, compacted).read(from, countMax, bytesMax)
-      if (kept.records.length > 0) return { start, end, ...kept }
+      const retained = new CompactedRows(this.keys.rows, compacted).read(from, countMax, bytesMax)
+      if (retained.records.length > 0) return { start, end, ...retained }
     }
     const first = Math.max(from, logStart(found))
     const to = Math.min(end, first + countMax)
@@ -224,11 +224,11 @@ export class Partitions {
     const found = this.find(id) ?? empty
     const { start, end, timestampMs: lastMs, compacted } = found
     if (start === end || timestampMs > lastMs) return end
-    const kept =
+    const retained =
       compacted === null
         ? null
         : new CompactedRows(this.keys.rows, compacted).seek(timestampMs, start, compacted.to)
-    return kept ?? this.seekInLog(id, found, timestampMs)
+    return retained ?? this.seekInLog(id, found, timestampMs)
   }
 
   private seekInLog(id: PartitionId, found: Partition, timestampMs: number): number {
@@ -250,10 +250,10 @@ export class Partitions {
       this.dropCompacted(found)
       compacted = null
     } else if (compacted !== null) {
-      const kept = new CompactedRows(rows, compacted)
+      const retained = new CompactedRows(rows, compacted)
       // Later compaction steps remove whatever exceeds this budget.
-      kept.sweep(start, 0, found.end, limits.sweepRowsMax)
-      compacted = kept.partTo(compacted.to)
+      retained.sweep(start, 0, found.end, limits.sweepRowsMax)
+      compacted = retained.partTo(compacted.to)
     }
     this.store(id, { ...found, start, compacted })
     return start
@@ -295,11 +295,11 @@ export class Partitions {
     const found = this.find(id)
     if (found === null) return 0
     if (from !== logStart(found) || to > found.end) return logStart(found)
-    const kept = this.compactedOf(found)
-    kept.sweep(found.start, deletedBeforeMs, found.end, limits.sweepRowsMax)
-    for (const [i, offset] of offsets.entries()) kept.add(offset, records[i]!)
+    const retained = this.compactedOf(found)
+    retained.sweep(found.start, deletedBeforeMs, found.end, limits.sweepRowsMax)
+    for (const [i, offset] of offsets.entries()) retained.add(offset, records[i]!)
     if (to > from) this.keys.rows.records.trim(partitionLog(id, found.birth), to)
-    this.store(id, { ...found, compacted: kept.partTo(to) })
+    this.store(id, { ...found, compacted: retained.partTo(to) })
     return to
   }
 
@@ -315,7 +315,7 @@ export class Partitions {
    * the compacted part, which allows gaps, so the log must be empty. Throws OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM,
    * NOT_COMPACTED.
    */
-  place(id: PartitionId, key: Bytes, at: number, records: readonly PlacedRecord[]): number {
+  copyCompacted(id: PartitionId, key: Bytes, at: number, records: readonly CopiedRecord[]): number {
     this.access(id)
     const { term, logNowMs, revision, rows } = this.keys
     let found = this.find(id) ?? this.create(id, key)
@@ -326,11 +326,11 @@ export class Partitions {
     }
     if (logStart(found) !== found.end)
       throw new RoundhouseError('NOT_COMPACTED', { what: `partition ${id.partition}`, to: logStart(found) })
-    const kept = this.compactedOf(found)
+    const retained = this.compactedOf(found)
     let { timestampMs } = found
     for (const { offset, timestampMs: givenMs, record } of records) {
       timestampMs = Math.max(timestampMs, Math.min(givenMs, logNowMs))
-      kept.add(offset, keepRecord(record, recordStamp(timestampMs, term)))
+      retained.add(offset, keepRecord(record, recordStamp(timestampMs, term)))
     }
     const end = records.at(-1)!.offset + 1
     // A log cannot have gaps, so start a new one at the new end.
@@ -338,7 +338,7 @@ export class Partitions {
     const packed = records.map(({ record }) => pack([record]))
     for (const [i, { offset }] of records.entries()) this.producerTimes.add(id, offset, packed[i]!)
     const chain = chained(found.chain, packed)
-    this.store(id, { ...found, end, timestampMs, chain, birth: revision, compacted: kept.partTo(end) })
+    this.store(id, { ...found, end, timestampMs, chain, birth: revision, compacted: retained.partTo(end) })
     return end
   }
 
@@ -350,8 +350,8 @@ export class Partitions {
    */
   drop(next: number, alive: readonly number[]): number {
     const known = this.gone()
-    const told = { next, alive }
-    const [longer, shorter] = known.next > next ? [known, told] : [told, known]
+    const reported = { next, alive }
+    const [longer, shorter] = known.next > next ? [known, reported] : [reported, known]
     const both = longer.alive.filter(id => id < longer.next && !isGone(shorter, id)).sort((a, b) => a - b)
     const merged = { next: longer.next, alive: [...new Set(both)] }
     if (merged.next === known.next && merged.alive.length === known.alive.length) return 0
@@ -387,18 +387,18 @@ export class Partitions {
    * Returns the offset to which retention would trim on this node: whole files beyond `bytesMax`, and records before
    * `expiredBeforeMs`. A null limit does not apply.
    */
-  cutFor(id: PartitionId, bytesMax: number | null, expiredBeforeMs: number | null): number {
+  trimOffsetFor(id: PartitionId, bytesMax: number | null, expiredBeforeMs: number | null): number {
     const found = this.find(id)
     if (found === null) return 0
-    const byBytes = bytesMax === null ? found.start : this.cutForBytes(id, found, bytesMax)
+    const byBytes = bytesMax === null ? found.start : this.trimOffsetForBytes(id, found, bytesMax)
     const byAge = expiredBeforeMs === null ? found.start : this.seek(id, expiredBeforeMs)
     return Math.max(found.start, byBytes, byAge)
   }
 
-  private cutForBytes(id: PartitionId, found: Partition, bytesMax: number): number {
+  private trimOffsetForBytes(id: PartitionId, found: Partition, bytesMax: number): number {
     const { rows } = this.keys
     const { start, birth, compacted } = found
-    const inLog = rows.records.cutFor(partitionLog(id, birth), bytesMax)
+    const inLog = rows.records.trimOffsetFor(partitionLog(id, birth), bytesMax)
     if (compacted === null || inLog > compacted.to) return inLog
     const excess = this.bytesOf(id) - bytesMax
     if (excess <= 0) return start

@@ -78,8 +78,8 @@ export class Locks {
     else this.add(id, decodePrepared(value))
   }
 
-  private add(id: string, { home, revision, step, locks, writes }: PreparedPiece): void {
-    this.holders.set(id, { home, revision, step, locks, hasWrites: writes.length > 0 })
+  private add(id: string, { primaryShard, revision, step, locks, writes }: PreparedPiece): void {
+    this.holders.set(id, { primaryShard, revision, step, locks, hasWrites: writes.length > 0 })
     this.keys.add(id, locks)
   }
 

@@ -25,7 +25,7 @@ export type KeyLocks = ReadonlyMap<string, boolean>
 
 export interface PreparedPiece {
   /** The shard that decides the outcome. */
-  readonly home: number
+  readonly primaryShard: number
   /** The revision of the entry that prepared the piece. It tells the piece from a late duplicate. */
   readonly revision: number
   /** A transaction may first lock keys (step 0) and then replace that row with its piece (step 1). */
@@ -49,9 +49,9 @@ export function deadlineOf(id: string): number {
   return ms
 }
 
-export function encodePrepared({ home, revision, step, locks, writes }: PreparedPiece): Bytes {
+export function encodePrepared({ primaryShard, revision, step, locks, writes }: PreparedPiece): Bytes {
   const writer = new ByteWriter()
-  writer.varint(home)
+  writer.varint(primaryShard)
   writer.varint(revision)
   writer.varint(step)
   writeLocks(writer, locks)
@@ -62,7 +62,7 @@ export function encodePrepared({ home, revision, step, locks, writes }: Prepared
 export function decodePrepared(bytes: Bytes): PreparedPiece {
   const reader = new ByteReader(bytes)
   return {
-    home: reader.varint(),
+    primaryShard: reader.varint(),
     revision: reader.varint(),
     step: reader.varint(),
     locks: readLocks(reader),

@@ -17,26 +17,26 @@ const fairMax = 1_000
  */
 export function randomPosition(rows: RowStore, start: string, random: Random): string {
   let probes = 0
-  let place = start
+  let location = start
   while (probes < probesMax) {
     const next: string[] = []
-    const end = endOf(place)
-    for (let from = place; from < end && probes < probesMax; probes++) {
+    const end = endOf(location)
+    for (let from = location; from < end && probes < probesMax; probes++) {
       const row = firstRow(rows, from, end)
       if (row === undefined) break
-      if (row.length === place.length) {
+      if (row.length === location.length) {
         next.push('')
-        from = `${place}\0`
+        from = `${location}\0`
         continue
       }
-      next.push(row[place.length]!)
-      from = endOf(row.slice(0, place.length + 1))
+      next.push(row[location.length]!)
+      from = endOf(row.slice(0, location.length + 1))
     }
     const chosen = next[random.below(Math.max(1, next.length))]
-    if (chosen === undefined || chosen === '') return place
-    place += chosen
+    if (chosen === undefined || chosen === '') return location
+    location += chosen
   }
-  return place
+  return location
 }
 
 function firstRow(rows: RowStore, from: string, to: string): string | undefined {
@@ -91,9 +91,14 @@ export function chooseRows(
 }
 
 /** Returns the first live rows at or after a position. The result may be empty near the end. */
-function neighbors(rows: RowStore, place: string, prefix: string, isLive: (value: Bytes) => boolean): Row[] {
+function neighbors(
+  rows: RowStore,
+  location: string,
+  prefix: string,
+  isLive: (value: Bytes) => boolean,
+): Row[] {
   const found: Row[] = []
-  for (const row of rows.range(place, endOf(prefix))) {
+  for (const row of rows.range(location, endOf(prefix))) {
     if (isLive(row[1])) found.push(row)
     if (found.length >= neighborsMax) break
   }

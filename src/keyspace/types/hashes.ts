@@ -61,12 +61,12 @@ export class Hashes {
     for (const [field, value] of pairs) {
       const fieldName = rowNameOfBytes(field)
       const old = this.load(header, fieldName)
-      const wasThere = old !== undefined && !keys.isExpired(old.expiresAtMs)
-      if (!wasThere) created++
-      const kept = wasThere ? old.expiresAtMs : null
+      const existed = old !== undefined && !keys.isExpired(old.expiresAtMs)
+      if (!existed) created++
+      const retained = existed ? old.expiresAtMs : null
       const row: FieldRow = {
         value,
-        expiresAtMs: expiresAtMs === 'keep' ? kept : expiresAtMs,
+        expiresAtMs: expiresAtMs === 'keep' ? retained : expiresAtMs,
         ...(isLongName(fieldName) ? { name: field } : {}),
       }
       this.write(name, header, fieldName, row, old)

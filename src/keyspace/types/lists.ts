@@ -154,7 +154,7 @@ export class Lists {
     const step = count < 0 ? -1 : 1
     const wanted = count === 0 ? Number.POSITIVE_INFINITY : Math.abs(count)
     const first = step === 1 ? head : tail - 1
-    const kept: Bytes[] = []
+    const retained: Bytes[] = []
     let visited = 0
     let bytes = 0
     let removed = 0
@@ -170,14 +170,14 @@ export class Lists {
       if (equalBytes(element, value)) {
         removed++
         moved = visited + 1
-      } else kept.push(element)
+      } else retained.push(element)
     }
     if (removed === 0) return 0
     // Shift the surviving elements toward the unvisited part of the list, closing the gaps and freeing the end.
     for (let i = 0; i < moved; i++) {
       const row = rowOf(header, first + step * i)
       if (i < removed) rows.delete(row)
-      else rows.put(row, kept[i - removed]!)
+      else rows.put(row, retained[i - removed]!)
     }
     if (step === 1) header.head += removed
     else header.tail -= removed

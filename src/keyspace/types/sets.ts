@@ -63,8 +63,8 @@ export class Sets {
     if (header === undefined) return
     this.keys.checkReplySize(header.members, 'the set', 'ask for pages with SSCAN')
     const prefix = prefixes.field + header.generation
-    for (const [row, kept] of this.keys.rows.range(prefix, endOf(prefix)))
-      yield nameOf(row.slice(prefix.length), kept)
+    for (const [row, retained] of this.keys.rows.range(prefix, endOf(prefix)))
+      yield nameOf(row.slice(prefix.length), retained)
   }
 
   /** Random members. Throws WRONG_TYPE. */
@@ -73,8 +73,8 @@ export class Sets {
     const header = keys.findTyped(toLatin1(key), 'set')
     if (header === undefined) return []
     const prefix = prefixes.field + header.generation
-    return chooseRows(keys.rows, prefix, header.members, choice, () => true, keys.random).map(([row, kept]) =>
-      nameOf(row.slice(prefix.length), kept),
+    return chooseRows(keys.rows, prefix, header.members, choice, () => true, keys.random).map(
+      ([row, retained]) => nameOf(row.slice(prefix.length), retained),
     )
   }
 
@@ -91,8 +91,8 @@ export class Sets {
     const prefix = prefixes.field + from.generation
     const members = this.keys.collect(prefix, endOf(prefix))
     const copy: SetHeader = { ...newSet(this.keys.birth()), members: from.members }
-    for (const [row, kept] of members)
-      rows.put(prefixes.field + copy.generation + row.slice(prefix.length), kept)
+    for (const [row, retained] of members)
+      rows.put(prefixes.field + copy.generation + row.slice(prefix.length), retained)
     return copy
   }
 }

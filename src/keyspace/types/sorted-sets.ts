@@ -1,7 +1,7 @@
 import { BrokenInvariant } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { checkGrowth, type Keys } from '../keys.ts'
-import { CountedTree, type Entry, type Place } from '../rows/counted-tree.ts'
+import { type Bound, CountedTree, type Entry } from '../rows/counted-tree.ts'
 import { isLongName, rowNameOfBytes } from '../rows/element-names.ts'
 import { decodeScore, encodeScore, endOf, prefixes, type SortedSetHeader } from '../rows/rows.ts'
 
@@ -27,7 +27,7 @@ export interface AddRule {
 
 /** The result for one (score, member) pair. The outcome is `refused` if the rule prevented the change. */
 export interface Added {
-  readonly outcome: 'added' | 'updated' | 'same' | 'refused'
+  readonly outcome: 'added' | 'updated' | 'same' | 'rejected'
   readonly score: number
 }
 
@@ -49,7 +49,7 @@ export class SortedSets {
   ): Added[] {
     const name = toLatin1(key)
     if (rule.only === 'present' && this.keys.findTyped(name, 'zset') === undefined)
-      return pairs.map(([score]) => ({ outcome: 'refused', score }))
+      return pairs.map(([score]) => ({ outcome: 'rejected', score }))
     const header = this.keys.findOrCreate(name, 'zset', newSortedSet)
     checkGrowth(header, pairs.length)
     const tree = new CountedTree(this.keys.rows, header)
@@ -60,7 +60,7 @@ export class SortedSets {
       if (old === undefined) {
         // Adding 0 normalizes -0 to 0, so that equal scores have one encoding.
         const score = 0 + given
-        if (rule.only === 'present') results.push({ outcome: 'refused', score })
+        if (rule.only === 'present') results.push({ outcome: 'rejected', score })
         else {
           this.write(header, tree, { score, member }, memberBytes)
           header.members++
@@ -69,13 +69,13 @@ export class SortedSets {
         continue
       }
       if (rule.only === 'new') {
-        results.push({ outcome: 'refused', score: old })
+        results.push({ outcome: 'rejected', score: old })
         continue
       }
       const score = rule.isIncrement ? old + given : 0 + given
       if (Number.isNaN(score)) notANumber(memberBytes)
       if ((rule.move === 'up' && score <= old) || (rule.move === 'down' && score >= old)) {
-        results.push({ outcome: 'refused', score: old })
+        results.push({ outcome: 'rejected', score: old })
         continue
       }
       if (score !== old) {
@@ -131,11 +131,11 @@ export class SortedSets {
   }
 
   /** Returns the number of entries before each bound. Throws WRONG_TYPE. */
-  countBefore(key: Bytes, ...places: readonly Place[]): number[] {
+  countBefore(key: Bytes, ...bounds: readonly Bound[]): number[] {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
-    if (header === undefined) return places.map(() => 0)
+    if (header === undefined) return bounds.map(() => 0)
     const tree = new CountedTree(this.keys.rows, header)
-    return places.map(place => tree.countBefore(place))
+    return bounds.map(bound => tree.countBefore(bound))
   }
 
   /** Returns the entries with ranks in [from, to), lowest first. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
@@ -186,8 +186,8 @@ export class SortedSets {
   }
 
   private write(header: SortedSetHeader, tree: CountedTree, entry: Entry, name: Bytes): void {
-    const kept = isLongName(entry.member) ? name : undefined
-    this.keys.rows.put(prefixes.field + header.generation + entry.member, encodeScore(entry.score, kept))
+    const retained = isLongName(entry.member) ? name : undefined
+    this.keys.rows.put(prefixes.field + header.generation + entry.member, encodeScore(entry.score, retained))
     tree.insert(entry)
   }
 }

@@ -83,8 +83,8 @@ const headerCode = prefixes.header.charCodeAt(0)
 const kinds: readonly ChangeKind[] = ['set', 'delete', 'expire']
 const types: readonly ChangedType[] = [...(Object.keys(typeBytes) as ValueType[]), 'thing']
 
-/** Layout of a change's numeric fields. `bytes` is its size, and `what` is number × 256 + kind × 16 + type. */
-const field = { index: 0, timeMs: 1, bytes: 2, what: 3 } as const
+/** Layout of a change's numeric fields. `bytes` is its size, and `kindAndType` is number × 256 + kind × 16 + type. */
+const field = { index: 0, timeMs: 1, bytes: 2, kindAndType: 3 } as const
 const fields = 4
 
 /**
@@ -179,7 +179,7 @@ export class ChangeRing {
   // --- Recording -----------------------------------------------------------------------------------------------------
 
   /** Attributes the following changes to this entry. */
-  begin(index: number, timeMs: number, isSweep: boolean, events = noEvents): void {
+  startOperation(index: number, timeMs: number, isSweep: boolean, events = noEvents): void {
     const { entry } = this
     entry.index = index
     entry.timeMs = timeMs
@@ -196,8 +196,8 @@ export class ChangeRing {
       // A sweep rewrites the header of a hash without a new revision. That is a change only if fields expired.
       if (revisionOfHeader(value) !== index && !(isSweep && this.entry.events.of(row) !== '')) return
       const type = typeOfHeader(value)
-      const isKept = type === 'string' && value.length <= changeLimits.valueBytesMax
-      this.add(row, 'set', type, timeMs, isKept ? value : null)
+      const isRetained = type === 'string' && value.length <= changeLimits.valueBytesMax
+      this.add(row, 'set', type, timeMs, isRetained ? value : null)
       return
     }
     const old = rows.get(row)
@@ -261,7 +261,11 @@ export class ChangeRing {
     slots.set(slot, field.timeMs, timeMs)
     slots.set(slot, field.bytes, bytes)
     // A later release may send an unknown kind or type. The masks keep its -1 from corrupting the number.
-    slots.set(slot, field.what, number * 256 + (kinds.indexOf(kind) & 15) * 16 + (types.indexOf(type) & 15))
+    slots.set(
+      slot,
+      field.kindAndType,
+      number * 256 + (kinds.indexOf(kind) & 15) * 16 + (types.indexOf(type) & 15),
+    )
     slots.events[slot] = events
     slots.row.setText(slot, row)
     // Eviction clears the slot, so it is already empty otherwise.
@@ -347,15 +351,15 @@ export class ChangeRing {
   private changeAt(slot: number): Change {
     const { slots } = this
     const held = slots.header.bytes(slot)
-    const what = slots.get(slot, field.what)
+    const kindAndType = slots.get(slot, field.kindAndType)
     const database = databaseAt(slots.row, slot)
     return {
       index: slots.get(slot, field.index),
-      number: Math.floor(what / 256),
+      number: Math.floor(kindAndType / 256),
       key: slots.row.text(slot, keyOffset(database)),
       ...(database === 0 ? {} : { database }),
-      kind: kinds[(what >> 4) & 15]!,
-      type: types[what & 15]!,
+      kind: kinds[(kindAndType >> 4) & 15]!,
+      type: types[kindAndType & 15]!,
       timeMs: slots.get(slot, field.timeMs),
       events: slots.events[slot]!,
       value: held === null ? null : valueOfHeader(held),

@@ -16,7 +16,7 @@ export interface Decoder<T> {
 }
 
 /** A writer that grows past this size for one large message is not reused. */
-const keptWriterBytesMax = 1024 * 1024
+const retainedWriterBytesMax = 1024 * 1024
 
 let shared = new BinaryWriter()
 
@@ -32,7 +32,7 @@ export function encodeWith(write: (writer: BinaryWriter) => void): Buffer {
     shared = new BinaryWriter()
     throw error
   }
-  if (bytes.length > keptWriterBytesMax) shared = new BinaryWriter()
+  if (bytes.length > retainedWriterBytesMax) shared = new BinaryWriter()
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 

@@ -20,7 +20,7 @@ export class GrpcReader {
   isCompressed = false
   private readonly bytesMax: number
   private readonly mayCompress: boolean
-  private readonly errorFor: (why: Unreadable) => Error
+  private readonly errorFor: (reason: Unreadable) => Error
   private parts: Buffer[] = []
   private bytes = 0
   /** Buffer that coalesces small chunks. The last part is a view of it, unless `blockBytes` marks it as full. */
@@ -28,7 +28,7 @@ export class GrpcReader {
   private blockBytes = blockBytes
 
   /** `bytesMax` limits the size of one message. `errorFor` creates the error to throw for a rejected message. */
-  constructor(bytesMax: number, errorFor: (why: Unreadable) => Error, mayCompress = false) {
+  constructor(bytesMax: number, errorFor: (reason: Unreadable) => Error, mayCompress = false) {
     this.bytesMax = bytesMax
     this.mayCompress = mayCompress
     this.errorFor = errorFor

@@ -7,7 +7,7 @@ export interface ServerCall<Request> {
   /** Wall-clock time in ms; Infinity if the caller set no deadline. */
   readonly deadlineMs: number
   /** True once the call is over for any reason, including a normal end. */
-  readonly isCancelled: boolean
+  readonly isCanceled: boolean
   /** Sends the response headers ahead of the first message. */
   sendHeaders(): void
   /** Never blocks. `onSent` runs when the OS has accepted the message, which lets a writer bound its memory. */
@@ -19,7 +19,7 @@ export interface ServerCall<Request> {
   pause(): void
   resume(): void
   on(event: 'data', listener: (request: Request) => void): unknown
-  /** `end`: the client has sent its last request. `cancelled`: see `isCancelled`. `close`: the stream is gone. */
+  /** `end`: the client has sent its last request. `cancelled`: see `isCanceled`. `close`: the stream is gone. */
   once(event: 'end' | 'cancelled' | 'close', listener: () => void): unknown
 }
 

@@ -38,10 +38,10 @@ export interface ConnectionOptions {
   /** Reports a change in the bytes buffered for an incomplete header block. A negative value releases bytes. */
   readonly onHeld?: (bytes: number) => void
   /**
-   * Called once, when the connection can no longer send. `why` is set if the peer violated the protocol or the socket
+   * Called once, when the connection can no longer send. `reason` is set if the peer violated the protocol or the socket
    * failed.
    */
-  readonly onClosed: (why: string | null) => void
+  readonly onClosed: (reason: string | null) => void
 }
 
 /** Counts names, values and 32 bytes per field. The limit is the same as in node:http2. */
@@ -272,7 +272,7 @@ export abstract class Connection {
   protected abstract takeTooLong(stream: number): void
 
   /** Handles data for a closed stream. */
-  protected takeStray(_stream: number): void {}
+  protected onClosedStreamData(_stream: number): void {}
 
   protected takePong(_payload: Buffer): void {}
 
@@ -361,7 +361,7 @@ export abstract class Connection {
     this.consumed(length)
     const bytes = unpadded(frame, flag)
     const stream = this.streams.get(id)
-    if (stream === undefined) this.takeStray(id)
+    if (stream === undefined) this.onClosedStreamData(id)
     else stream.received(length, bytes, isLast)
   }
 
@@ -567,26 +567,26 @@ export abstract class Connection {
     this.output.end()
   }
 
-  private close(why: string | null): void {
+  private close(reason: string | null): void {
     if (this.isClosed) return
     this.isClosed = true
     this.endContinued()
     // Report the reason first, so that it is known when the streams close.
-    this.options.onClosed(why)
+    this.options.onClosed(reason)
     for (const stream of [...this.streams.values(), ...this.ending.values()]) stream.close(true)
   }
 }
 
-export function protocol(what: string): ConnectionError {
-  return new ConnectionError(errorCodes.protocol, what)
+export function protocol(description: string): ConnectionError {
+  return new ConnectionError(errorCodes.protocol, description)
 }
 
-function expect(holds: boolean, what: string): void {
-  if (!holds) throw protocol(what)
+function expect(holds: boolean, description: string): void {
+  if (!holds) throw protocol(description)
 }
 
-function expectLength(holds: boolean, what: string): void {
-  if (!holds) throw new ConnectionError(errorCodes.frameSize, `${what} has an invalid length`)
+function expectLength(holds: boolean, description: string): void {
+  if (!holds) throw new ConnectionError(errorCodes.frameSize, `${description} has an invalid length`)
 }
 
 /** Returns the payload without its padding (section 6.1). */

@@ -44,7 +44,7 @@ export const errorCodes = {
   flowControl: 3,
   streamClosed: 5,
   frameSize: 6,
-  refused: 7,
+  rejected: 7,
   cancel: 8,
   compression: 9,
   enhanceYourCalm: 11,
@@ -54,8 +54,8 @@ export const errorCodes = {
 export class ConnectionError extends Error {
   readonly code: number
 
-  constructor(code: number, why: string) {
-    super(why)
+  constructor(code: number, reason: string) {
+    super(reason)
     this.code = code
   }
 }

@@ -175,9 +175,9 @@ export class HeaderDecoder {
 
   /** Reads an integer with a prefix of `bits` bits (section 5.1). */
   private integer(bits: number): number {
-    const most = 2 ** bits - 1
-    let value = this.bytes[this.at++]! & most
-    if (value < most) return value
+    const max = 2 ** bits - 1
+    let value = this.bytes[this.at++]! & max
+    if (value < max) return value
     for (let shift = 0; shift <= 21; shift += 7) {
       const byte = this.bytes[this.at++]
       if (byte === undefined) break
@@ -225,8 +225,8 @@ export class HeaderDecoder {
   }
 }
 
-function broken(what: string): ConnectionError {
-  return new ConnectionError(errorCodes.compression, `invalid header block: ${what}`)
+function broken(description: string): ConnectionError {
+  return new ConnectionError(errorCodes.compression, `invalid header block: ${description}`)
 }
 
 /** A table size update to 0 for the start of a block. It makes the peer's size limit irrelevant (section 4.2). */

@@ -117,7 +117,7 @@ export class ServerConnection extends Connection {
     const length = contentLengthOf(headers)
     const { streamsMax, lingering, lingeringMax, receiveWindowBytes, open } = this.server
     if (this.isDraining || this.streams.size >= streamsMax || (lingering?.() ?? 0) >= lingeringMax)
-      this.reject(id, errorCodes.refused)
+      this.reject(id, errorCodes.rejected)
     else if (!this.isWellFormed(headers) || Number.isNaN(length) || (isLast && (length ?? 0) > 0))
       this.reject(id, errorCodes.protocol)
     else {
@@ -133,7 +133,7 @@ export class ServerConnection extends Connection {
     else if (this.isNext(id)) this.reject(id, errorCodes.enhanceYourCalm)
   }
 
-  protected override takeStray(id: number): void {
+  protected override onClosedStreamData(id: number): void {
     if (!this.broken.has(id)) this.reject(id, errorCodes.streamClosed)
   }
 

@@ -90,6 +90,6 @@ function verify(presenter: Certificates, verifier: Certificates, wallMs: number)
   const { cert } = presenter.files
   const { ca } = verifier.files
   if (!isIssuedBy(presenter.chain, verifier.authorities)) return [`${cert}: is not signed by the CA in ${ca}`]
-  const why = trustError(presenter.chain, verifier.authorities, wallMs)
-  return why === null ? [] : [`${ca}: cannot verify ${cert}: ${why}`]
+  const reason = trustError(presenter.chain, verifier.authorities, wallMs)
+  return reason === null ? [] : [`${ca}: cannot verify ${cert}: ${reason}`]
 }

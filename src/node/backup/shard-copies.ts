@@ -10,14 +10,14 @@ import type { Snapshot } from '../../shard/ports.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
 import {
-  type CutStep,
+  type BarrierStep,
   callPeer,
-  type LedCut,
+  type LeaderBarrier,
   type PeerMethod,
   type PeerRequest,
   type PeerResponse,
 } from '../peer-methods.ts'
-import type { ClusterCut, CopyService, ShardCopy, ShardCut, Transfer } from '../ports.ts'
+import type { ClusterBarrier, CopyService, ShardBarrier, ShardCopy, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Admission } from '../transactions/admission.ts'
@@ -32,11 +32,11 @@ interface Held {
 const copiesMax = 16
 /** A write pause ends by itself even if its coordinator dies. A barrier that takes longer is retried. */
 const holdMsMax = 2_000
-const cutAttemptsMax = 3
+const barrierAttemptsMax = 3
 /** Each of the two waits for transactions in flight takes at most this long, so that both end within their pause. */
 const drainMsMax = 800
 /** Between attempts, the calls that were paused proceed, and locks without a coordinator are resolved. */
-const cutRetryMs = 1_000
+const barrierRetryMs = 1_000
 /** Time limit for the advance checkpoints, which keep those at the barrier short. */
 const prepareMsMax = 10_000
 /** A copy that is not read for this long is dropped. */
@@ -76,30 +76,30 @@ export class ShardCopies implements CopyService {
     this.marked = new BarrierCopies(options.clock, (replica, index) => this.copyAt(replica, index))
   }
 
-  async cut(): Promise<ClusterCut> {
+  async takeBarrier(): Promise<ClusterBarrier> {
     for (let attempt = 1; ; attempt++)
       try {
-        return await this.tryToCut()
+        return await this.tryBarrier()
       } catch (error) {
         // A leader may have changed during the attempt, or a transaction did not finish.
-        if (attempt === cutAttemptsMax) throw error
-        await sleep(this.options.clock, cutRetryMs)
+        if (attempt === barrierAttemptsMax) throw error
+        await sleep(this.options.clock, barrierRetryMs)
       }
   }
 
-  private async tryToCut(): Promise<ClusterCut> {
+  private async tryBarrier(): Promise<ClusterBarrier> {
     const { metadata, isDown, shardCount, clock } = this.options
     const members = metadata()?.nodes.filter(({ nodeId, state }) => state !== 'left' && !isDown(nodeId)) ?? []
-    const all = (step: CutStep) =>
+    const all = (step: BarrierStep) =>
       Promise.all(
         members.map(({ nodeId }) =>
           nodeId === this.options.nodeId
-            ? this.cutHere(step)
+            ? this.runBarrierStep(step)
             : this.callOther(nodeId, 'cut', { step }, step === 'prepare' ? 2 * prepareMsMax : holdMsMax),
         ),
       )
     await all('prepare')
-    const beganMs = clock.now()
+    const startedMs = clock.now()
     const marks = await (async () => {
       try {
         // At a lower level there are no transactions, and a node may not know these steps.
@@ -113,7 +113,7 @@ export class ShardCopies implements CopyService {
         await all('release').catch(() => undefined)
       }
     })()
-    const heldMs = Math.ceil(clock.now() - beganMs)
+    const heldMs = Math.ceil(clock.now() - startedMs)
     const led = new Map(marks.flat().map(({ shard, node, index }) => [shard, { node, index }]))
     const shards = Array.from({ length: shardCount() ?? 0 }, (_, shard) => {
       const found = led.get(shard)
@@ -123,7 +123,7 @@ export class ShardCopies implements CopyService {
     return { shards, heldMs }
   }
 
-  async cutHere(step: CutStep): Promise<readonly LedCut[]> {
+  async runBarrierStep(step: BarrierStep): Promise<readonly LeaderBarrier[]> {
     const { host, nodeId, clock } = this.options
     if (step === 'prepare') await host.checkpointer.checkpointAll(clock.now() + prepareMsMax)
     else if (step === 'pause') await this.pauseTransactions()
@@ -166,18 +166,18 @@ export class ShardCopies implements CopyService {
     return isMet()
   }
 
-  make(shard: number, cut: ShardCut | null): Promise<ShardCopy> {
+  create(shard: number, barrier: ShardBarrier | null): Promise<ShardCopy> {
     const count = requireJoined(this.options.shardCount())
     if (!(Number.isInteger(shard) && shard >= 0 && shard < count))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `shard ${shard}`,
         accepted: `0 to ${count - 1}`,
       })
-    if (cut !== null) {
-      if (cut.node === this.options.nodeId) return this.makeHere(shard, cut.index)
-      return this.callOther(cut.node, 'copy-shard', { shard, index: cut.index }, copyMsMax)
+    if (barrier !== null) {
+      if (barrier.node === this.options.nodeId) return this.createLocally(shard, barrier.index)
+      return this.callOther(barrier.node, 'copy-shard', { shard, index: barrier.index }, copyMsMax)
     }
-    if (this.options.host.group(shard)?.isLeader) return this.makeHere(shard)
+    if (this.options.host.group(shard)?.isLeader) return this.createLocally(shard)
     return this.callOther(this.options.leaderOf(shard), 'copy-shard', { shard }, copyMsMax, shard)
   }
 
@@ -246,7 +246,7 @@ export class ShardCopies implements CopyService {
     this.copies.delete(id)
   }
 
-  async makeHere(shard: number, at: number | null = null): Promise<ShardCopy> {
+  async createLocally(shard: number, at: number | null = null): Promise<ShardCopy> {
     const { host, nodeId, clock } = this.options
     const replica = host.group(shard)
     if (replica === undefined || (at === null && !replica.isLeader))

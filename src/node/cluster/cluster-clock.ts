@@ -76,7 +76,7 @@ export class ClusterClock {
   constructor(options: ClusterClockOptions) {
     this.options = options
     this.tickedAtMs = options.clock.now()
-    const recalledMs = options.memory?.recall() ?? null
+    const recalledMs = options.memory?.load() ?? null
     if (recalledMs !== null) this.origin = recalledMs - this.tickedAtMs
   }
 
@@ -117,7 +117,7 @@ export class ClusterClock {
   }
 
   /** The time to send in heartbeats. It is also 0 while the time may still jump. */
-  get greetingMs(): number {
+  get heartbeatTimeMs(): number {
     return this.options.clock.now() < this.settledAtMs ? 0 : this.timeMs
   }
 
@@ -152,7 +152,7 @@ export class ClusterClock {
       if (this.running(nowMs).length === 0) return
       this.initialize()
     }
-    const sleptMs = (this.options.memory?.recall() ?? 0) - nowMs - this.origin!
+    const sleptMs = (this.options.memory?.load() ?? 0) - nowMs - this.origin!
     if (sleptMs > clockLimits.stepMs) this.origin! += sleptMs
     if (nowMs < this.settledAtMs) this.settle(nowMs)
     else if (nowMs >= this.steersFromMs) this.steer(this.origin!, nowMs, passedMs)

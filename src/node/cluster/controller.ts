@@ -434,7 +434,7 @@ export class Controller {
         const node = replica.nodeOf(id) ?? ''
         return this.mayLead(node) && !isDown(node)
       })
-      if (usable.length > 0 || replica.owesAnswers) left++
+      if (usable.length > 0 || replica.hasPendingRequests) left++
       const successor = usable.find(id => replica.isCaughtUp(id, lagEntriesMax))
       if (successor === undefined) continue
       replica.raft.transferLeader(successor)
@@ -449,7 +449,7 @@ export class Controller {
   async execute<Response>(command: string, request: unknown, hops = 0): Promise<Response> {
     const { host, peers } = this.options
     const replica = host.group(metaGroup)
-    if (replica?.isLeader) return this.executeHere(replica, command, request)
+    if (replica?.isLeader) return this.executeLocally(replica, command, request)
     if (hops === 0) {
       for (const address of this.metaAddresses(replica)) {
         try {
@@ -473,7 +473,7 @@ export class Controller {
     return targets.map(addressOf).filter(address => address !== null)
   }
 
-  private executeHere<Response>(replica: Replica, command: string, request: unknown): Promise<Response> {
+  private executeLocally<Response>(replica: Replica, command: string, request: unknown): Promise<Response> {
     return new Promise((resolve, reject) => {
       const settle = (result: Settled) => {
         if (!result.ok) return reject(result.error)

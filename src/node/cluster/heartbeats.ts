@@ -42,7 +42,7 @@ export class Heartbeats {
   private readonly options: HeartbeatsOptions
   private isSearching = false
   /** The state that was last logged. */
-  private isCutOff = false
+  private isPartitioned = false
 
   constructor(options: HeartbeatsOptions) {
     this.options = options
@@ -75,10 +75,10 @@ export class Heartbeats {
       this.send(nodeId, address)
     }
     void this.search()
-    const isCutOff = !view.hasAnyQuorum()
-    if (isCutOff === this.isCutOff) return
-    this.isCutOff = isCutOff
-    if (isCutOff) node.log.warn('cut off: this node cannot reach a quorum of any shard')
+    const isPartitioned = !view.hasAnyQuorum()
+    if (isPartitioned === this.isPartitioned) return
+    this.isPartitioned = isPartitioned
+    if (isPartitioned) node.log.warn('cut off: this node cannot reach a quorum of any shard')
     else node.log.info('this node can reach a quorum again')
   }
 
@@ -151,7 +151,7 @@ export class Heartbeats {
       clusterId: processGuard.mayAnnounce ? (membership.clusterId ?? '') : '',
       view: detector.payload(),
       wallMs: node.clock.wall(),
-      clusterMs: clusterClock.greetingMs,
+      clusterMs: clusterClock.heartbeatTimeMs,
     }
   }
 

@@ -1,7 +1,7 @@
 import { thisRelease } from '../../commands/machine/release.ts'
 import { hasCode, isTransient, RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
-import type { FoundRequest, JoinRequest, UnfitResponse } from '../../metadata/commands.ts'
+import type { BootstrapRequest, JoinRequest, UnfitResponse } from '../../metadata/commands.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
 import { differencesOf, metaGroup, type NodeRecord } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/host.ts'
@@ -199,7 +199,7 @@ export class Membership {
         .filter(({ replica }) => host.replica(replica) === undefined)
         .map(each => host.found(each.group, each.replica)),
     )
-    const request: FoundRequest = {
+    const request: BootstrapRequest = {
       clusterId,
       settings: options.cluster,
       firstReplica: firstShardReplica,

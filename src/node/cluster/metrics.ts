@@ -36,7 +36,7 @@ interface MetricsSamplerOptions {
 }
 
 const secondsMax = 300
-const askTimeoutMs = 2_000
+const requestTimeoutMs = 2_000
 /** The weight of the last second in a slot's moving average. */
 const freshShare = 0.3
 /** Operations per second below which a slot counts as idle. */
@@ -91,7 +91,7 @@ export class MetricsSampler implements MetricsService {
     const { nodeId, peers, addressOf } = this.options
     if (node === nodeId) return this.own(after)
     const address = requireAddress(node, addressOf(node))
-    return callPeer(peers, address, 'figures', { after }, askTimeoutMs)
+    return callPeer(peers, address, 'figures', { after }, requestTimeoutMs)
   }
 
   ring(): RingLayout | null {
@@ -169,13 +169,13 @@ export class MetricsSampler implements MetricsService {
   private heat(seconds: number): void {
     const { slotCalls } = this.options.router
     const { rates } = this
-    const kept = (1 - freshShare) ** seconds
+    const retained = (1 - freshShare) ** seconds
     let isIdle = true
     for (let slot = 0; slot < slotCount; slot++) {
       const calls = slotCalls[slot]!
       const rate = rates[slot]!
       if (calls === 0 && rate === 0) continue
-      const next = rate * kept + (calls / seconds) * (1 - kept)
+      const next = rate * retained + (calls / seconds) * (1 - retained)
       rates[slot] = next < idleRate ? 0 : next
       slotCalls[slot] = 0
       isIdle = false

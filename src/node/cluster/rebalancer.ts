@@ -1,13 +1,13 @@
 import type { OpenRequest } from '../../metadata/commands.ts'
 import { type ClusterMetadata, membersOf, metaGroup, type ShardRecord } from '../../metadata/metadata.ts'
-import { type Placement, place, type ShardPlacement, votersFor } from '../../ring/place.ts'
+import { computePlacement, type Placement, type ShardPlacement, votersFor } from '../../ring/place.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import { votersAcrossZones } from '../../ring/zones.ts'
 import type { Member } from '../../shard/configuration.ts'
 
 /**
  * The input of the rebalancing plan. The plan is a pure function of this input, so it does not matter which node leads
- * the meta shard. `place` computes where replicas belong, and the plan turns the difference into a few operations at a
+ * the meta shard. `computePlacement` computes where replicas belong, and the plan turns the difference into a few operations at a
  * time.
  */
 export interface RebalanceInput {
@@ -72,13 +72,13 @@ export function targetPlacement(
     .filter(node => node.state === 'member' || node.state === 'leaving')
     .map(({ nodeId, zone }) => ({ nodeId, zone, weight: 1, isEligible: held.has(nodeId) }))
   const today = currentPlacement(metadata).map((shard, i) => ({ ...shard, leader: leaders[i] ?? null }))
-  return place({ members, shardCount, replicationFactor, today, hash64, vNodeCount })
+  return computePlacement({ members, shardCount, replicationFactor, today, hash64, vNodeCount })
 }
 
 export function planRebalance(input: RebalanceInput): RebalancePlan {
   const { metadata, isDown, isLost, isFull, hash64, movesMax } = input
   /** Why the node cannot receive a replica now, or null if it can. */
-  const obstacleOf = (node: string) =>
+  const blockerOf = (node: string) =>
     isDown(node) ? 'which is down' : isFull(node) ? 'whose disk is full or nearly full' : null
   const held = holders(metadata, isLost)
   const target = targetPlacement(metadata, isLost, hash64)
@@ -97,8 +97,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
       if (known.has(member.replica)) continue
       movesLeft++
       receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
-      const obstacle = obstacleOf(member.node)
-      if (obstacle !== null) blocked.push(`shard ${group} is waiting for ${member.node}, ${obstacle}`)
+      const blocker = blockerOf(member.node)
+      if (blocker !== null) blocked.push(`shard ${group} is waiting for ${member.node}, ${blocker}`)
     }
   }
   const { replicationFactor } = metadata.settings
@@ -118,11 +118,11 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
       const stuck = [...current.voters, ...current.learners].some(
         member => isDown(member.node) || record.unfit.includes(member.replica),
       )
-      if (!stuck || added.some(member => obstacleOf(member.node) !== null)) continue
+      if (!stuck || added.some(member => blockerOf(member.node) !== null)) continue
     } else movesLeft += added.length
-    const blocker = added.find(member => obstacleOf(member.node) !== null)
+    const blocker = added.find(member => blockerOf(member.node) !== null)
     if (blocker !== undefined) {
-      blocked.push(`shard ${shard} must move to ${blocker.node}, ${obstacleOf(blocker.node)}`)
+      blocked.push(`shard ${shard} must move to ${blocker.node}, ${blockerOf(blocker.node)}`)
       continue
     }
     // Replacing an operation does not increase the number of open ones.

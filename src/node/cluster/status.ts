@@ -107,8 +107,8 @@ export class ClusterView {
     if (isVoter && replica.leaderNode !== null) return true
     const voters = this.votersOf(group)
     const heartbeats = isVoter ? silentHeartbeatsMax : Number.POSITIVE_INFINITY
-    const heard = voters.filter(node => this.detector.isResponsive(node, heartbeats))
-    return voters.length === 0 || heard.length > voters.length / 2
+    const responsive = voters.filter(node => this.detector.isResponsive(node, heartbeats))
+    return voters.length === 0 || responsive.length > voters.length / 2
   }
 
   /** Whether this node can reach a quorum of any shard, including the meta shard. */
@@ -186,8 +186,8 @@ export class ClusterView {
       const member = this.detector.view.member(nodeId)
       // Gossip reports a new address sooner than the cluster metadata, which needs a quorum.
       const { peerAddress, clientAddress, zone } = member ?? node
-      const heard = member?.state ?? 'joining'
-      const seen = storeId === storeExpected ? 'dead' : heard
+      const responsive = member?.state ?? 'joining'
+      const seen = storeId === storeExpected ? 'dead' : responsive
       const replicas = [...(metadata?.shards ?? [])].filter(
         ([group, record]) => group !== metaGroup && membersOf(record).some(member => member.node === nodeId),
       ).length

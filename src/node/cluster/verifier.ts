@@ -40,7 +40,7 @@ export class Verifier {
   async verify(group: number, hops = 0): Promise<VerifyResult> {
     const { host, peers, leaderOf, addressOf, nodeId } = this.options
     const replica = host.group(group)
-    if (replica?.isLeader) return this.verifyHere(replica)
+    if (replica?.isLeader) return this.verifyLocally(replica)
     const leader = leaderOf(group)
     const address = leader === null || leader === nodeId || hops > 0 ? null : addressOf(leader)
     if (address === null) throw new RoundhouseError('NOT_LEADER', { shard: group, leader, address: null })
@@ -63,7 +63,7 @@ export class Verifier {
       else if (dueMs <= now) {
         this.due.set(replica.group, now + intervalMs)
         this.isBusy = true
-        this.verifyHere(replica)
+        this.verifyLocally(replica)
           .catch((error: Error) =>
             log.info('verification skipped', { group: replica.group, why: error.message }),
           )
@@ -85,7 +85,7 @@ export class Verifier {
     return { state: 'passed' }
   }
 
-  private async verifyHere(replica: Replica): Promise<VerifyResult> {
+  private async verifyLocally(replica: Replica): Promise<VerifyResult> {
     const { host, log, clock } = this.options
     const index = replica.proposeVerify()
     host.touch(replica)

@@ -85,10 +85,10 @@ export class Fences {
 
   private async delete([namespace, name]: readonly Bytes[]): Promise<Reply> {
     const wanted: DeleteFenceRequest = readFenceName(namespace!, name!)
-    const wasThere = await this.options.meta<boolean>('META.FENCE.DELETE', wanted)
+    const existed = await this.options.meta<boolean>('META.FENCE.DELETE', wanted)
     // This runs even if the fence did not exist, because an earlier call may have been interrupted at this point.
     await this.sendToAllShards(`the deletion of fence ${wanted.name}`)
-    return { kind: 'count', count: wasThere ? 1 : 0 }
+    return { kind: 'count', count: existed ? 1 : 0 }
   }
 
   private async list([namespace]: readonly Bytes[]): Promise<Reply> {

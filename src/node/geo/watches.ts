@@ -47,17 +47,17 @@ export class GeoWatches implements GeoWatchService {
     checkNamespace(namespace)
     const query = readAreaQuery(area)
     const { watches, clock } = this.options
-    const given = onObjects === undefined ? null : await this.give(namespace, area, onObjects, signal)
-    const places = given && new Map([...given].map(([shard, [first]]) => [shard, first!.revision]))
+    const given = onObjects === undefined ? null : await this.deliver(namespace, area, onObjects, signal)
+    const positions = given && new Map([...given].map(([shard, [first]]) => [shard, first!.revision]))
     const watch = await watches.open({
       ...{ key: null, prefix: fromLatin1(movementsOf(toLatin1(namespace))), isSpread: true },
-      from: places ?? from,
+      from: positions ?? from,
       ...(signal === undefined ? {} : { signal }),
     })
     return new GeoWatch(watch, query.area, given, clock)
   }
 
-  private async give(
+  private async deliver(
     namespace: Bytes,
     area: readonly Bytes[],
     onObjects: NonNullable<AreaWatchOptions['onObjects']>,
@@ -69,14 +69,14 @@ export class GeoWatches implements GeoWatchService {
     const work = async () => {
       while (next < shardCount && signal?.aborted !== true) {
         const shard = next++
-        given.set(shard, await this.giveShard(shard, [namespace, ...area], onObjects, signal))
+        given.set(shard, await this.deliverShard(shard, [namespace, ...area], onObjects, signal))
       }
     }
     await Promise.all(Array.from({ length: shardsAtOnce }, work))
     return given
   }
 
-  private async giveShard(
+  private async deliverShard(
     shard: number,
     args: readonly Bytes[],
     onObjects: NonNullable<AreaWatchOptions['onObjects']>,

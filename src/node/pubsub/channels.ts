@@ -73,7 +73,7 @@ export class Channels implements ChannelService {
   }
 
   async count(query: ChannelQuery, scope: 'node' | 'cluster'): Promise<ReadonlyMap<string, number>> {
-    const totals = new Map(this.countHere(query))
+    const totals = new Map(this.countLocally(query))
     if (scope === 'node') return totals
     for (const counts of await Promise.all(this.options.others().map(each => this.countAt(each, query))))
       for (const [name, count] of counts) totals.set(name, (totals.get(name) ?? 0) + count)
@@ -81,7 +81,7 @@ export class Channels implements ChannelService {
   }
 
   /** This node's part of a count. Throws REPLY_TOO_LARGE. */
-  countHere({ kind, names, pattern }: ChannelQuery): ChannelCounts {
+  countLocally({ kind, names, pattern }: ChannelQuery): ChannelCounts {
     const all = this.subscribers[kind]
     const glob = pattern === undefined ? null : new Glob(pattern)
     const found = [...(names === undefined ? all.keys() : new Set(names))].filter(

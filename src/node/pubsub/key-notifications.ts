@@ -18,7 +18,7 @@ export interface KeyNotificationsOptions {
   readonly clock: Clock
   readonly channels: Pick<Channels, 'hasKeyspaceSubscribers' | 'notify'>
   /** Called when the first subscriber arrives. */
-  readonly onBegin: () => void
+  readonly onStart: () => void
 }
 
 const notificationPrefix = /^__key(space|event)@(0|[1-9]\d?)__:/
@@ -79,7 +79,7 @@ export class KeyNotifications implements KeyNotificationService {
   private start(): void {
     let isShuttingDown = false
     this.isRunning = true
-    this.options.onBegin()
+    this.options.onStart()
     void this.watch.run({
       isWanted: () => this.areWanted && !isShuttingDown,
       changed: changes => {

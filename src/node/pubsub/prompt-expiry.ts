@@ -8,7 +8,7 @@ import type { Peers } from '../ports.ts'
  */
 export interface PromptExpiryOptions {
   readonly clock: Clock
-  readonly peers: Pick<Peers, 'ask'>
+  readonly peers: Pick<Peers, 'request'>
   /** The addresses of the other live nodes. */
   readonly others: () => readonly string[]
   readonly hasListeners: () => boolean

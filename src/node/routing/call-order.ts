@@ -13,13 +13,13 @@ import { type Deferred, deferred } from '../../lib/deferred.ts'
  * A write never overtakes a read, which must not observe it, and no call overtakes one that is being retried.
  */
 export class CallOrder {
-  private readonly lines = new BusyMap<number, Line>()
+  private readonly queues = new BusyMap<number, ShardQueue>()
 
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
   enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Turn {
-    let line = this.lines.get(shard)
-    if (line === undefined) {
-      line = {
+    let queue = this.queues.get(shard)
+    if (queue === undefined) {
+      queue = {
         term,
         isAtFollower,
         last: null,
@@ -28,23 +28,23 @@ export class CallOrder {
         lastOther: null,
         revision: 0,
         unversioned: 0,
-        end: () => this.lines.delete(shard),
+        end: () => this.queues.delete(shard),
       }
-      this.lines.set(shard, line)
+      this.queues.set(shard, queue)
     }
     // A proposal from an earlier term may still be lost, and its retry would then land after this write.
-    const isBlocking = term === null || term !== line.term || line.blocking > 0
-    line.term = term
-    const isSameReplica = isAtFollower === line.isAtFollower
-    line.isAtFollower = isAtFollower
+    const isBlocking = term === null || term !== queue.term || queue.blocking > 0
+    queue.term = term
+    const isSameReplica = isAtFollower === queue.isAtFollower
+    queue.isAtFollower = isAtFollower
     // A read that changes the replica waits like a write. After a write, it waits anyway.
-    const isAfterWrite = line.others > 0 && line.lastOther === line.last
-    return new Turn(line, isBlocking, isRead && (isSameReplica || isAfterWrite))
+    const isAfterWrite = queue.others > 0 && queue.lastOther === queue.last
+    return new Turn(queue, isBlocking, isRead && (isSameReplica || isAfterWrite))
   }
 }
 
 /** The queue of calls on one shard, starting at the oldest unsettled one. */
-interface Line {
+interface ShardQueue {
   /** The term of the last call. */
   term: number | null
   /** Whether the last call was a read at the local follower. */
@@ -69,7 +69,7 @@ export class Turn {
   next: Turn | null = null
   /** The LocatedCall while it waits for `previous`. An earlier write may add it to its batch (write-batch.ts). */
   waiting: object | null = null
-  private readonly line: Line
+  private readonly queue: ShardQueue
   /** Null once all predecessors have settled. */
   private before: Turn | null
   private isBlocking: boolean
@@ -78,20 +78,20 @@ export class Turn {
   private passed: Deferred<void> | null = null
   /** Whether all predecessors had settled when the latest attempt started. */
   private hasStartedFirst = false
-  /** `line.unversioned` when the latest attempt started. */
+  /** `queue.unversioned` when the latest attempt started. */
   private unversioned = 0
   /** Set while a read has a result and waits for its predecessors. */
   private held: Deferred<void> | null = null
   private isRepeated = false
 
-  constructor(line: Line, isBlocking: boolean, isRead: boolean) {
-    this.line = line
+  constructor(queue: ShardQueue, isBlocking: boolean, isRead: boolean) {
+    this.queue = queue
     this.isBlocking = isBlocking
-    this.before = line.last
+    this.before = queue.last
     if (this.before !== null) this.before.next = this
-    line.last = this
-    if (isBlocking) line.blocking++
-    const awaited = !isRead ? this.before : line.others > 0 ? line.lastOther : null
+    queue.last = this
+    if (isBlocking) queue.blocking++
+    const awaited = !isRead ? this.before : queue.others > 0 ? queue.lastOther : null
     this.previous = isBlocking && awaited !== null ? awaited.whenPassed() : null
     if (!isRead) this.stopReads()
     this.startAttempt()
@@ -99,20 +99,20 @@ export class Turn {
 
   startAttempt(): void {
     this.hasStartedFirst = this.before === null
-    this.unversioned = this.line.unversioned
+    this.unversioned = this.queue.unversioned
   }
 
   /** Whether a read that saw this revision is known to follow all its predecessors. Null is an unknown revision. */
   isInOrder(revision: number | null): boolean {
     if (this.hasStartedFirst) return true
     if (this.before !== null || revision === null) return false
-    return revision >= this.line.revision && this.unversioned === this.line.unversioned
+    return revision >= this.queue.revision && this.unversioned === this.queue.unversioned
   }
 
   /** Records the revision of a read whose result is returned. */
   noteRead(revision: number | null): void {
-    if (revision === null) this.line.unversioned++
-    else if (revision > this.line.revision) this.line.revision = revision
+    if (revision === null) this.queue.unversioned++
+    else if (revision > this.queue.revision) this.queue.revision = revision
   }
 
   /** Resolves when all predecessors have settled, or when one of them is repeated. Null if they have settled. */
@@ -135,7 +135,7 @@ export class Turn {
 
   /** Prepares a retry, which must wait for all predecessors and may no longer be overtaken. */
   retry(): Promise<void> | null {
-    if (!this.isBlocking) this.line.blocking++
+    if (!this.isBlocking) this.queue.blocking++
     this.isBlocking = true
     if (!this.isOther) this.stopReads()
     return this.before?.whenPassed() ?? null
@@ -144,8 +144,8 @@ export class Turn {
   /** Marks the call as settled. */
   leave(): void {
     this.hasLeft = true
-    if (this.isBlocking) this.line.blocking--
-    if (this.isOther) this.line.others--
+    if (this.isBlocking) this.queue.blocking--
+    if (this.isOther) this.queue.others--
     if (this.before !== null) return
     let turn: Turn | null = this
     while (turn?.hasLeft) {
@@ -154,7 +154,7 @@ export class Turn {
       turn.before = turn.next = null
       turn = next
     }
-    if (turn === null) this.line.end()
+    if (turn === null) this.queue.end()
     else {
       turn.before = null
       turn.held?.resolve()
@@ -163,8 +163,8 @@ export class Turn {
 
   private stopReads(): void {
     this.isOther = true
-    this.line.others++
-    this.line.lastOther = this.line.last
+    this.queue.others++
+    this.queue.lastOther = this.queue.last
   }
 
   /** Resolves when this call and all its predecessors have settled. */

@@ -9,7 +9,7 @@ export interface ForwardedCallsOptions {
   readonly leaderOf: (shard: number) => string | null
   readonly leaderTerm: (shard: number) => number
   /** True if the shard's quorum is unreachable from here. */
-  readonly isCutOff: (shard: number) => boolean
+  readonly isPartitioned: (shard: number) => boolean
 }
 
 /** A retryable call that is waiting for another node's response. */
@@ -19,7 +19,7 @@ interface ForwardedCall {
   readonly likeliest: string | null
   readonly leaderTerm: number
   readonly sentMs: number
-  readonly giveUp: () => void
+  readonly abandon: () => void
 }
 
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
@@ -40,7 +40,7 @@ export class ForwardedCalls {
 
   /** Resolves with the response, or rejects once it can no longer be expected. */
   waitFor(
-    answer: Promise<CallResult>,
+    response: Promise<CallResult>,
     shard: number,
     node: string,
     likeliest: string | null,
@@ -48,18 +48,18 @@ export class ForwardedCalls {
     return new Promise((resolve, reject) => {
       const id = ++this.lastId
       const forget = () => waiting.delete(id)
-      const giveUp = () => {
+      const abandon = () => {
         forget()
         const why = `${node} did not respond and no longer leads shard ${shard}`
         reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
       }
       const leaderTerm = this.options.leaderTerm(shard)
-      const each: ForwardedCall = { node, likeliest, leaderTerm, sentMs: this.options.clock.now(), giveUp }
+      const each: ForwardedCall = { node, likeliest, leaderTerm, sentMs: this.options.clock.now(), abandon }
       const waiting = this.byShard.get(shard) ?? new BusyMap()
       this.byShard.set(shard, waiting)
       waiting.set(id, each)
-      answer.then(forget, forget)
-      answer.then(resolve, reject)
+      response.then(forget, forget)
+      response.then(resolve, reject)
     })
   }
 
@@ -69,12 +69,12 @@ export class ForwardedCalls {
     for (const [shard, waiting] of this.byShard) {
       if (waiting.size === 0) continue
       const leader = this.options.leaderOf(shard)
-      const isCutOff = this.options.isCutOff(shard)
+      const isPartitioned = this.options.isPartitioned(shard)
       const term = this.options.leaderTerm(shard)
-      for (const { node, likeliest, leaderTerm, sentMs, giveUp } of waiting.values()) {
+      for (const { node, likeliest, leaderTerm, sentMs, abandon } of waiting.values()) {
         // A node that was only a guess when the call was sent may have been elected since.
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
-        if (sentMs <= beforeMs && (isElsewhere || isCutOff)) giveUp()
+        if (sentMs <= beforeMs && (isElsewhere || isPartitioned)) abandon()
       }
     }
   }

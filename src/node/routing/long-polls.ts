@@ -3,7 +3,7 @@ import type { Peers } from '../ports.ts'
 import type { NodeContext } from './context.ts'
 
 export interface LongPollsOptions extends Pick<NodeContext, 'candidates' | 'addressOf' | 'isSilent'> {
-  readonly peers: Pick<Peers, 'ask'>
+  readonly peers: Pick<Peers, 'request'>
 }
 
 interface Open {
@@ -11,7 +11,7 @@ interface Open {
   readonly node: string
   /** The presumed leader when the poll was sent. */
   readonly likeliest: string | undefined
-  readonly giveUp: () => void
+  readonly abandon: () => void
 }
 
 /**
@@ -27,7 +27,7 @@ export class LongPolls {
   }
 
   /** Polls a node that has a replica, rotating with each attempt. Returns null if there is no response. */
-  async ask<Name extends PeerMethod>(
+  async poll<Name extends PeerMethod>(
     shard: number,
     attempt: number,
     method: Name,
@@ -36,18 +36,18 @@ export class LongPolls {
   ): Promise<PeerResponse<Name> | null> {
     const { candidates, addressOf, isSilent, peers } = this.options
     const all = candidates(shard)
-    const heard = all.filter(node => !isSilent(node))
-    const nodes = heard.length > 0 ? heard : all
+    const responsive = all.filter(node => !isSilent(node))
+    const nodes = responsive.length > 0 ? responsive : all
     const node = nodes[attempt % Math.max(1, nodes.length)]
     const address = node === undefined ? null : addressOf(node)
     if (node === undefined || address === null) return null
     return new Promise(resolve => {
-      const settle = (answer: PeerResponse<Name> | null) => {
-        this.open.delete(question)
-        resolve(answer)
+      const settle = (response: PeerResponse<Name> | null) => {
+        this.open.delete(poll)
+        resolve(response)
       }
-      const question = { shard, node, likeliest: all[0], giveUp: () => settle(null) }
-      this.open.add(question)
+      const poll = { shard, node, likeliest: all[0], abandon: () => settle(null) }
+      this.open.add(poll)
       callPeer(peers, address, method, request, timeoutMs).then(settle, () => settle(null))
     })
   }
@@ -55,7 +55,7 @@ export class LongPolls {
   /** Aborts polls that can no longer succeed. Must be called periodically while any is open. */
   review(): void {
     const { candidates, isSilent } = this.options
-    for (const { shard, node, likeliest, giveUp } of this.open)
-      if (isSilent(node) || candidates(shard)[0] !== likeliest) giveUp()
+    for (const { shard, node, likeliest, abandon } of this.open)
+      if (isSilent(node) || candidates(shard)[0] !== likeliest) abandon()
   }
 }

@@ -47,7 +47,7 @@ interface AdmittedCall {
   readonly command: Command
   readonly call: Call
   readonly bytes: number
-  readonly beganMs: number
+  readonly startedMs: number
   /** Only for a call from `submit`. */
   readonly receiver: CallReceiver | null
   outcome: CallResult | Error | null
@@ -64,7 +64,7 @@ function isOnOneKey({ redis, isRouted, keys, destination, plan, operations }: Co
 
 export class Router {
   private readonly options: RouterOptions
-  readonly counters = { calls: 0, forwarded: 0, retried: 0, refused: 0 }
+  readonly counters = { calls: 0, forwarded: 0, retried: 0, rejected: 0 }
   /** Latencies of client calls, by command. */
   readonly durations = new Durations()
   /** Failed client calls, by kind of error. */
@@ -150,13 +150,13 @@ export class Router {
     this.counters.calls++
     this.inFlight++
     this.inFlightBytes += bytes
-    return { command, call, bytes, beganMs: this.options.clock.now(), receiver, outcome: null }
+    return { command, call, bytes, startedMs: this.options.clock.now(), receiver, outcome: null }
   }
 
-  private release({ command, call, bytes, beganMs }: AdmittedCall, nowMs: number): void {
+  private release({ command, call, bytes, startedMs }: AdmittedCall, nowMs: number): void {
     this.inFlight--
     this.inFlightBytes -= bytes
-    if (call.hops === 0) this.durations.observe(command.name, nowMs - beganMs)
+    if (call.hops === 0) this.durations.observe(command.name, nowMs - startedMs)
   }
 
   /** The number of calls in flight. */
@@ -181,7 +181,7 @@ export class Router {
   }
 
   private overloaded(what: string, max: number): never {
-    this.counters.refused++
+    this.counters.rejected++
     throw new RoundhouseError('OVERLOADED', { what, max })
   }
 
@@ -305,11 +305,11 @@ export class Router {
     let step: Plan | Reply = plan
     let lagMs = 0
     let revision = 0
-    while ('ask' in step) {
+    while ('request' in step) {
       // Repeated writes to one shard cannot share a sequence: the session would return the first reply each time.
       const session = command.keys === 'shard-by-shard' ? null : call.session
       const within = { ...call, ...signalOf(call), session, timeoutMs: Math.max(1, deadline - clock.now()) }
-      const parts = step.ask.map(({ shard, command: name, args }) => ({
+      const parts = step.request.map(({ shard, command: name, args }) => ({
         shard,
         command: name === undefined ? command : parseCall(name, args, this.options.commands).command,
         args,
@@ -344,12 +344,12 @@ export class Router {
 }
 
 /** Sends every step of a plan that was made for a single shard to `shard`. */
-function inShard({ ask, next }: Plan, shard: number): Plan {
+function inShard({ request, next }: Plan, shard: number): Plan {
   return {
-    ask: ask.map(part => ({ ...part, shard })),
+    request: request.map(part => ({ ...part, shard })),
     next(replies) {
       const step = next(replies)
-      return 'ask' in step ? inShard(step, shard) : step
+      return 'request' in step ? inShard(step, shard) : step
     },
   }
 }

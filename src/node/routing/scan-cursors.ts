@@ -33,7 +33,7 @@ import { requireJoined } from '../require.ts'
 import type { NodeContext } from './context.ts'
 
 export interface ScanCursorsOptions extends Pick<NodeContext, 'hash64' | 'shardCount' | 'timeoutMsMax'> {
-  readonly peers: Pick<Peers, 'ask'>
+  readonly peers: Pick<Peers, 'request'>
   /** The addresses of the other live nodes. */
   readonly others: () => readonly string[]
   readonly execute: (call: Call) => Promise<CallResult>

@@ -89,8 +89,8 @@ export class ShardCalls {
     const { clock, candidates, leaderTerm, nodeId } = options
     this.gate = new LockGate(clock, options.commands)
     this.forwarded = new ForwardedCalls({
-      ...{ clock, leaderTerm, isCutOff: shard => this.isCutOff(shard) },
-      leaderOf: shard => (this.leadsHere(shard) ? nodeId : (candidates(shard)[0] ?? null)),
+      ...{ clock, leaderTerm, isPartitioned: shard => this.isPartitioned(shard) },
+      leaderOf: shard => (this.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)),
     })
   }
 
@@ -118,13 +118,13 @@ export class ShardCalls {
     located.isAtFollower = isAtFollower
     const term = isLeader && !isRead ? replica.raft.term : null
     const turn = call.order?.enter(part.shard, term, isRead, isAtFollower) ?? null
-    const isHere = replica !== undefined && (isLeader || isAtFollower)
-    if (!isHere || turn?.previous != null || (isRead && call.read === 'stale')) {
+    const isLocal = replica !== undefined && (isLeader || isAtFollower)
+    if (!isLocal || turn?.previous != null || (isRead && call.read === 'stale')) {
       void this.runInTurn(located, turn).then(done)
       return
     }
     // Fast path without a promise: the replica is local and there is nothing to wait for.
-    this.begin(replica, located, outcome => {
+    this.startOperation(replica, located, outcome => {
       if (outcome.status !== 'applied' || (isRead && turn?.isInOrder(outcome.result.revision) === false)) {
         located.outcome = outcome
         void this.runInTurn(located, turn).then(done)
@@ -190,8 +190,8 @@ export class ShardCalls {
       const failure = unknown === null ? last : afterUnknown(unknown, last, call.session !== null)
       if (command.access === 'write' && last.status === 'unknown') located.unknown ??= last
       if (!mayResend(last, isRepeatable(located)) && !this.isBehind(last.error, located)) return failure
-      if (!call.forward && !this.leadsHere(shard)) return failure
-      if (this.isCutOff(shard))
+      if (!call.forward && !this.leadsLocally(shard)) return failure
+      if (this.isPartitioned(shard))
         return isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure
       const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
       if (clock.now() + pauseMs >= deadline || call.signal?.aborted === true)
@@ -220,13 +220,13 @@ export class ShardCalls {
     return this.level >= Math.max(needed, (call.database ?? 0) === 0 ? 1 : databasesLevel)
   }
 
-  leadsHere(shard: number): boolean {
+  leadsLocally(shard: number): boolean {
     return this.options.host.group(shard)?.isLeader ?? false
   }
 
   /** True if the shard's quorum is unreachable from here. The client should try another node instead of waiting. */
-  isCutOff(shard: number): boolean {
-    return !this.leadsHere(shard) && !this.options.hasQuorum(shard)
+  isPartitioned(shard: number): boolean {
+    return !this.leadsLocally(shard) && !this.options.hasQuorum(shard)
   }
 
   private get level(): number {
@@ -265,7 +265,7 @@ export class ShardCalls {
         ? batchOf(located, turn, each => this.isOver(each))
         : [located]
     if (replica !== null && (replica.isLeader || located.isAtFollower))
-      return this.beginAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
+      return this.startAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
     located.isAtFollower = false
     const leader = this.findLeader(located, search)
     if (batch.length === 1) return this.forward(leader, located, command.name, args)
@@ -296,7 +296,7 @@ export class ShardCalls {
       const address = likeliest === null ? null : this.options.clientAddressOf(likeliest)
       throw new RoundhouseError('NOT_LEADER', { shard, leader: likeliest, address })
     }
-    if (this.isCutOff(shard)) throw new RoundhouseError('NO_LEADER', { shard })
+    if (this.isPartitioned(shard)) throw new RoundhouseError('NO_LEADER', { shard })
     return { node, likeliest, address: requireAddress(node, this.options.addressOf(node)) }
   }
 
@@ -339,7 +339,7 @@ export class ShardCalls {
         what: 'batch',
         accepted: 'key writes with sessions',
       })
-    const outcomes = await this.beginAll(replica, batch)
+    const outcomes = await this.startAll(replica, batch)
     return encodeOutcomes(outcomes.map(each => (each.status === 'applied' ? each.result : each.error)))
   }
 
@@ -347,7 +347,7 @@ export class ShardCalls {
    * Proposes the writes in order, and withdraws all that follow a rejected one. If the response is lost, the rejected
    * write is retried, and it must not be applied after its successor.
    */
-  private beginAll(replica: Replica, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
+  private startAll(replica: Replica, batch: readonly LocatedCall[]): Promise<CallOutcome[]> {
     return new Promise(resolve => {
       const outcomes = new Array<CallOutcome>(batch.length)
       let left = batch.length
@@ -358,24 +358,24 @@ export class ShardCalls {
           outcomes[i] = outcome
           if (--left === 0) resolve(outcomes)
         }
-        this.begin(replica, located, settle, () => firstRejected < i, located.call.order ?? batch)
+        this.startOperation(replica, located, settle, () => firstRejected < i, located.call.order ?? batch)
       }
     })
   }
 
-  /** Submits the call to the local replica, after any locks on its keys are released. Writes keep the order of their `line`. */
-  private begin(
+  /** Submits the call to the local replica, after any locks on its keys are released. Writes keep the order of their `orderKey`. */
+  private startOperation(
     replica: Replica,
     located: LocatedCall,
     done: (outcome: CallOutcome) => void,
     isWithdrawn?: () => boolean,
-    line: object | undefined = located.call.order,
+    orderKey: object | undefined = located.call.order,
   ): void {
     const settle = (outcome?: CallOutcome) => {
       if (outcome !== undefined && (outcome.status !== 'rejected' || !isError(outcome.error, 'LOCKED')))
         return done(outcome)
       const submit = (next: typeof done) => this.submit(replica, located, next, isWithdrawn)
-      this.gate.enter(replica, { located, line, submit, done })
+      this.gate.enter(replica, { located, orderKey, submit, done })
     }
     if (this.gate.isOpen(replica, located.command)) this.submit(replica, located, settle, isWithdrawn)
     else settle()

@@ -4,10 +4,10 @@ import { Budget, compile, type Program, scriptError } from '../../commands/scrip
 import { finishedReply } from '../../commands/scripts/outcome.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import type { ScriptSource } from '../../commands/scripts/source.ts'
-import { refusedReply } from '../../commands/server/exec.ts'
+import { rejectedReply } from '../../commands/server/exec.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { NodeContext } from '../routing/context.ts'
-import type { Body } from '../transactions/coordinator.ts'
+import type { Procedure } from '../transactions/coordinator.ts'
 import { runSteps } from '../transactions/transactions.ts'
 import type { Trial } from '../transactions/trial.ts'
 import type { ScriptCall } from './script-call.ts'
@@ -27,11 +27,11 @@ export interface AcrossRun {
 }
 
 /** The body's reply has the same form as that of an attempt in one shard, because a retry can get either from its session. */
-export function bodyOf(
+export function procedureOf(
   { call, steps, transaction }: ScriptCall,
   { sources, caller, deadline }: AcrossRun,
   { commands, random, clock }: Pick<NodeContext, 'commands' | 'random' | 'clock'>,
-): Body {
+): Procedure {
   const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
   const checkTime = () => {
     if (clock.now() >= deadline)
@@ -41,7 +41,7 @@ export function bodyOf(
     const budget = budgets.get(trial) ?? new Budget()
     budgets.set(trial, budget)
     const program = programOf(sources.get(script.sha) ?? null, budget)
-    if (program instanceof Error) return refusedReply(program)
+    if (program instanceof Error) return rejectedReply(program)
     const seed = random.below(2 ** 32)
     const context = { trial, table: commands, budget, seed, access: call.access, checkTime }
     const outcome = await runInTrial(program, script, context)

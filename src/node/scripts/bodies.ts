@@ -98,11 +98,11 @@ export class ScriptBodies {
     this.confirmed ??= new LRUCache({ max: confirmedMax })
     const { confirmed } = this
     // The confirmation counts from before the read, so it ends in time even if the reply is delayed.
-    const askedMs = this.clock.now()
-    if (askedMs < (confirmed.get(sha) ?? Number.NEGATIVE_INFINITY)) return true
+    const sentMs = this.clock.now()
+    if (sentMs < (confirmed.get(sha) ?? Number.NEGATIVE_INFINITY)) return true
     const { reply } = await this.execute(plainCall(internalNames.has, [fromLatin1(sha)], timeoutMs))
     const isStored = reply.kind === 'count' && reply.count === 1
-    if (isStored) confirmed.set(sha, askedMs + confirmationMs)
+    if (isStored) confirmed.set(sha, sentMs + confirmationMs)
     return isStored
   }
 

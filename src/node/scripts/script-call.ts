@@ -1,7 +1,7 @@
 /** A client's call that contains scripts: EVAL or EVALSHA alone, or any number of them among the commands of a transaction. */
 import type { Command, CommandTable, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
-import { detourIn } from '../../commands/scripts/outcome.ts'
+import { retryRequestIn } from '../../commands/scripts/outcome.ts'
 import { type Evaluation, evaluationOf, isEvaluation } from '../../commands/scripts/scripts.ts'
 import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
@@ -54,7 +54,7 @@ export class ScriptCall {
     const isComplete = this.steps.every(
       ({ script }, i) => all[i] !== undefined && (script === null || all[i].kind !== 'success'),
     )
-    if (isComplete || detourIn(all[0]!) !== null) return all
+    if (isComplete || retryRequestIn(all[0]!) !== null) return all
     throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the script was lost' })
   }
 

@@ -13,13 +13,13 @@ import type { Command, Reply } from '../../commands/command.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { scriptError } from '../../commands/scripts/engine.ts'
 import type { Grants } from '../../commands/scripts/grants.ts'
-import { detourIn, type Finished, finishedIn } from '../../commands/scripts/outcome.ts'
+import { type Finished, finishedIn, retryRequestIn } from '../../commands/scripts/outcome.ts'
 import { requestArgs } from '../../commands/scripts/request.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
 import { type Evaluation, isEvaluation, isScriptFlush } from '../../commands/scripts/scripts.ts'
 import type { ScriptSource } from '../../commands/scripts/source.ts'
 import { atomicArgs } from '../../commands/server/atomic.ts'
-import { refusedReply, rejectionIn } from '../../commands/server/exec.ts'
+import { rejectedReply, rejectionIn } from '../../commands/server/exec.ts'
 import { count, nested, nil, valueOrNil } from '../../commands/shared/replies.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
@@ -31,7 +31,7 @@ import { requireJoined } from '../require.ts'
 import type { CallOrder } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { type Interaction, retriedSessionOf } from '../transactions/transactions.ts'
-import { bodyOf } from './across.ts'
+import { procedureOf } from './across.ts'
 import { confirmationMs, ScriptBodies } from './bodies.ts'
 import { findEarlierResult, missingSha } from './earlier-result.ts'
 import { ScriptCall } from './script-call.ts'
@@ -52,7 +52,7 @@ const attemptsMax = 64
 const observedMax = 4_096
 
 /** The scripts of one connection. */
-interface Line {
+interface ScriptQueue {
   readonly order: ScriptOrder
   /** Its transactions claim this name in the node's queue as if it were a key, which keeps them in order. */
   readonly name: Bytes
@@ -61,7 +61,7 @@ interface Line {
 }
 
 /** What the attempts of a call have found out so far. */
-interface Progress {
+interface ScriptState {
   readonly shardCount: number
   readonly caller: number
   readonly deadline: number
@@ -75,10 +75,10 @@ interface Progress {
 export class Scripts {
   private readonly options: ScriptsOptions
   readonly bodies: ScriptBodies
-  private readonly lines = new WeakMap<CallOrder, Line>()
+  private readonly queues = new WeakMap<CallOrder, ScriptQueue>()
   private lineCount = 0
   /** By SHA-1: whether the script has ever left the shard of its declared keys. It is absent until the script has run. */
-  private strays: LRUCache<string, boolean> | null = null
+  private crossesShards: LRUCache<string, boolean> | null = null
 
   constructor(options: ScriptsOptions) {
     this.options = options
@@ -120,9 +120,9 @@ export class Scripts {
   }
 
   private start(scriptCall: ScriptCall): Promise<CallResult> {
-    const line = this.lineOf(scriptCall.call)
-    if (line === null) return this.runInStream(scriptCall)
-    return line.order.run(
+    const queue = this.queueOf(scriptCall.call)
+    if (queue === null) return this.runInStream(scriptCall)
+    return queue.order.run(
       () => this.modeOf(scriptCall),
       () => this.run(scriptCall),
     )
@@ -145,22 +145,23 @@ export class Scripts {
   }
 
   /** Returns null unless the call is from a Redis connection, which runs no other commands while its scripts are in flight. */
-  private lineOf({ order, isSessionOwn }: Call): Line | null {
+  private queueOf({ order, isSessionOwn }: Call): ScriptQueue | null {
     if (order === undefined || isSessionOwn !== true) return null
-    let line = this.lines.get(order)
-    if (line === undefined) {
+    let queue = this.queues.get(order)
+    if (queue === undefined) {
       const name = fromLatin1(`\0connection ${this.lineCount++}`)
-      line = { order: new ScriptOrder(), name, queued: Promise.resolve() }
-      this.lines.set(order, line)
+      queue = { order: new ScriptOrder(), name, queued: Promise.resolve() }
+      this.queues.set(order, queue)
     }
-    return line
+    return queue
   }
 
   private modeOf(scriptCall: ScriptCall): Mode {
     const { call, scripts, keys } = scriptCall
     if (this.spansShards(scriptCall)) return 'across'
-    const mayStray = (call.database ?? 0) === 0 && scripts.some(({ sha }) => this.strays?.get(sha) !== false)
-    return mayStray || call.access?.grants(keys).isComplete === false ? 'alone' : 'in-shard'
+    const mayCrossShards =
+      (call.database ?? 0) === 0 && scripts.some(({ sha }) => this.crossesShards?.get(sha) !== false)
+    return mayCrossShards || call.access?.grants(keys).isComplete === false ? 'alone' : 'in-shard'
   }
 
   private spansShards({ call, keys }: ScriptCall): boolean {
@@ -170,10 +171,11 @@ export class Scripts {
     return keys.some(key => shardOf(key, call, shardCount) !== first)
   }
 
-  private observe({ call, scripts }: ScriptCall, hasStrayed: boolean): void {
+  private observe({ call, scripts }: ScriptCall, hasCrossedShards: boolean): void {
     if ((call.database ?? 0) !== 0) return
-    this.strays ??= new LRUCache({ max: observedMax })
-    for (const { sha } of scripts) if (hasStrayed || !this.strays.has(sha)) this.strays.set(sha, hasStrayed)
+    this.crossesShards ??= new LRUCache({ max: observedMax })
+    for (const { sha } of scripts)
+      if (hasCrossedShards || !this.crossesShards.has(sha)) this.crossesShards.set(sha, hasCrossedShards)
   }
 
   /** The first attempt starts synchronously, or holds the call's place, so that a connection's calls keep their order. */
@@ -183,7 +185,7 @@ export class Scripts {
     const shardCount = requireJoined(this.options.shardCount())
     const routingKey = keys[0] ?? fromLatin1(scripts[0]!.sha)
     const shard = shardOf(routingKey, call, shardCount)
-    const progress: Progress = {
+    const state: ScriptState = {
       shardCount,
       caller: random.below(2 ** 48),
       deadline: clock.now() + call.timeoutMs,
@@ -192,63 +194,63 @@ export class Scripts {
       grants: call.access?.grants(keys) ?? null,
       bodies: new Map(),
     }
-    if (this.spansShards(scriptCall)) return this.across(scriptCall, progress)
+    if (this.spansShards(scriptCall)) return this.across(scriptCall, state)
     const absent = scripts.filter(
       ({ sha, body }) => body !== null || !this.bodies.isAt(shard, sha, call.order),
     )
-    if (absent.length === 0) return this.attemptAll(scriptCall, progress, call)
-    for (const { sha, body } of absent) if (body !== null) progress.bodies.set(sha, body)
+    if (absent.length === 0) return this.attemptAll(scriptCall, state, call)
+    for (const { sha, body } of absent) if (body !== null) state.bodies.set(sha, body)
     const ends = absent.map(({ sha, body }) => this.bodies.bring(shard, sha, body, call.order))
-    const mustFetch = absent.some(({ sha }) => !progress.bodies.has(sha))
+    const mustFetch = absent.some(({ sha }) => !state.bodies.has(sha))
     const turn = mustFetch ? call.order?.enter(shard, null) : undefined
     try {
-      if (!mustFetch) return await this.attemptAll(scriptCall, progress, call)
+      if (!mustFetch) return await this.attemptAll(scriptCall, state, call)
       await turn?.previous
-      await this.fetchBodies(absent, progress)
-      return await this.attemptAll(scriptCall, progress, unordered(call))
+      await this.fetchBodies(absent, state)
+      return await this.attemptAll(scriptCall, state, unordered(call))
     } finally {
       turn?.leave()
       for (const end of ends) end()
     }
   }
 
-  private async fetchBodies(scripts: readonly Evaluation[], progress: Progress): Promise<void> {
-    const wanted = new Set(scripts.map(({ sha }) => sha).filter(sha => !progress.bodies.has(sha)))
-    for (const sha of wanted) progress.bodies.set(sha, await this.bodies.fetch(sha, this.timeLeft(progress)))
+  private async fetchBodies(scripts: readonly Evaluation[], state: ScriptState): Promise<void> {
+    const wanted = new Set(scripts.map(({ sha }) => sha).filter(sha => !state.bodies.has(sha)))
+    for (const sha of wanted) state.bodies.set(sha, await this.bodies.fetch(sha, this.timeLeft(state)))
   }
 
-  private timeLeft({ deadline }: Progress): number {
+  private timeLeft({ deadline }: ScriptState): number {
     return Math.max(1, deadline - this.options.clock.now())
   }
 
-  private async attemptAll(scriptCall: ScriptCall, progress: Progress, first: Call): Promise<CallResult> {
+  private async attemptAll(scriptCall: ScriptCall, state: ScriptState, first: Call): Promise<CallResult> {
     const { call, scripts, keys, steps } = scriptCall
     let mayMove = keys.length === 0 && steps.length === 1
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const next = attempt === 0 ? first : unordered(call)
-      const running = this.attempt(scriptCall, progress, next)
-      const result = await (mayMove ? this.orEarlierResult(scriptCall, progress, running) : running)
+      const running = this.attempt(scriptCall, state, next)
+      const result = await (mayMove ? this.orEarlierResult(scriptCall, state, running) : running)
       const replies = scriptCall.split(result.reply)
-      const detour = detourIn(replies[0]!)
-      if (detour === null) {
+      const retryRequest = retryRequestIn(replies[0]!)
+      if (retryRequest === null) {
         this.observe(scriptCall, false)
-        const reply = await this.finish(scriptCall, progress, replies, true)
+        const reply = await this.finish(scriptCall, state, replies, true)
         return { ...result, reply }
       }
-      if (detour.kind === 'script') {
+      if (retryRequest.kind === 'script') {
         // The scripts were probably flushed at another node.
         this.bodies.forgetAll()
-        await this.fetchBodies(scripts, progress)
-      } else if (detour.kind === 'right') {
-        const list = [...progress.grants!.list, call.access!.decide(detour.need)]
-        progress.grants = { list, isComplete: false }
-      } else if (detour.kind === 'moved' && mayMove) {
+        await this.fetchBodies(scripts, state)
+      } else if (retryRequest.kind === 'right') {
+        const list = [...state.grants!.list, call.access!.decide(retryRequest.need)]
+        state.grants = { list, isComplete: false }
+      } else if (retryRequest.kind === 'moved' && mayMove) {
         mayMove = false
-        progress.routingKey = detour.key
-        progress.shard = shardOf(detour.key, call, progress.shardCount)
+        state.routingKey = retryRequest.key
+        state.shard = shardOf(retryRequest.key, call, state.shardCount)
       } else {
         this.observe(scriptCall, true)
-        return this.across(scriptCall, progress)
+        return this.across(scriptCall, state)
       }
     }
     throw new RoundhouseError('SCRIPT_LIMIT', { limit: 'rights' })
@@ -257,7 +259,7 @@ export class Scripts {
   /** Replaces NO_SCRIPT with the result of an earlier attempt of the caller that moved to another shard. */
   private async orEarlierResult(
     scriptCall: ScriptCall,
-    progress: Progress,
+    state: ScriptState,
     running: Promise<CallResult>,
   ): Promise<CallResult> {
     const { call, steps, scripts, transaction } = scriptCall
@@ -266,8 +268,8 @@ export class Scripts {
     const rejectionOf = ({ reply }: CallResult) => rejectionIn(scriptCall.split(reply)[0]!)
     if (!hasCode(await running.then(rejectionOf, error => error), 'NO_SCRIPT')) return running
     const query = { transaction, steps: [{ ...steps[0]!, script: { ...scripts[0]!, sha: missingSha } }] }
-    const missing = { ...progress, bodies: new Map([[missingSha, null]]) }
-    const earlier = await findEarlierResult(progress.shardCount, async shard => {
+    const missing = { ...state, bodies: new Map([[missingSha, null]]) }
+    const earlier = await findEarlierResult(state.shardCount, async shard => {
       const result = await this.attempt(query, missing, { ...unordered(call), shard })
       return rejectionOf(result) === undefined ? result : null
     })
@@ -276,10 +278,10 @@ export class Scripts {
 
   private attempt(
     { steps, transaction }: Pick<ScriptCall, 'steps' | 'transaction'>,
-    progress: Progress,
+    state: ScriptState,
     call: Call,
   ): Promise<CallResult> {
-    const { routingKey, shardCount, caller, grants, bodies } = progress
+    const { routingKey, shardCount, caller, grants, bodies } = state
     const carried = new Set<string>()
     const operations = steps.map(step => {
       if (step.script === null) return step
@@ -318,7 +320,7 @@ export class Scripts {
         command,
         args,
         forward,
-        timeoutMs: this.timeLeft(progress),
+        timeoutMs: this.timeLeft(state),
       }),
     )
   }
@@ -326,7 +328,7 @@ export class Scripts {
   /** Delivers the effects of the scripts, and returns the client's reply. Throws the error of a script that ran alone. */
   private async finish(
     scriptCall: ScriptCall,
-    progress: Progress,
+    state: ScriptState,
     replies: readonly Reply[],
     isInShard: boolean,
   ): Promise<Reply> {
@@ -336,15 +338,14 @@ export class Scripts {
       const reply = replies[i]!
       if (script === null || rejectionIn(reply) !== undefined) return reply
       const outcome = finishedIn(reply)
-      if (outcome.caller === progress.caller) pending.push(...this.deliver(outcome, call))
-      if (outcome.isNew)
-        pending.push(this.spread(script, progress, script.isReadOnly && transaction === null))
-      else if (isInShard) this.bodies.noteAt(progress.shard, script.sha)
+      if (outcome.caller === state.caller) pending.push(...this.deliver(outcome, call))
+      if (outcome.isNew) pending.push(this.spread(script, state, script.isReadOnly && transaction === null))
+      else if (isInShard) this.bodies.noteAt(state.shard, script.sha)
       return replyOf(outcome.value)
     })
     if (pending.length > 0) await Promise.all(pending)
     if (transaction === null && results[0] instanceof Error) throw results[0]
-    return scriptCall.join(results.map(result => (result instanceof Error ? refusedReply(result) : result)))
+    return scriptCall.join(results.map(result => (result instanceof Error ? rejectedReply(result) : result)))
   }
 
   /** The script has been applied, so a message that cannot be delivered does not fail the call. */
@@ -362,58 +363,66 @@ export class Scripts {
   /** Stores a script that was new to its shard in its home, so that EVALSHA finds it for any key. A read stored nothing. */
   private async spread(
     { sha, body: given }: Evaluation,
-    progress: Progress,
+    state: ScriptState,
     wasRead: boolean,
   ): Promise<void> {
-    const { shard, shardCount } = progress
-    const body = progress.bodies.get(sha) ?? null
+    const { shard, shardCount } = state
+    const body = state.bodies.get(sha) ?? null
     if (body === null) return
-    const isHome = shard === shardOfSlot(slotOf(fromLatin1(sha)), shardCount)
-    const [isHere] = await Promise.all([
-      !wasRead || this.bodies.store(sha, body, this.timeLeft(progress), shard),
-      given !== null && !isHome && this.bodies.store(sha, body, this.timeLeft(progress)),
+    const isOwner = shard === shardOfSlot(slotOf(fromLatin1(sha)), shardCount)
+    const [isLocal] = await Promise.all([
+      !wasRead || this.bodies.store(sha, body, this.timeLeft(state), shard),
+      given !== null && !isOwner && this.bodies.store(sha, body, this.timeLeft(state)),
     ])
-    if (isHere) this.bodies.noteAt(shard, sha)
+    if (isLocal) this.bodies.noteAt(shard, sha)
   }
 
-  /** Runs a call that does not stay in `progress.shard`. No attempt so far has changed anything. */
-  private across(scriptCall: ScriptCall, progress: Progress): Promise<CallResult> {
+  /** Runs a call that does not stay in `state.shard`. No attempt so far has changed anything. */
+  private across(scriptCall: ScriptCall, state: ScriptState): Promise<CallResult> {
     // The router counts the call toward its limits while it waits in the queue of transactions.
     return this.options.execute(scriptCall.call, async () => {
-      const result = await this.interact(scriptCall, progress)
+      const result = await this.interact(scriptCall, state)
       return {
         ...result,
-        reply: await this.finish(scriptCall, progress, scriptCall.split(result.reply), false),
+        reply: await this.finish(scriptCall, state, scriptCall.split(result.reply), false),
       }
     })
   }
 
-  private async interact(scriptCall: ScriptCall, progress: Progress): Promise<CallResult> {
+  private async interact(scriptCall: ScriptCall, state: ScriptState): Promise<CallResult> {
     const { call, scripts, transaction, isGuarded } = scriptCall
-    const line = this.lineOf(call)
-    const keys = scriptCall.keys.length > 0 ? [...scriptCall.keys] : [progress.routingKey]
-    if (line !== null) keys.push(line.name)
+    const queue = this.queueOf(call)
+    const keys = scriptCall.keys.length > 0 ? [...scriptCall.keys] : [state.routingKey]
+    if (queue !== null) keys.push(queue.name)
     const session = transaction === null && scripts[0]!.isReadOnly ? null : call.session
     // A delayed copy of an attempt in one shard may still arrive there. Only the session can tell it that the script has run.
     const isSessionOwn = this.spansShards(scriptCall) ? call.isSessionOwn : undefined
-    const fetching = this.sourcesOf(scripts, progress)
-    const queued = Promise.allSettled([fetching, line?.queued]).then(async () => {
-      const body = bodyOf(scriptCall, { ...progress, sources: await fetching }, this.options)
-      const within = changedCall(call, { session, isSessionOwn, timeoutMs: this.timeLeft(progress) })
-      return { result: this.options.interact({ call: within, keys, home: progress.shard, body, isGuarded }) }
+    const fetching = this.sourcesOf(scripts, state)
+    const queued = Promise.allSettled([fetching, queue?.queued]).then(async () => {
+      const procedure = procedureOf(scriptCall, { ...state, sources: await fetching }, this.options)
+      const within = changedCall(call, { session, isSessionOwn, timeoutMs: this.timeLeft(state) })
+      return {
+        result: this.options.interact({
+          call: within,
+          keys,
+          primaryShard: state.shard,
+          procedure,
+          isGuarded,
+        }),
+      }
     })
-    if (line !== null) line.queued = queued.then(ignore, ignore)
+    if (queue !== null) queue.queued = queued.then(ignore, ignore)
     return (await queued).result
   }
 
   /** An EVALSHA also finds the script of an EVAL in the same transaction. */
   private async sourcesOf(
     scripts: readonly Evaluation[],
-    progress: Progress,
+    state: ScriptState,
   ): Promise<Map<string, ScriptSource | null>> {
     const distinct = new Map<string, Evaluation>()
     for (const script of scripts) if (distinct.get(script.sha)?.body == null) distinct.set(script.sha, script)
-    const timeoutMs = this.timeLeft(progress)
+    const timeoutMs = this.timeLeft(state)
     const found = [...distinct].map(
       async ([sha, script]) => [sha, await this.bodies.source(script, timeoutMs)] as const,
     )

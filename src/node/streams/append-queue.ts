@@ -15,7 +15,7 @@ export interface AppendQueueOptions {
   readonly clock: Clock
   /** Appends the records of all batches as one entry and returns the offset of the first. */
   readonly append: (
-    place: PartitionLocation,
+    location: PartitionLocation,
     batches: readonly Packed[],
     timeoutMs: number,
   ) => Promise<number>
@@ -39,7 +39,7 @@ interface Waiting {
 }
 
 interface Queue {
-  readonly place: PartitionLocation
+  readonly location: PartitionLocation
   waiting: Waiting[]
 }
 
@@ -60,7 +60,7 @@ export class AppendQueue {
 
   /** `isCanceled` is checked just before the append is sent. Rejects with the append's error, OVERLOADED or NOT_READY. */
   append(
-    place: PartitionLocation,
+    location: PartitionLocation,
     batch: Packed,
     timeoutMs: number,
     isCanceled: () => boolean = () => false,
@@ -72,24 +72,24 @@ export class AppendQueue {
       )
     return new Promise((resolve, reject) => {
       const one = { batch, deadline: clock.now() + timeoutMs, isCanceled, resolve, reject }
-      const name = `${place.id}/${place.partition}`
+      const name = `${location.id}/${location.partition}`
       const queue = this.queues.get(name)
       if (queue !== undefined) {
         queue.waiting.push(one)
         this.waiting++
         return
       }
-      const begun = { place, waiting: [] }
-      this.queues.set(name, begun)
-      this.begin(name, begun, [one])
+      const started = { location, waiting: [] }
+      this.queues.set(name, started)
+      this.start(name, started, [one])
     })
   }
 
-  private begin(name: string, queue: Queue, together: readonly Waiting[]): void {
+  private start(name: string, queue: Queue, together: readonly Waiting[]): void {
     const { append, clock } = this.options
     const batches = together.map(({ batch }) => batch)
     const timeoutMs = Math.max(1, Math.max(...together.map(each => each.deadline)) - clock.now())
-    append(queue.place, batches, timeoutMs).then(
+    append(queue.location, batches, timeoutMs).then(
       first => {
         let offset = first
         for (const each of together) {
@@ -108,7 +108,7 @@ export class AppendQueue {
 
   private sendNext(name: string, queue: Queue): void {
     const together = this.take(queue)
-    if (together.length > 0) this.begin(name, queue, together)
+    if (together.length > 0) this.start(name, queue, together)
     else this.queues.delete(name)
   }
 

@@ -93,10 +93,10 @@ function checkRecord(
   }
 }
 
-function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, what: string): void {
+function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, description: string): void {
   if (isNull === true && value.length > 0)
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `null ${what} of ${value.length} bytes`,
+      what: `null ${description} of ${value.length} bytes`,
       accepted: 'no bytes',
     })
 }

@@ -10,7 +10,7 @@ import type { NodeContext } from '../routing/context.ts'
  * step is an ordinary log entry, so all replicas truncate at the same offset, and repeating an earlier leader's proposal has
  * no effect.
  */
-export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'metadata'> {
+export interface MaintenanceOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'metadata'> {
   /** Shards that this node leads. */
   readonly led: () => readonly number[]
   readonly shardOf: (key: Uint8Array) => number
@@ -18,7 +18,7 @@ export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'met
   readonly execute: (call: Call) => Promise<CallResult>
 }
 
-export const keeperLimits = {
+export const maintenanceLimits = {
   /** Interval between checks of retention. */
   retainMs: 10_000,
   /** How long a tombstone is retained. A consumer of a compacted stream must read it within this time. */
@@ -53,13 +53,13 @@ function isGone({ next, alive }: GoneStreams, id: number): boolean {
   return id < next && !alive.includes(id)
 }
 
-export class StreamKeeper {
-  private readonly options: KeeperOptions
+export class StreamMaintenance {
+  private readonly options: MaintenanceOptions
   private readonly busy = new Set<string>()
   /** The last truncation offset of each partition, so that it is not proposed again. */
-  private readonly cuts = new Map<string, number>()
+  private readonly trimOffsets = new Map<string, number>()
 
-  constructor(options: KeeperOptions) {
+  constructor(options: MaintenanceOptions) {
     this.options = options
   }
 
@@ -68,7 +68,7 @@ export class StreamKeeper {
     return this.alone('retention', async metadata => {
       const isLimited = (each: StreamRecord) => each.retentionMs !== null || each.retentionBytes !== null
       for (const { stream, partition, key } of this.ledOf(metadata, isLimited))
-        await this.cut(stream, partition, key)
+        await this.trim(stream, partition, key)
     })
   }
 
@@ -83,7 +83,7 @@ export class StreamKeeper {
       }
   }
 
-  private async cut(stream: StreamRecord, partition: number, key: Uint8Array): Promise<void> {
+  private async trim(stream: StreamRecord, partition: number, key: Uint8Array): Promise<void> {
     const { id, name, retentionMs, retentionBytes } = stream
     const before = retentionMs === null ? '-' : Math.max(0, this.options.timeMs() - retentionMs)
     const args = [key, ...[id, partition].map(text)]
@@ -92,10 +92,10 @@ export class StreamKeeper {
       [...args, text(retentionBytes ?? '-'), text(before)],
       'stale',
     )
-    const place = `${id}/${partition}`
-    if (start <= (this.cuts.get(place) ?? 0)) return
+    const partitionKey = `${id}/${partition}`
+    if (start <= (this.trimOffsets.get(partitionKey) ?? 0)) return
     await this.count('STREAM.TRIM', [...args, text(start)], 'linearizable')
-    this.cuts.set(place, start)
+    this.trimOffsets.set(partitionKey, start)
     this.options.log.debug('retention truncated a partition', { stream: name, partition, start })
   }
 
@@ -117,8 +117,8 @@ export class StreamKeeper {
   }
 
   /** Compacts a partition completely, wherever its leader is. It stops early if another compaction is in progress. */
-  async compactWhole(place: PartitionLocation): Promise<void> {
-    while (await this.compactStep(place, Number.MAX_SAFE_INTEGER, 'linearizable'));
+  async compactWhole(partitionKey: PartitionLocation): Promise<void> {
+    while (await this.compactStep(partitionKey, Number.MAX_SAFE_INTEGER, 'linearizable'));
   }
 
   /** Returns true if there may be more to compact and no other compaction is in progress. */
@@ -127,19 +127,19 @@ export class StreamKeeper {
     beforeMs: number,
     read: Call['read'],
   ): Promise<boolean> {
-    const place = [key, ...[id, partition].map(text)]
-    const deletedBeforeMs = text(Math.max(0, this.options.timeMs() - keeperLimits.deletionMs))
-    const asked = plainCall(
+    const partitionKey = [key, ...[id, partition].map(text)]
+    const deletedBeforeMs = text(Math.max(0, this.options.timeMs() - maintenanceLimits.deletionMs))
+    const request = plainCall(
       'STREAM.COMPACTABLE',
-      [...place, text(beforeMs), deletedBeforeMs],
-      keeperLimits.callMs,
+      [...partitionKey, text(beforeMs), deletedBeforeMs],
+      maintenanceLimits.callMs,
     )
-    const { reply } = await this.options.execute({ ...asked, read })
+    const { reply } = await this.options.execute({ ...request, read })
     if (reply.kind !== 'list' || reply.cursor === undefined) return false
     const [from = 0, to = 0, isSweepDue = 0] = toUtf8(reply.cursor).split(' ').map(Number)
     if (from === to && isSweepDue === 0) return false
-    const kept = reply.items.flatMap(item => [item.key!, item.value!])
-    const args = [...place, text(from), text(to), deletedBeforeMs, ...kept]
+    const retained = reply.items.flatMap(item => [item.key!, item.value!])
+    const args = [...partitionKey, text(from), text(to), deletedBeforeMs, ...retained]
     return (await this.count('STREAM.COMPACT', args, 'linearizable')) === to
   }
 
@@ -147,10 +147,10 @@ export class StreamKeeper {
   sweep(): Promise<void> {
     return this.alone('sweep of streams', async metadata => {
       const gone = goneOf(metadata)
-      for (const place of this.cuts.keys())
-        if (isGone(gone, Number(place.split('/')[0]))) this.cuts.delete(place)
+      for (const partitionKey of this.trimOffsets.keys())
+        if (isGone(gone, Number(partitionKey.split('/')[0]))) this.trimOffsets.delete(partitionKey)
       for (const shard of this.options.led()) {
-        const call = plainCall('STREAM.GONE', [], keeperLimits.callMs)
+        const call = plainCall('STREAM.GONE', [], maintenanceLimits.callMs)
         const { reply } = await this.options.execute({ ...call, shard, read: 'stale' })
         if (reply.kind !== 'list') continue
         const [next = 1, ...alive] = reply.items.map(({ value }) => Number(toUtf8(value!)))
@@ -163,12 +163,15 @@ export class StreamKeeper {
 
   /** Resolves when the shard has recorded the deletions and rejects appends to those streams. */
   async drop(shard: number, { next, alive }: GoneStreams): Promise<void> {
-    const call = plainCall('STREAM.DROP', [next, ...alive].map(text), keeperLimits.callMs)
+    const call = plainCall('STREAM.DROP', [next, ...alive].map(text), maintenanceLimits.callMs)
     await this.options.execute({ ...call, shard })
   }
 
   private async count(command: string, args: Uint8Array[], read: Call['read']): Promise<number> {
-    const { reply } = await this.options.execute({ ...plainCall(command, args, keeperLimits.callMs), read })
+    const { reply } = await this.options.execute({
+      ...plainCall(command, args, maintenanceLimits.callMs),
+      read,
+    })
     return reply.kind === 'count' ? Number(reply.count) : 0
   }
 

@@ -33,7 +33,7 @@ import {
   type ExtendStreamRequest,
   type PlaceStreamRequest,
   partitionerLevel,
-  placedLevel,
+  recordedSlotsLevel,
 } from '../../metadata/streams.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { WaitRequest } from '../peer-methods.ts'
@@ -61,7 +61,7 @@ import type { Router } from '../routing/router.ts'
 import { AppendQueue } from './append-queue.ts'
 import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
 import { CatalogSync } from './catalog-sync.ts'
-import { goneOf, keeperLimits, StreamKeeper } from './keeper.ts'
+import { goneOf, maintenanceLimits, StreamMaintenance } from './keeper.ts'
 import { named, StreamNames } from './names.ts'
 import { StreamTails } from './tails.ts'
 
@@ -84,7 +84,7 @@ const shownMsMax = 1_000
 export class Streams implements StreamService {
   private readonly options: StreamsOptions
   private readonly tails: StreamTails
-  private readonly keeper: StreamKeeper
+  private readonly maintenance: StreamMaintenance
   private readonly appends: AppendQueue
   private readonly names: StreamNames
   private readonly sync: CatalogSync
@@ -100,7 +100,7 @@ export class Streams implements StreamService {
     )
     this.sync = new CatalogSync(options)
     this.tails = new StreamTails(options)
-    this.keeper = new StreamKeeper({
+    this.maintenance = new StreamMaintenance({
       timeMs: options.timeMs,
       log: options.log,
       metadata: options.metadata,
@@ -113,23 +113,23 @@ export class Streams implements StreamService {
     })
     this.appends = new AppendQueue({
       clock: options.clock,
-      append: async (place, batches, timeoutMs) =>
-        countOf(await options.router.execute(this.appendCall(place, batches, timeoutMs))),
+      append: async (location, batches, timeoutMs) =>
+        countOf(await options.router.execute(this.appendCall(location, batches, timeoutMs))),
     })
     this.turn = Math.floor(options.random.next() * 2 ** 20)
   }
 
   /** The intervals at which the node calls `retain` and `sweep`. */
-  static readonly retainMs = keeperLimits.retainMs
-  static readonly sweepMs = keeperLimits.sweepMs
+  static readonly retainMs = maintenanceLimits.retainMs
+  static readonly sweepMs = maintenanceLimits.sweepMs
 
   retain(): void {
-    void this.keeper.retain()
-    void this.keeper.compact()
+    void this.maintenance.retain()
+    void this.maintenance.compact()
   }
 
   sweep(): void {
-    void this.keeper.sweep()
+    void this.maintenance.sweep()
   }
 
   /** Called when a local replica has applied entries. */
@@ -173,14 +173,14 @@ export class Streams implements StreamService {
       requireLevel(requireJoined(this.options.metadata()), 'a partitioner', partitionerLevel)
     const hasMore = compactAfterMs !== undefined || leastId !== undefined || 'partitioner' in hashing
     if (slots === null && !hasMore) return create()
-    const placed: PlaceStreamRequest = {
+    const placement: PlaceStreamRequest = {
       ...{ ...request, slots: slots ?? slotsByName(name, partitions) },
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...(leastId === undefined ? {} : { leastId }),
       ...hashing,
     }
     try {
-      return this.names.note(await this.options.meta('META.STREAM.PLACE', placed))
+      return this.names.note(await this.options.meta('META.STREAM.PLACE', placement))
     } catch (error) {
       // The metadata leader has not reached the feature level yet.
       if (hasMore || !hasCode(error, 'LEVEL_TOO_LOW')) throw error
@@ -223,7 +223,7 @@ export class Streams implements StreamService {
   private slotsFor(name: string, partitions: number): readonly number[] | null {
     const { metadata, leaderOf, random } = this.options
     const known = metadata()
-    if (known === null || known.level < placedLevel) return null
+    if (known === null || known.level < recordedSlotsLevel) return null
     const { streams, settings } = known
     const around = { streams: streams.values(), shardCount: settings.shardCount, leaderOf, random }
     return chooseSlots(name, partitions, around)
@@ -255,7 +255,7 @@ export class Streams implements StreamService {
     const gone = goneOf({ streams, nextStream: metadata.nextStream })
     const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
     // A shard that is unreachable now is updated later by its leader's sweep.
-    await Promise.allSettled([...new Set(shards)].map(shard => this.keeper.drop(shard, gone)))
+    await Promise.allSettled([...new Set(shards)].map(shard => this.maintenance.drop(shard, gone)))
   }
 
   list(): readonly StreamRecord[] {
@@ -278,13 +278,13 @@ export class Streams implements StreamService {
 
   private async statusOf(stream: StreamRecord, partition: number): Promise<PartitionStatus> {
     const { metadata, leaderOf } = this.options
-    const place = this.placeOf(stream, partition)
-    const { shard } = place
+    const location = this.locationOf(stream, partition)
+    const { shard } = location
     const record = metadata()?.shards.get(shard)
     const replicas = [...(record?.voters ?? []), ...(record?.learners ?? [])].map(member => member.node)
     const where = { partition, shard, leader: leaderOf(shard), replicas }
     try {
-      return { ...where, ...(await this.info(place)), error: null }
+      return { ...where, ...(await this.info(location)), error: null }
     } catch (error) {
       if (!isTransient(error)) throw error
       return { ...where, ...nothing, error: (error as Error).message }
@@ -292,11 +292,11 @@ export class Streams implements StreamService {
   }
 
   async truncate(name: string, partition: number, before: number): Promise<number> {
-    const place = await this.find(name, partition)
+    const location = await this.find(name, partition)
     try {
-      return await this.count('STREAM.TRIM', place, [String(before)])
+      return await this.count('STREAM.TRIM', location, [String(before)])
     } catch (error) {
-      throw await this.withRange(error, place, before)
+      throw await this.withRange(error, location, before)
     }
   }
 
@@ -320,16 +320,16 @@ export class Streams implements StreamService {
     if (stream.id < id) stream = await this.names.refresh(stream.name)
     if (id !== 0 && stream.id !== id)
       throw new RoundhouseError('STREAM_REMADE', { stream: stream.name, asked: id, id: stream.id })
-    return this.placeOf(stream, partition)
+    return this.locationOf(stream, partition)
   }
 
-  private placeOf(stream: StreamRecord, partition: number): PartitionLocation {
+  private locationOf(stream: StreamRecord, partition: number): PartitionLocation {
     const { name, id, partitions } = stream
     if (!Number.isInteger(partition) || partition < 0 || partition >= partitions)
       throw new RoundhouseError('NO_SUCH_PARTITION', { stream: name, partition, partitions })
     const key = partitionKey(stream, partition)
-    const place = { stream: name, id, partition, shard: this.shardOf(key), key }
-    return stream.compactAfterMs === undefined ? place : { ...place, isCompacted: true }
+    const location = { stream: name, id, partition, shard: this.shardOf(key), key }
+    return stream.compactAfterMs === undefined ? location : { ...location, isCompacted: true }
   }
 
   private shardOf(key: Bytes): number {
@@ -345,15 +345,15 @@ export class Streams implements StreamService {
     const found = this.names.find(batch.stream)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, hasKeys(batch.records))
-    const place = this.placeOf(stream, batch.partition ?? this.partitionOf(batch, stream))
+    const location = this.locationOf(stream, batch.partition ?? this.partitionOf(batch, stream))
     let offset: number
     try {
       if (session === null) {
         const isCanceled = batch.isCanceled ?? (() => signal?.aborted === true)
-        offset = await this.appends.append(place, packed, timeoutMs, isCanceled)
+        offset = await this.appends.append(location, packed, timeoutMs, isCanceled)
       } else {
         const result = await this.options.router.execute({
-          ...this.appendCall(place, [packed], timeoutMs),
+          ...this.appendCall(location, [packed], timeoutMs),
           session,
           ...(signal === undefined ? {} : { signal }),
           ...(order === undefined ? {} : { order }),
@@ -368,7 +368,7 @@ export class Streams implements StreamService {
     }
     this.counters.batches++
     this.counters.records += packed.count
-    return { partition: place.partition, offset, count: packed.count }
+    return { partition: location.partition, offset, count: packed.count }
   }
 
   async produceEncoded(batch: EncodedBatch): Promise<{ readonly offset: number; readonly start: number }> {
@@ -377,7 +377,7 @@ export class Streams implements StreamService {
     const found = this.names.find(batch.stream)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, batch.hasKeys)
-    const args = [...argsOf(this.placeOf(stream, batch.partition)), records.bytes]
+    const args = [...argsOf(this.locationOf(stream, batch.partition)), records.bytes]
     if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
     const result = await this.options.router.execute({
       ...plainCall((sequence === null ? streamProduce : streamProduceOnce).name, args, timeoutMs),
@@ -413,12 +413,12 @@ export class Streams implements StreamService {
   }
 
   /** Sends the records one by one until every node can read packed records. */
-  private appendCall(place: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
+  private appendCall(location: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
     const bytes = batches.map(batch => batch.bytes)
     const isKnown = (this.options.metadata()?.level ?? 1) >= streamBatch.since!
     if (isKnown)
-      return { ...plainCall(streamBatch.name, [...argsOf(place), ...bytes], timeoutMs), isChecked: true }
-    return plainCall('STREAM.APPEND', [...argsOf(place), ...bytes.flatMap(unpack)], timeoutMs)
+      return { ...plainCall(streamBatch.name, [...argsOf(location), ...bytes], timeoutMs), isChecked: true }
+    return plainCall('STREAM.APPEND', [...argsOf(location), ...bytes.flatMap(unpack)], timeoutMs)
   }
 
   async copy(
@@ -429,19 +429,19 @@ export class Streams implements StreamService {
     offsets: readonly number[] | null,
   ): Promise<number> {
     const encoded = encodeBatch(this.storable(records), copyLimits)
-    const place = await this.find(name, partition)
+    const location = await this.find(name, partition)
     const parts = encoded.flatMap((record, i) => {
       const timed = [text(records[i]!.timestampMs), record]
       return offsets === null ? timed : [text(offsets[i]!), ...timed]
     })
     const command = offsets === null ? 'STREAM.COPY' : 'STREAM.PLACE'
-    const call = plainCall(command, [...argsOf(place), text(offset), ...parts], this.options.timeoutMsMax)
+    const call = plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
     for (;;) {
       try {
         return countOf(await this.options.router.execute(call))
       } catch (error) {
-        if (!hasCode(error, 'NOT_COMPACTED')) throw await this.withRange(error, place, offset)
-        await this.keeper.compactWhole(place)
+        if (!hasCode(error, 'NOT_COMPACTED')) throw await this.withRange(error, location, offset)
+        await this.maintenance.compactWhole(location)
       }
     }
   }
@@ -462,24 +462,28 @@ export class Streams implements StreamService {
     return Number(this.options.hash64(`${id} ${session.sequence}`) % BigInt(partitions))
   }
 
-  async read(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
+  async read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.counters.reads++
     rejectWhileRestoring(this.options.metadata(), 'CONSUME')
-    this.checkPlace(place)
+    this.checkStreamExists(location)
     const { isLinearizable } = options
     try {
-      return await this.readOnce(place, from, options)
+      return await this.readOnce(location, from, options)
     } catch (error) {
       if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
       // A lagging replica may not have the records that its leader has already served.
-      if (!isLinearizable) return this.read(place, from, { ...options, isLinearizable: true })
-      throw await this.withRange(error, place, from)
+      if (!isLinearizable) return this.read(location, from, { ...options, isLinearizable: true })
+      throw await this.withRange(error, location, from)
     }
   }
 
-  private async readOnce(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
+  private async readOnce(
+    location: PartitionLocation,
+    from: number,
+    options: ReadOptions,
+  ): Promise<ReadRecords> {
     const { bytesMax, isLinearizable, timeoutMs, signal } = options
-    const args = [...argsOf(place), text(from), text(bytesMax)]
+    const args = [...argsOf(location), text(from), text(bytesMax)]
     const { reply, lagMs } = await this.options.router.execute({
       ...plainCall('STREAM.READ', args, timeoutMs),
       read: isLinearizable ? 'linearizable' : 'stale',
@@ -493,15 +497,15 @@ export class Streams implements StreamService {
     return { stored: reply.items.map(item => item.value!), offsets, start, end, lagMs }
   }
 
-  async seek(place: PartitionLocation, timestampMs: number): Promise<number> {
-    this.checkPlace(place)
-    return this.count('STREAM.SEEK', place, [String(timestampMs)])
+  async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
+    this.checkStreamExists(location)
+    return this.count('STREAM.SEEK', location, [String(timestampMs)])
   }
 
-  async search(place: PartitionLocation, timestampMs: number): Promise<FoundTime | null> {
+  async search(location: PartitionLocation, timestampMs: number): Promise<FoundTime | null> {
     for (let from = 0; ; ) {
-      this.checkPlace(place)
-      const args = [...argsOf(place), text(timestampMs), text(from)]
+      this.checkStreamExists(location)
+      const args = [...argsOf(location), text(timestampMs), text(from)]
       const call = plainCall('STREAM.SEARCH', args, this.options.timeoutMsMax)
       const [offset, foundMs] = numbersOf(await this.options.router.execute({ ...call, isChecked: true }))
       if (offset === undefined) return null
@@ -511,17 +515,22 @@ export class Streams implements StreamService {
   }
 
   async rangeOf(
-    place: PartitionLocation,
+    location: PartitionLocation,
     timeoutMs?: number,
   ): Promise<{ readonly start: number; readonly end: number }> {
-    this.checkPlace(place)
-    const { start, end } = await this.info(place, timeoutMs)
+    this.checkStreamExists(location)
+    const { start, end } = await this.info(location, timeoutMs)
     return { start, end }
   }
 
-  wait(place: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean> {
-    this.checkPlace(place)
-    return this.tails.wait(place, offset, timeoutMs, signal)
+  wait(
+    location: PartitionLocation,
+    offset: number,
+    timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    this.checkStreamExists(location)
+    return this.tails.wait(location, offset, timeoutMs, signal)
   }
 
   /** Serves the long poll of a node that has no replica of the partition. */
@@ -530,36 +539,40 @@ export class Streams implements StreamService {
   }
 
   /** Throws NO_SUCH_STREAM if the stream was deleted, even if a new stream has its name. */
-  private checkPlace({ stream, id }: PartitionLocation): void {
+  private checkStreamExists({ stream, id }: PartitionLocation): void {
     const metadata = this.options.metadata()
     if (metadata === null || id >= metadata.nextStream || metadata.streams.get(stream)?.id === id) return
     throw new RoundhouseError('NO_SUCH_STREAM', { stream })
   }
 
   private async info(
-    place: PartitionLocation,
+    location: PartitionLocation,
     timeoutMs = this.options.timeoutMsMax,
   ): Promise<typeof nothing> {
     const values = numbersOf(
-      await this.options.router.execute(plainCall('STREAM.INFO', argsOf(place), timeoutMs)),
+      await this.options.router.execute(plainCall('STREAM.INFO', argsOf(location), timeoutMs)),
     )
     // A node of an earlier release does not count records.
     const [start = 0, end = 0, timestampMs = 0, bytes = 0, records = end - start] = values
     return { start, end, timestampMs, bytes, records }
   }
 
-  private async count(command: string, place: PartitionLocation, more: readonly string[]): Promise<number> {
-    const call = plainCall(command, [...argsOf(place), ...more.map(text)], this.options.timeoutMsMax)
+  private async count(
+    command: string,
+    location: PartitionLocation,
+    more: readonly string[],
+  ): Promise<number> {
+    const call = plainCall(command, [...argsOf(location), ...more.map(text)], this.options.timeoutMsMax)
     return countOf(await this.options.router.execute(call))
   }
 
   /** Adds the stream's name and its valid range to the error, because an error from another node has lost its facts. */
-  private async withRange(error: unknown, place: PartitionLocation, offset: number): Promise<unknown> {
+  private async withRange(error: unknown, location: PartitionLocation, offset: number): Promise<unknown> {
     if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) return error
-    const what = `${place.stream}/${place.partition}`
+    const what = `${location.stream}/${location.partition}`
     if (isError(error, 'OFFSET_OUT_OF_RANGE'))
       return new RoundhouseError('OFFSET_OUT_OF_RANGE', { ...error.facts, what })
-    const { start, end } = await this.info(place)
+    const { start, end } = await this.info(location)
     return new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset, start, end })
   }
 }

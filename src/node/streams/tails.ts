@@ -27,9 +27,9 @@ export const tailLimits = {
   /** Per node, including the long polls of other nodes. */
   waitersMax: 10_000,
   /** The duration of a long poll. */
-  askMs: 20_000,
+  longPollMs: 20_000,
   /** The allowance for network delay. */
-  askSlackMs: 5_000,
+  pollSlackMs: 5_000,
   /** The polling interval while readers wait, because a replica can be added or removed without applying an entry. */
   pollMs: 1_000,
   retryMs: { min: 20, max: 1_000 },
@@ -45,7 +45,7 @@ interface Tail extends TailLocation {
   readonly waiters: Set<Waiter>
   /** The end that other nodes reported. It is used only without a local replica. */
   knownEnd: number
-  isAsking: boolean
+  isPolling: boolean
 }
 
 /** An internal command that reads the end from a row, without opening the partition's files. */
@@ -87,19 +87,24 @@ export class StreamTails {
    * Resolves with true when the partition may extend past `offset`, and with false after `timeoutMs` or an abort. Rejects
    * with OVERLOADED, or with SHUTTING_DOWN, because false would make the reader retry in a tight loop.
    */
-  async wait(place: TailLocation, offset: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+  async wait(
+    location: TailLocation,
+    offset: number,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<boolean> {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (signal?.aborted === true) return false
-    const replica = this.options.host.readable(place.shard)
-    const found = this.tails.get(place.shard)?.get(nameOf(place))
-    const end = replica === null ? (found?.knownEnd ?? 0) : this.endAt(replica, place)
+    const replica = this.options.host.readable(location.shard)
+    const found = this.tails.get(location.shard)?.get(nameOf(location))
+    const end = replica === null ? (found?.knownEnd ?? 0) : this.endAt(replica, location)
     if (end > offset) return true
     if (this.waiters >= tailLimits.waitersMax)
       throw new RoundhouseError('OVERLOADED', {
         what: 'consumers waiting on this node',
         max: tailLimits.waitersMax,
       })
-    const tail = found ?? this.add(place)
+    const tail = found ?? this.add(location)
     return new Promise((resolve, reject) => {
       const leave = () => {
         if (!tail.waiters.delete(waiter)) return false
@@ -127,7 +132,7 @@ export class StreamTails {
       if (replica === null) {
         // A reader that waits at an offset has already seen that the partition reaches it.
         this.learn(tail, offset)
-        void this.ask(tail)
+        void this.poll(tail)
       }
     })
   }
@@ -137,7 +142,7 @@ export class StreamTails {
     const { shard, offset } = request
     if (this.options.host.readable(shard) === null)
       throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
-    await this.wait(request, offset, Math.min(request.timeoutMs, tailLimits.askMs))
+    await this.wait(request, offset, Math.min(request.timeoutMs, tailLimits.longPollMs))
     const replica = this.options.host.readable(shard)
     return { end: replica === null ? 0 : this.endAt(replica, request) }
   }
@@ -163,8 +168,8 @@ export class StreamTails {
         for (const waiter of [...tail.waiters]) waiter.fail(new RoundhouseError('SHUTTING_DOWN', {}))
   }
 
-  private endAt(replica: Replica, place: TailLocation): number {
-    const reply = replica.peek(endOf(place), [])
+  private endAt(replica: Replica, location: TailLocation): number {
+    const reply = replica.peek(endOf(location), [])
     return reply?.kind === 'count' ? Number(reply.count) : 0
   }
 
@@ -179,7 +184,7 @@ export class StreamTails {
   }
 
   private add({ shard, id, partition }: TailLocation): Tail {
-    const tail: Tail = { shard, id, partition, waiters: new Set(), knownEnd: 0, isAsking: false }
+    const tail: Tail = { shard, id, partition, waiters: new Set(), knownEnd: 0, isPolling: false }
     const tails = this.tails.get(shard)
     if (tails === undefined) this.tails.set(shard, new Map([[nameOf(tail), tail]]))
     else tails.set(nameOf(tail), tail)
@@ -201,19 +206,19 @@ export class StreamTails {
       for (const [shard, tails] of [...this.tails]) {
         const replica = this.options.host.readable(shard)
         if (replica !== null) this.progressed(replica)
-        else for (const tail of tails.values()) void this.ask(tail)
+        else for (const tail of tails.values()) void this.poll(tail)
       }
       if (this.tails.size > 0 && !this.isStopped) this.scheduleCheck()
     })
   }
 
   /** Polls other nodes while there are waiting readers and no local replica. */
-  private async ask(tail: Tail): Promise<void> {
-    if (tail.isAsking) return
-    tail.isAsking = true
+  private async poll(tail: Tail): Promise<void> {
+    if (tail.isPolling) return
+    tail.isPolling = true
     for (let attempt = 0; tail.waiters.size > 0 && !this.isStopped; ) {
       if (this.options.host.readable(tail.shard) !== null) break
-      const end = await this.askOnce(tail, attempt)
+      const end = await this.pollOnce(tail, attempt)
       if (end !== null) {
         attempt = 0
         this.learn(tail, end)
@@ -222,15 +227,21 @@ export class StreamTails {
       const pauseMs = Math.min(tailLimits.retryMs.max, tailLimits.retryMs.min * 2 ** attempt++)
       await sleep(this.options.clock, pauseMs)
     }
-    tail.isAsking = false
+    tail.isPolling = false
   }
 
   /** Returns null if no node responded. */
-  private async askOnce({ shard, id, partition, waiters }: Tail, attempt: number): Promise<number | null> {
+  private async pollOnce({ shard, id, partition, waiters }: Tail, attempt: number): Promise<number | null> {
     const offset = Math.min(...[...waiters].map(waiter => waiter.offset))
-    const { askMs, askSlackMs } = tailLimits
-    const request: WaitRequest = { shard, id, partition, offset, timeoutMs: askMs }
-    const response = await this.longPolls.ask(shard, attempt, 'STREAM.WAIT', request, askMs + askSlackMs)
+    const { longPollMs, pollSlackMs } = tailLimits
+    const request: WaitRequest = { shard, id, partition, offset, timeoutMs: longPollMs }
+    const response = await this.longPolls.poll(
+      shard,
+      attempt,
+      'STREAM.WAIT',
+      request,
+      longPollMs + pollSlackMs,
+    )
     return response !== null && Number.isSafeInteger(response.end) ? response.end : null
   }
 }

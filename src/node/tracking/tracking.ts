@@ -20,7 +20,7 @@ export interface TrackingOptions {
   /** Overrides `trackingLimits.bytesMax`. */
   readonly bytesMax?: number | undefined
   /** Called when the first tracker opens. */
-  readonly onBegin: () => void
+  readonly onStart: () => void
 }
 
 export const trackingLimits = {
@@ -115,7 +115,7 @@ export class Tracking implements TrackingService {
     const started = deferred<void>()
     this.started = started
     let hasFailed = false
-    this.options.onBegin()
+    this.options.onStart()
     void this.watch.run({
       isWanted: () => this.isWanted,
       changed: changes => this.report(changes),

@@ -33,7 +33,7 @@ import { Rejected, type Steps } from './steps.ts'
 export type Stage = 'locked' | 'prepared' | 'committed' | 'finished'
 
 /** What the attempts of one transaction share. */
-export interface Progress {
+export interface TransactionState {
   /** On the node's monotonic clock. */
   readonly deadline: number
   /** A time that the primary shard's log clock is known to have reached, in ms since 1970. */
@@ -80,7 +80,7 @@ export class Attempt {
   readonly id: string
   /** The shard that decides the outcome. */
   readonly primary: number
-  readonly progress: Progress
+  readonly transactionState: TransactionState
   /** The revision of each prepared piece. */
   readonly prepared = new Map<number, number>()
   /** The shards that may hold locks. */
@@ -93,19 +93,19 @@ export class Attempt {
   /** The latest result from the primary shard. */
   private result: CallResult | null = null
 
-  constructor(steps: Steps, progress: Progress, primary: number) {
+  constructor(steps: Steps, state: TransactionState, primary: number) {
     this.steps = steps
-    this.progress = progress
+    this.transactionState = state
     this.primary = primary
     const id = Buffer.alloc(16)
-    id.writeUIntBE(Math.max(steps.timeMs, progress.primaryClockMs) + transactionLimits.attemptMs, 0, 6)
+    id.writeUIntBE(Math.max(steps.timeMs, state.primaryClockMs) + transactionLimits.attemptMs, 0, 6)
     id.set(steps.options.random.bytes(10), 6)
     this.id = toLatin1(id)
     this.lease = {
       id: this.id,
       shards: this.contacted,
       startedMs: steps.options.clock.now(),
-      deadline: progress.deadline,
+      deadline: state.deadline,
     }
   }
 
@@ -130,7 +130,7 @@ export class Attempt {
     })
     if (state.name === 'aborted') throw state.error
     if (state.name === 'failed') throw state.failure.error
-    const stopped = this.progress.onStage(options.step === 0 ? 'locked' : 'prepared')
+    const stopped = this.transactionState.onStage(options.step === 0 ? 'locked' : 'prepared')
     if (stopped !== undefined) {
       // A coordinator that has stopped renews nothing.
       held.delete(this.lease)
@@ -149,17 +149,17 @@ export class Attempt {
     shards: readonly number[],
     session: Session | null,
   ): Promise<CallResult | null> {
-    const { id, progress } = this
+    const { id, transactionState } = this
     const participants = new Map(shards.map(shard => [shard, this.prepared.get(shard)!]))
     this.participants = participants
     const args = encodeCommit(Object.assign({ id, participants }, request))
     const facts = { hasSession: session !== null, needsReplies: request.expected.length === 0 }
-    progress.mayBeApplied = !request.isDry
+    transactionState.mayBeApplied = !request.isDry
     const state = await this.run({ name: 'committing' }, facts, ({ name }) => [
       name === 'resolving' ? this.resolve(request.note) : this.sendCommit(args, session),
     ])
     if (state.name === 'done') return this.result
-    progress.mayBeApplied &&= state.name === 'failed' && state.failure.status === 'unknown'
+    transactionState.mayBeApplied &&= state.name === 'failed' && state.failure.status === 'unknown'
     if (state.name === 'failed') throw state.failure.error
     return null
   }
@@ -178,12 +178,12 @@ export class Attempt {
     const { hasSession, needsReplies } = facts
     for (this.state = first; isPending(this.state); ) {
       const outcomes = await Promise.all(send(this.state))
-      const hasTime = this.steps.options.clock.now() + retryMsMin < this.progress.deadline
+      const hasTime = this.steps.options.clock.now() + retryMsMin < this.transactionState.deadline
       const { state, finish } = nextSteps(this.state, outcomes, { hasSession, needsReplies, hasTime })
       const isCommitPoint = this.state.name === 'committing' && finish === 'commit'
       this.state = state
       if (finish !== undefined) this.steps.leases.held.delete(this.lease)
-      if (isCommitPoint) await this.progress.onStage('committed')
+      if (isCommitPoint) await this.transactionState.onStage('committed')
       if (finish !== undefined) this.finish(finish)
     }
     return this.state
@@ -195,12 +195,23 @@ export class Attempt {
     mayWait: boolean,
     replies: Map<number, Bytes>,
   ): Promise<CallOutcome<Verdict>> {
-    const { id, primary: home, progress } = this
-    const args = encodePrepare({ id, mayWait, isDry, frees, takes: false, piece, home, step, locks, unless })
+    const { id, primary: primaryShard, transactionState } = this
+    const args = encodePrepare({
+      id,
+      mayWait,
+      isDry,
+      frees,
+      takes: false,
+      piece,
+      primaryShard,
+      step,
+      locks,
+      unless,
+    })
     this.contacted.add(shard)
-    const outcome = await this.steps.call(shard, prepare, args, progress.deadline)
+    const outcome = await this.steps.call(shard, prepare, args, transactionState.deadline)
     if (outcome.status !== 'applied') return outcome
-    progress.revisions.set(shard, outcome.result.revision)
+    transactionState.revisions.set(shard, outcome.result.revision)
     const response = readResponse(outcome.result.reply, 1)
     if (response instanceof Error) return { status: 'rejected', error: new Rejected(response) }
     if (response.numbers[0] === 0) return { status: 'rejected', error: new AppliedInPart() }
@@ -215,12 +226,12 @@ export class Attempt {
     if (revision === undefined) return ok
     this.prepared.delete(shard)
     const request = { id: this.id, verdict: 'release', revision } as const
-    const outcome = await this.steps.finish(shard, request, this.progress.deadline)
+    const outcome = await this.steps.finish(shard, request, this.transactionState.deadline)
     return outcome.status === 'applied' ? ok : outcome
   }
 
   private async sendCommit(args: readonly Bytes[], session: Session | null): Promise<CallOutcome<Verdict>> {
-    const outcome = await this.steps.call(this.primary, commit, args, this.progress.deadline, session)
+    const outcome = await this.steps.call(this.primary, commit, args, this.transactionState.deadline, session)
     if (outcome.status !== 'applied') return outcome
     this.result = outcome.result
     if (committedIn(outcome.result.reply)?.id !== this.id) return applied('superseded')
@@ -230,12 +241,12 @@ export class Attempt {
   }
 
   private async resolve(note: Bytes): Promise<CallOutcome<Verdict>> {
-    const { id, primary, progress } = this
+    const { id, primary, transactionState } = this
     const outcome = await this.steps.resolve(primary, id)
     if (outcome.status !== 'applied') return outcome
     const { isCommitted, isForgotten, logClockMs, revision } = outcome.result
-    progress.primaryClockMs = logClockMs
-    progress.revisions.set(primary, revision)
+    transactionState.primaryClockMs = logClockMs
+    transactionState.revisions.set(primary, revision)
     if (!isCommitted) return applied(isForgotten ? 'forgotten' : 'aborted')
     this.result = { reply: committedReply({ id, note, replies: emptyBytes }), revision, lagMs: 0 }
     return applied('committed')
@@ -251,7 +262,8 @@ export class Attempt {
           return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
         }),
       )
-      if (outcomes.every(({ status }) => status === 'applied')) await this.progress.onStage('finished')
+      if (outcomes.every(({ status }) => status === 'applied'))
+        await this.transactionState.onStage('finished')
     }
     if (how !== 'resolve') void finishAll(how === 'commit')
     else if (contacted.size > 0)

@@ -33,6 +33,6 @@ export class Contention {
 }
 
 /** Returns the declared keys that matter for lining up. A script may also declare names that no key can have. */
-export function keysInLine(declared: readonly Bytes[]): Bytes[] {
+export function queueKeysOf(declared: readonly Bytes[]): Bytes[] {
   return declared.slice(0, readKeysMax).filter(({ length }) => length > 0 && length <= limits.keyBytesMax)
 }

@@ -1,6 +1,6 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Reply } from '../../commands/command.ts'
-import { refusedReply } from '../../commands/server/exec.ts'
+import { rejectedReply } from '../../commands/server/exec.ts'
 import { checkNoLimitError } from '../../commands/server/limit-errors.ts'
 import { nil } from '../../commands/shared/replies.ts'
 import { ResolvedCall } from '../../commands/shared/resolved-call.ts'
@@ -24,8 +24,8 @@ import { sleep } from '../../lib/clock.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent } from '../routing/call-outcome.ts'
 import { Admission } from './admission.ts'
-import { AppliedInPart, Attempt, type Progress, type ShardPiece, type Stage } from './attempt.ts'
-import { Contention, keysInLine } from './contention.ts'
+import { AppliedInPart, Attempt, type ShardPiece, type Stage, type TransactionState } from './attempt.ts'
+import { Contention, queueKeysOf } from './contention.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readRevisions, readSnapshot } from './snapshot.ts'
 import { Rejected, type Steps } from './steps.ts'
@@ -53,10 +53,10 @@ export interface SplitResult {
 }
 
 /** It may run several times, so it must have no effects other than its calls. A RoundhouseError that it throws is its result. */
-export type Body = (trial: Trial) => Reply | Promise<Reply>
+export type Procedure = (trial: Trial) => Reply | Promise<Reply>
 
-export interface BodyRun {
-  readonly body: Body
+export interface ProcedureRun {
+  readonly procedure: Procedure
   /** The keys that the caller has declared (contention.ts). */
   readonly keys?: readonly Bytes[]
   /** The session of a caller that may send the transaction again, and the shard that checks it. */
@@ -75,7 +75,7 @@ const pauseMsMax = 100
 /** The attempts of an interactive transaction before it locks its keys first. */
 const optimisticAttemptsMax = 2
 /** Its attempts that lock only its first key. */
-const attemptsInLineMax = 2
+const firstKeyAttemptsMax = 2
 
 /** Drives transactions across shards until they commit, are rejected, or run out of time. */
 export class Coordinator {
@@ -97,15 +97,15 @@ export class Coordinator {
 
   /** Reads without locks. Returns null if the keys keep changing. */
   async readSplit({ split, isIndependent, deadline }: SplitRun): Promise<CallOutcome<SplitResult> | null> {
-    const progress = this.progressOf(deadline)
+    const state = this.progressOf(deadline)
     try {
-      const replies = await readSnapshot(this.steps, progress, this.piecesOf(split, isIndependent))
+      const replies = await readSnapshot(this.steps, state, this.piecesOf(split, isIndependent))
       if (replies === null) {
         this.counters.lockingReads++
         return null
       }
       checkTotal(replies)
-      const { revisions } = progress
+      const { revisions } = state
       return applied({
         replies: combine(split, replies),
         revision: Math.max(...revisions.values()),
@@ -117,9 +117,9 @@ export class Coordinator {
   }
 
   runSplit(run: SplitRun): Promise<CallOutcome<SplitResult>> {
-    const progress = this.progressOf(run.deadline)
-    return this.repeat(progress, async () => {
-      const attempt = new Attempt(this.steps, progress, run.split.home)
+    const state = this.progressOf(run.deadline)
+    return this.repeat(state, async () => {
+      const attempt = new Attempt(this.steps, state, run.split.primaryShard)
       try {
         return await this.attemptSplit(run, attempt)
       } catch (error) {
@@ -127,7 +127,7 @@ export class Coordinator {
         attempt.abandon()
         const retried = run.isRetried &&
           run.session !== null && { session: run.session, primary: attempt.primary }
-        const stored = await this.reject(error.error, retried || null, progress)
+        const stored = await this.reject(error.error, retried || null, state)
         if (stored !== null && run.mayBeScattered === true && committedIn(stored.reply) === undefined)
           throw new AppliedInPart()
         return stored && storedResultOf(run.split, stored)
@@ -180,7 +180,7 @@ export class Coordinator {
     return {
       replies: combine(split, replies.set(attempt.primary, committed.replies)),
       revision: result.revision,
-      revisions: attempt.progress.revisions.set(attempt.primary, result.revision),
+      revisions: attempt.transactionState.revisions.set(attempt.primary, result.revision),
     }
   }
 
@@ -199,39 +199,39 @@ export class Coordinator {
    * up behind other nodes (contention.ts). If that does not help, it locks all keys that the trials so far have used before
    * it runs the body again, so that it cannot starve.
    */
-  runBody(run: BodyRun): Promise<CallOutcome> {
-    const progress = this.progressOf(run.deadline)
+  runProcedure(run: ProcedureRun): Promise<CallOutcome> {
+    const state = this.progressOf(run.deadline)
     const footprint: Footprint = new Map()
-    const keys = keysInLine(run.keys ?? [])
+    const keys = queueKeysOf(run.keys ?? [])
     const [first] = keys
-    let attemptsInLine = 0
+    let firstKeyAttempts = 0
     let isLocking = false
-    return this.repeat(progress, async count => {
+    return this.repeat(state, async count => {
       let attempt: Attempt | null = null
-      const begin = (shards: Iterable<number>) => {
-        attempt ??= new Attempt(this.steps, progress, run.retried?.primary ?? Math.max(...shards))
+      const start = (shards: Iterable<number>) => {
+        attempt ??= new Attempt(this.steps, state, run.retried?.primary ?? Math.max(...shards))
         return attempt
       }
       try {
         const isContended = isLocking || count >= optimisticAttemptsMax
         if (first !== undefined && isContended) this.contention.note(first)
-        const isInLine =
+        const locksFirstKey =
           first !== undefined &&
           (isContended || this.contention.has(first)) &&
-          attemptsInLine++ < attemptsInLineMax
-        const holder = isInLine || (isContended && footprint.size > 0)
-        if (isInLine) await this.lineUp(keys, begin)
-        else if (holder) await this.lock(begin(footprint.keys()), footprint)
-        if (count > 0 || isInLine) await this.catchUp(progress)
-        const trial = new TrialRun(this.steps, this.recent, progress, holder ? begin([]).id : null)
-        const result = await this.tryBody(run.body, trial, footprint)
-        return await this.commitTrial(run, trial, result, progress, begin, holder)
+          firstKeyAttempts++ < firstKeyAttemptsMax
+        const holder = locksFirstKey || (isContended && footprint.size > 0)
+        if (locksFirstKey) await this.lockFirstKey(keys, start)
+        else if (holder) await this.lock(start(footprint.keys()), footprint)
+        if (count > 0 || locksFirstKey) await this.catchUp(state)
+        const trial = new TrialRun(this.steps, this.recent, state, holder ? start([]).id : null)
+        const result = await this.tryProcedure(run.procedure, trial, footprint)
+        return await this.commitTrial(run, trial, result, state, start, holder)
       } catch (error) {
         // A locked key means that other nodes compete for these keys. Stale replies only mean that a replica lags.
         isLocking ||= hasCode(error, 'CONFLICT')
         if (!(error instanceof Rejected)) throw error
         ;(attempt as Attempt | null)?.abandon()
-        const stored = await this.reject(error.error, run.retried, progress)
+        const stored = await this.reject(error.error, run.retried, state)
         return stored && { ...stored, reply: unwrapCommitted(stored.reply) }
       } finally {
         ;(attempt as Attempt | null)?.abandon()
@@ -246,19 +246,22 @@ export class Coordinator {
   }
 
   /** Locks the first key, and then learns which revisions the trial must wait for to see what its predecessor wrote. */
-  private async lineUp(keys: readonly Bytes[], begin: (shards: Iterable<number>) => Attempt): Promise<void> {
+  private async lockFirstKey(
+    keys: readonly Bytes[],
+    start: (shards: Iterable<number>) => Attempt,
+  ): Promise<void> {
     const shardCount = this.steps.options.shardCount()!
     const shard = shardOfSlot(slotOf(keys[0]!), shardCount)
-    const attempt = begin([shard])
+    const attempt = start([shard])
     await this.lock(attempt, new Map([[shard, new Map([[toLatin1(keys[0]!), true]])]]))
     const command = this.steps.options.commands.get('EXISTS')!
     const others = this.piecesOf(new Split([new ResolvedCall(command, keys, keys)], shardCount), true).filter(
       each => each.shard !== shard,
     )
-    await readRevisions(this.steps, attempt.progress, others)
+    await readRevisions(this.steps, attempt.transactionState, others)
   }
 
-  private async catchUp({ revisions }: Progress): Promise<void> {
+  private async catchUp({ revisions }: TransactionState): Promise<void> {
     const { clock } = this.steps.options
     const isBehind = ([shard, revision]: readonly [number, number]) =>
       (usableReplica(this.steps, shard)?.revision ?? revision) < revision
@@ -266,10 +269,14 @@ export class Coordinator {
     while ([...revisions].some(isBehind) && clock.now() < untilMs) await sleep(clock, 1)
   }
 
-  private async tryBody(body: Body, trial: TrialRun, footprint: Footprint): Promise<Reply | RoundhouseError> {
+  private async tryProcedure(
+    procedure: Procedure,
+    trial: TrialRun,
+    footprint: Footprint,
+  ): Promise<Reply | RoundhouseError> {
     let result: Reply | RoundhouseError
     try {
-      result = await body(trial)
+      result = await procedure(trial)
     } catch (error) {
       if (trial.failure === null && !isRejection(error)) throw error
       result = error as RoundhouseError
@@ -282,11 +289,11 @@ export class Coordinator {
 
   /** An error is validated like a reply, because the trial may have read a state that never existed. */
   private async commitTrial(
-    { retried, mayBePlanned }: BodyRun,
+    { retried, mayBePlanned }: ProcedureRun,
     trial: TrialRun,
     result: Reply | RoundhouseError,
-    progress: Progress,
-    begin: (shards: Iterable<number>) => Attempt,
+    state: TransactionState,
+    start: (shards: Iterable<number>) => Attempt,
     isLocked: boolean,
   ): Promise<CallResult | null> {
     const isDry = result instanceof Error
@@ -295,7 +302,7 @@ export class Coordinator {
     const isRepeated = (replies: ReadonlyMap<number, Bytes>) =>
       [...replies].every(([shard, bytes]) => equalBytes(bytes, trial.pieces.get(shard)!.expected))
     const isSnapshotRepeated = async (read: readonly ShardPiece[], mayWait: boolean) => {
-      const replies = await readSnapshot(this.steps, progress, read, mayWait)
+      const replies = await readSnapshot(this.steps, state, read, mayWait)
       if (replies === null) throw conflict('what it read keeps changing')
       return isRepeated(replies)
     }
@@ -303,10 +310,10 @@ export class Coordinator {
     if (isReadOnly && retried === null && !isLocked) {
       if (!(await isSnapshotRepeated(pieces, true))) return null
       if (isDry) throw result
-      return { reply: result, revision: Math.max(0, ...progress.revisions.values()), lagMs: 0 }
+      return { reply: result, revision: Math.max(0, ...state.revisions.values()), lagMs: 0 }
     }
     const writing = pieces.filter(({ shard }) => trial.pieces.get(shard)!.writes.length > 0)
-    const attempt = begin((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
+    const attempt = start((writing.length > 0 ? writing : pieces).map(({ shard }) => shard))
     const reading = pieces.filter(each => each.shard !== attempt.primary && !writing.includes(each))
     const checked = isLocked || isDry || reading.length < transactionLimits.checkedPiecesMin ? [] : reading
     const others = pieces.filter(each => each.shard !== attempt.primary && !checked.includes(each))
@@ -349,33 +356,33 @@ export class Coordinator {
    */
   private reject(
     error: RoundhouseError,
-    retried: BodyRun['retried'],
-    progress: Progress,
+    retried: ProcedureRun['retried'],
+    state: TransactionState,
   ): Promise<CallResult | null> {
     if (retried === null) throw error
     const flags = { mayWait: false, isDry: true, frees: true, takes: true }
     const request = { ...flags, piece: emptyPiece, expected: emptyBytes, note: noteOf(error) }
-    return new Attempt(this.steps, progress, retried.primary).commit(request, [], retried.session)
+    return new Attempt(this.steps, state, retried.primary).commit(request, [], retried.session)
   }
 
   /** Repeats an attempt that returns null or throws CONFLICT. */
   private async repeat<Result>(
-    progress: Progress,
+    state: TransactionState,
     attempt: (count: number) => Promise<Result | null>,
   ): Promise<CallOutcome<Result>> {
     const { clock, random } = this.steps.options
     for (let count = 0; ; count++) {
-      progress.mayBeApplied = false
+      state.mayBeApplied = false
       try {
         const result = await this.admission.admit(() => attempt(count))
         if (result !== null) return applied(result)
       } catch (error) {
-        if (progress.mayBeApplied || !hasCode(error, 'CONFLICT'))
-          return failureOf(error as Error, !progress.mayBeApplied)
+        if (state.mayBeApplied || !hasCode(error, 'CONFLICT'))
+          return failureOf(error as Error, !state.mayBeApplied)
       }
       this.counters.conflicts++
       const pauseMs = count < optimisticAttemptsMax ? 0 : Math.min(pauseMsMax, 2 ** count) * random.next()
-      if (clock.now() + pauseMs >= progress.deadline)
+      if (clock.now() + pauseMs >= state.deadline)
         return notSent(
           new RoundhouseError('NOT_READY', {
             why: 'the transaction timed out waiting for other transactions',
@@ -385,7 +392,7 @@ export class Coordinator {
     }
   }
 
-  private progressOf(deadline: number): Progress {
+  private progressOf(deadline: number): TransactionState {
     return { deadline, primaryClockMs: 0, mayBeApplied: false, revisions: new Map(), onStage: this.onStage }
   }
 
@@ -423,7 +430,7 @@ const byShard = (a: ShardPiece, b: ShardPiece) => a.shard - b.shard
 
 /** Encodes a result for `unwrapCommitted`. */
 function noteOf(result: Reply | RoundhouseError): Bytes {
-  return encodeReplies(result instanceof Error ? [nil, refusedReply(result)] : [result])
+  return encodeReplies(result instanceof Error ? [nil, rejectedReply(result)] : [result])
 }
 
 /** Throws REPLY_TOO_LARGE. The margin covers the framing of a reply that is within the limit. */
@@ -448,6 +455,8 @@ export function storedResultOf(split: Split, { reply, revision }: CallResult): S
   const all = [...decodeReplies(others.value), ...decodeReplies(own)]
   const replies = new Map([...split.pieces].map(([shard, { length }]) => [shard, all.splice(0, length)]))
   // A caller that reuses a sequence number for another transaction gets no replies of that one.
-  const isSame = all.length === 0 && replies.get(split.home)!.length === split.pieces.get(split.home)!.length
+  const isSame =
+    all.length === 0 &&
+    replies.get(split.primaryShard)!.length === split.pieces.get(split.primaryShard)!.length
   return { replies: isSame ? split.combine(replies) : null, revision }
 }

@@ -34,18 +34,20 @@ export function plannedShardOf({ command, args }: ResolvedCall, shardCount: numb
 }
 
 /** `send` runs a shard's part under the caller's session. */
-export async function scatterHomeFirst(
+export async function scatterPrimaryFirst(
   split: Split,
   send: (shard: number) => Promise<CallResult>,
 ): Promise<SplitResult> {
-  const { home, pieces, steps } = split
+  const { primaryShard, pieces, steps } = split
   const fail = (error: Error): never => {
     throw partlyFailed(steps[0]!.command.name, pieces.size, error)
   }
-  const first = await send(home).catch(fail)
+  const first = await send(primaryShard).catch(fail)
   if (committedIn(first.reply) !== undefined) return storedResultOf(split, first)
   const shards = [...pieces.keys()]
-  const results = await Promise.allSettled(shards.map(shard => (shard === home ? first : send(shard))))
+  const results = await Promise.allSettled(
+    shards.map(shard => (shard === primaryShard ? first : send(shard))),
+  )
   const replies = new Map<number, Reply[]>()
   let revision = 0
   for (const [i, result] of results.entries()) {

@@ -21,7 +21,7 @@ import { awaitedBy, isOnAllKeys } from './all-keys.ts'
 export interface GatedCall {
   readonly located: LocatedCall
   /** Writes that share this object must be applied in their order of arrival. */
-  readonly line: object | undefined
+  readonly orderKey: object | undefined
   /** Hands the request to the replica. It may be called again after a LOCKED outcome. */
   readonly submit: (settle: (outcome: CallOutcome) => void) => void
   readonly done: (outcome: CallOutcome) => void
@@ -106,7 +106,7 @@ class ShardQueue {
   /** The keys of the PREPAREs in flight, and of the reads in flight that have had to wait. */
   private readonly claimed = new KeyClaims<Waiter>()
   /** For each line, the write that the others wait behind and the number of those others. */
-  private readonly lines = new Map<object, { head: Waiter | null; behind: number }>()
+  private readonly queues = new Map<object, { head: Waiter | null; behind: number }>()
   /** Transactions whose FINISH is in flight. */
   private readonly finishing = new Set<string>()
   private inFlight = 0
@@ -152,15 +152,15 @@ class ShardQueue {
       id: needs.id,
       mayWait: needs.mayWait,
       touchesAnyKey: needs.touchesAnyKey,
-      line: isRead ? undefined : call.line,
+      orderKey: isRead ? undefined : call.orderKey,
       arrival: ++this.arrivals,
       term: this.replica.raft.term,
       isRead,
       awaited: null,
     }
-    const line = waiter.line && this.lines.get(waiter.line)
-    if (line !== undefined) {
-      line.behind++
+    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+    if (orderKey !== undefined) {
+      orderKey.behind++
       this.waiting.push(waiter)
     } else if (!this.isBlocked(waiter)) this.submit(waiter, false)
     // A piece that is being finished waits for nothing, so waiting for it cannot deadlock.
@@ -214,18 +214,18 @@ class ShardQueue {
   }
 
   private lead(waiter: Waiter): void {
-    if (waiter.line === undefined) return
-    const line = this.lines.get(waiter.line)
-    if (line === undefined) this.lines.set(waiter.line, { head: waiter, behind: 0 })
-    else line.head = waiter
+    if (waiter.orderKey === undefined) return
+    const orderKey = this.queues.get(waiter.orderKey)
+    if (orderKey === undefined) this.queues.set(waiter.orderKey, { head: waiter, behind: 0 })
+    else orderKey.head = waiter
   }
 
   /** Lets the next write of the line proceed. */
-  private yieldLine(waiter: Waiter): void {
-    const line = waiter.line && this.lines.get(waiter.line)
-    if (line?.head !== waiter) return
-    line.head = null
-    if (line.behind === 0) this.lines.delete(waiter.line!)
+  private releaseNext(waiter: Waiter): void {
+    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+    if (orderKey?.head !== waiter) return
+    orderKey.head = null
+    if (orderKey.behind === 0) this.queues.delete(waiter.orderKey!)
   }
 
   private submit(waiter: Waiter, hasWaited: boolean): void {
@@ -233,8 +233,8 @@ class ShardQueue {
     // A stream of transactions would otherwise lock the key again before the read is served.
     const isClaiming = isPrepare || (hasWaited && waiter.isRead)
     const unpredictable = isPrepare && waiter.touchesAnyKey ? 1 : 0
-    if (waiter.line !== undefined && this.mayMeetLock(waiter)) this.lead(waiter)
-    else this.yieldLine(waiter)
+    if (waiter.orderKey !== undefined && this.mayMeetLock(waiter)) this.lead(waiter)
+    else this.releaseNext(waiter)
     if (isClaiming) this.claimed.add(waiter, waiter.locks)
     this.unpredictable += unpredictable
     this.inFlight++
@@ -260,14 +260,14 @@ class ShardQueue {
   }
 
   private settle(waiter: Waiter, outcome: CallOutcome): void {
-    const line = waiter.line && this.lines.get(waiter.line)
+    const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
     // The router will send this write again, so the writes behind it must be sent again too.
-    const isRetried = line?.head === waiter && outcome.status !== 'applied' && mayResend(outcome, true)
-    const behind = isRetried ? this.waiting.filter(each => each.line === waiter.line) : []
+    const isRetried = orderKey?.head === waiter && outcome.status !== 'applied' && mayResend(outcome, true)
+    const behind = isRetried ? this.waiting.filter(each => each.orderKey === waiter.orderKey) : []
     if (isRetried) {
-      this.waiting = this.waiting.filter(each => each.line !== waiter.line)
-      this.lines.delete(waiter.line!)
-    } else this.yieldLine(waiter)
+      this.waiting = this.waiting.filter(each => each.orderKey !== waiter.orderKey)
+      this.queues.delete(waiter.orderKey!)
+    } else this.releaseNext(waiter)
     waiter.done(outcome)
     for (const each of behind)
       each.done(notSent(new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })))
@@ -289,30 +289,34 @@ class ShardQueue {
     this.waiting = []
     this.wanted = new KeyClaims()
     for (const waiter of waiters) {
-      const line = waiter.line && this.lines.get(waiter.line)
-      const failure = this.failureOf(waiter, nowMs, waiter.line !== undefined && broken.has(waiter.line))
-      const isBehind = line !== undefined && line.head !== waiter
-      if (isBehind && line.head !== null && failure === null) {
+      const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
+      const failure = this.failureOf(
+        waiter,
+        nowMs,
+        waiter.orderKey !== undefined && broken.has(waiter.orderKey),
+      )
+      const isBehind = orderKey !== undefined && orderKey.head !== waiter
+      if (isBehind && orderKey.head !== null && failure === null) {
         this.waiting.push(waiter)
         continue
       }
       if (isBehind) {
-        line.behind--
-        line.head ??= waiter
+        orderKey.behind--
+        orderKey.head ??= waiter
       }
       if (failure !== null) {
-        broken.add(waiter.line)
-        this.yieldLine(waiter)
+        broken.add(waiter.orderKey)
+        this.releaseNext(waiter)
         waiter.done(notSent(failure))
       } else if (this.isBlocked(waiter)) this.wait(waiter)
       else this.submit(waiter, true)
     }
   }
 
-  private failureOf({ located, term }: Waiter, nowMs: number, isLineBroken: boolean): Error | null {
+  private failureOf({ located, term }: Waiter, nowMs: number, isOrderBroken: boolean): Error | null {
     const { replica } = this
     if (!replica.isLeader || replica.raft.term !== term) return replica.notLeader()
-    if (isLineBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
+    if (isOrderBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
     if (nowMs < located.deadline && located.call.signal?.aborted !== true) return null
     const why = `the call timed out waiting for a transaction in shard ${replica.group}`
     return new RoundhouseError('NOT_READY', { why })

@@ -59,7 +59,7 @@ export class Resolver {
         const seenMs = this.pieces.get(`${shard} ${id}`)?.seenMs
         if (seenMs === undefined || seenMs > beforeMs) continue
         for (const key of holder.locks.keys()) keys.add(key)
-        if (oldest === null || seenMs < oldest.seenMs) oldest = { seenMs, primary: holder.home }
+        if (oldest === null || seenMs < oldest.seenMs) oldest = { seenMs, primary: holder.primaryShard }
       }
       return oldest === null || keys.size === 0 ? [] : [{ shard, keys: keys.size, primary: oldest.primary }]
     })
@@ -81,13 +81,13 @@ export class Resolver {
     const pieces = new Map<string, PieceAge>()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
-      for (const [id, { home }] of replica.locks.holders) {
+      for (const [id, { primaryShard }] of replica.locks.holders) {
         const name = `${replica.group} ${id}`
         const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: -elapsedMs }
         age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs
         pieces.set(name, age)
         if (replica.isLeader && age.silentMs >= transactionLimits.abandonedMs)
-          void this.resolve(name, replica.group, home, id)
+          void this.resolve(name, replica.group, primaryShard, id)
       }
       if (isForgetDue && replica.isLeader) void this.forgetOld(replica)
     }

@@ -7,7 +7,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Call } from '../ports.ts'
 import { applied, type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
 import type { ShardContext } from '../routing/context.ts'
-import type { Body, BodyRun, Coordinator, SplitResult, SplitRun } from './coordinator.ts'
+import type { Coordinator, Procedure, ProcedureRun, SplitResult, SplitRun } from './coordinator.ts'
 import { type Queued, TransactionQueue } from './queue.ts'
 
 interface SplitJob extends Queued {
@@ -18,14 +18,14 @@ interface SplitJob extends Queued {
   readonly settle: (outcome: CallOutcome<SplitResult>) => void
 }
 
-interface BodyJob extends Queued {
-  readonly kind: 'body'
+interface ProcedureJob extends Queued {
+  readonly kind: 'procedure'
   readonly call: Call
-  readonly run: BodyRun
+  readonly run: ProcedureRun
   readonly settle: (outcome: CallOutcome) => void
 }
 
-type Job = SplitJob | BodyJob
+type Job = SplitJob | ProcedureJob
 
 export class Scheduler {
   private readonly coordinator: Coordinator
@@ -84,7 +84,7 @@ export class Scheduler {
     const running =
       owner.kind === 'split'
         ? this.runSplits(jobs as SplitJob[], owner)
-        : this.runBodies(jobs as BodyJob[], owner)
+        : this.runProcedures(jobs as ProcedureJob[], owner)
     const failure = await running.finally(() => {
       for (const job of jobs) this.members.delete(job)
     })
@@ -98,7 +98,7 @@ export class Scheduler {
 
   /** `isSessionSpent`: the job's session may have stored the rejection of its batch. */
   private async runAlone(job: Job, isSessionSpent: boolean): Promise<void> {
-    if (job.kind === 'body') job.settle(await this.coordinator.runBody(job.run))
+    if (job.kind === 'procedure') job.settle(await this.coordinator.runProcedure(job.run))
     else job.settle(await this.coordinator.runSplit(isSessionSpent ? { ...job.run, session: null } : job.run))
   }
 
@@ -115,16 +115,16 @@ export class Scheduler {
     return null
   }
 
-  private async runBodies(jobs: readonly BodyJob[], owner: BodyJob): Promise<Failure | null> {
-    const body: Body = async trial => {
+  private async runProcedures(jobs: readonly ProcedureJob[], owner: ProcedureJob): Promise<Failure | null> {
+    const procedure: Procedure = async trial => {
       const replies: Reply[] = []
       // All earlier attempts were aborted, so a member that is left out has definitely not been applied.
-      for (const job of jobs) replies.push(this.failIfOver(job) ? nil : await job.run.body(trial))
+      for (const job of jobs) replies.push(this.failIfOver(job) ? nil : await job.run.procedure(trial))
       return atomicReply(replies)
     }
     const { keys = [] } = jobs[0]!.run
-    const outcome = await this.coordinator.runBody({
-      body,
+    const outcome = await this.coordinator.runProcedure({
+      procedure,
       keys,
       retried: null,
       deadline: owner.run.deadline,

@@ -2,7 +2,7 @@ import { readPiece } from '../../commands/transactions/commands.ts'
 import { encodeRead, readResponse } from '../../commands/transactions/messages.ts'
 import { hasCode } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Progress, ShardPiece } from './attempt.ts'
+import type { ShardPiece, TransactionState } from './attempt.ts'
 import { Rejected, type Steps } from './steps.ts'
 import { usableReplica } from './trial.ts'
 
@@ -20,7 +20,7 @@ const noId = '\0'.repeat(16)
  */
 export async function readSnapshot(
   steps: Steps,
-  progress: Progress,
+  state: TransactionState,
   pieces: readonly ShardPiece[],
   mayWait = true,
 ): Promise<Map<number, Bytes> | null> {
@@ -42,12 +42,12 @@ export async function readSnapshot(
         piece,
         ...since[i]!,
       }
-      const { reply, revision } = await steps.send(shard, readPiece, encodeRead(request), progress.deadline)
+      const { reply, revision } = await steps.send(shard, readPiece, encodeRead(request), state.deadline)
       const response = readResponse(reply, 3)
       if (response instanceof Error) throw new Rejected(response)
       const [, logClockMs = 0, changed] = response.numbers
       since[i] = { sinceRevision: revision, sinceMs: logClockMs }
-      progress.revisions.set(shard, revision)
+      state.revisions.set(shard, revision)
       replies.set(shard, response.bytes)
       if (changed === 1) isConsistent = false
     })
@@ -58,12 +58,12 @@ export async function readSnapshot(
 }
 
 /**
- * Runs the pieces only to record the current revision of each shard in `progress`. It waits for transactions that are being
+ * Runs the pieces only to record the current revision of each shard in `state`. It waits for transactions that are being
  * finished, but not for other locks, which are left for the caller's own pieces to meet.
  */
 export async function readRevisions(
   steps: Steps,
-  progress: Progress,
+  state: TransactionState,
   pieces: readonly ShardPiece[],
 ): Promise<void> {
   const reads = pieces.map(async ({ shard, piece }) => {
@@ -78,8 +78,8 @@ export async function readRevisions(
       sinceMs: 0,
     }
     try {
-      const { revision } = await steps.send(shard, readPiece, encodeRead(request), progress.deadline)
-      progress.revisions.set(shard, revision)
+      const { revision } = await steps.send(shard, readPiece, encodeRead(request), state.deadline)
+      state.revisions.set(shard, revision)
     } catch (error) {
       if (!hasCode(error, 'CONFLICT')) throw error
     }

@@ -108,7 +108,7 @@ export class Steps {
 
   /** True if the shard's quorum is known to be unreachable from here. */
   isUnreachable(shard: number): boolean {
-    return this.shards.isCutOff(shard)
+    return this.shards.isPartitioned(shard)
   }
 
   /** Throws NO_LEADER if a call to one of the shards would. */

@@ -16,8 +16,8 @@ import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
 import { readInOrder } from '../routing/ordered-reads.ts'
 import type { ShardCalls } from '../routing/shard-calls.ts'
 import { AppliedInPart } from './attempt.ts'
-import { type Body, type BodyRun, Coordinator, type SplitResult } from './coordinator.ts'
-import { isScatteredWrite, plannedShardOf, scatterHomeFirst } from './level-switch.ts'
+import { Coordinator, type Procedure, type ProcedureRun, type SplitResult } from './coordinator.ts'
+import { isScatteredWrite, plannedShardOf, scatterPrimaryFirst } from './level-switch.ts'
 import type { Queued } from './queue.ts'
 import { Resolver } from './resolver.ts'
 import { Scheduler } from './scheduler.ts'
@@ -29,14 +29,14 @@ export interface Interaction {
   /** The keys that the body is likely to write. Transactions of this node that share one do not run concurrently. */
   readonly keys: readonly Bytes[]
   /** The shard that checks the call's session. It must be the same whenever the call is sent again. */
-  readonly home: number
-  readonly body: Body
+  readonly primaryShard: number
+  readonly procedure: Procedure
   /** The body checks guards, which cannot see the writes of other members of a batch. */
   readonly isGuarded?: boolean
 }
 
 /** A body is assumed to run this many commands. */
-const operationsPerBody = 16
+const operationsPerProcedure = 16
 /** A key counts as contended for one to two seconds after a conflict. */
 const reviewsPerContention = 10
 
@@ -120,10 +120,10 @@ export class Transactions {
   }
 
   /** Runs a body that issues commands one at a time and sees their replies, as one transaction. */
-  interact({ call, keys, home, body, isGuarded }: Interaction): Promise<CallResult> {
+  interact({ call, keys, primaryShard, procedure, isGuarded }: Interaction): Promise<CallResult> {
     const locks = new Map(keys.map(key => [toLatin1(key), true]))
-    return this.enqueueBody(
-      { body, primary: home, keys, mayBePlanned: false },
+    return this.enqueueProcedure(
+      { procedure, primary: primaryShard, keys, mayBePlanned: false },
       locks,
       call,
       this.deadlineOf(call),
@@ -148,7 +148,7 @@ export class Transactions {
     }
     // The call already holds its position in its stream.
     const { order: _, ...unordered } = changedCall(call, { forward: true })
-    const result = await scatterHomeFirst(split, shard => {
+    const result = await scatterPrimaryFirst(split, shard => {
       const { args } = split.pieces.get(shard)![0]!
       const timeoutMs = Math.max(1, deadline - clock.now())
       return this.shards.run({ shard, command, args }, { ...unordered, timeoutMs })
@@ -202,7 +202,7 @@ export class Transactions {
 
   private runInteractively(
     parsed: ResolvedCall,
-    { steps, home }: Split,
+    { steps, primaryShard }: Split,
     call: Call,
     deadline: number,
     isRead: boolean,
@@ -210,12 +210,13 @@ export class Transactions {
     const { command } = parsed
     const operations = operationsOf(steps)
     const transaction = command.operations === undefined ? null : command
-    const body: Body = trial => runSteps(transaction, operations, each => trial.call(each.command, each.args))
+    const procedure: Procedure = trial =>
+      runSteps(transaction, operations, each => trial.call(each.command, each.args))
     const isGuarded = steps.some(step => step.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
     const planned = plannedShardOf(parsed, this.options.shardCount()!)
-    const run = { body, primary: planned ?? home, keys: [], mayBePlanned: planned !== null }
-    return this.enqueueBody(run, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
+    const run = { procedure, primary: planned ?? primaryShard, keys: [], mayBePlanned: planned !== null }
+    return this.enqueueProcedure(run, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
   }
 
   private locksOf(steps: readonly Step[]): Map<string, boolean> {
@@ -225,23 +226,23 @@ export class Transactions {
   }
 
   /** `steps` is null if the body must run alone. */
-  private enqueueBody(
-    run: Omit<BodyRun, 'retried' | 'deadline'> & { readonly primary: number },
+  private enqueueProcedure(
+    run: Omit<ProcedureRun, 'retried' | 'deadline'> & { readonly primary: number },
     locks: Queued['locks'],
     call: Call,
     deadline: number,
     steps: readonly Step[] | null,
   ): Promise<CallResult> {
     const { operations, bytes } = sizeOf(steps ?? [], call)
-    const { body, primary, keys = [], mayBePlanned = false } = run
+    const { procedure, primary, keys = [], mayBePlanned = false } = run
     const session = retriedSessionOf(call)
     return new Promise((resolve, reject) =>
       this.scheduler.add({
-        kind: 'body',
-        run: { body, keys, mayBePlanned, retried: session && { session, primary }, deadline },
+        kind: 'procedure',
+        run: { procedure, keys, mayBePlanned, retried: session && { session, primary }, deadline },
         locks,
-        batchKind: steps !== null && session === null ? 'body' : null,
-        operations: operations + operationsPerBody,
+        batchKind: steps !== null && session === null ? 'procedure' : null,
+        operations: operations + operationsPerProcedure,
         bytes,
         call,
         settle: outcome => (outcome.status === 'applied' ? resolve(outcome.result) : reject(outcome.error)),

@@ -31,7 +31,7 @@ import type { RowMeter } from '../../keyspace/rows/overlay.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Replica } from '../../shard/replica.ts'
-import type { Progress } from './attempt.ts'
+import type { TransactionState } from './attempt.ts'
 import type { RecentWrites } from './recent-writes.ts'
 import type { Steps } from './steps.ts'
 
@@ -104,17 +104,17 @@ export class TrialRun implements Trial {
   failure: Error | null = null
   private readonly steps: Steps
   private readonly recent: RecentWrites
-  private readonly progress: Progress
+  private readonly state: TransactionState
   private readonly shardCount: number
   /** The ID under which this transaction holds locks, if it does. */
   private readonly holder: string | null
   private positions = 0
   private meter: RowMeter | null = null
 
-  constructor(steps: Steps, recent: RecentWrites, progress: Progress, holder: string | null) {
+  constructor(steps: Steps, recent: RecentWrites, state: TransactionState, holder: string | null) {
     this.steps = steps
     this.recent = recent
-    this.progress = progress
+    this.state = state
     this.holder = holder
     this.shardCount = steps.options.shardCount()!
     this.nowMs = steps.timeMs
@@ -201,8 +201,8 @@ export class TrialRun implements Trial {
         if (isMissing || piece.bytes + encoded.length <= repeatedBytesMax)
           return record(operation, reply, encoded)
         // A recent write that was replayed here has a made-up revision, which another value may have at the leader.
-        const isMadeUp = local !== null && revision.count > local.revision
-        record(check, isMadeUp ? noRevision : revision)
+        const isSynthetic = local !== null && revision.count > local.revision
+        record(check, isSynthetic ? noRevision : revision)
         return reply
       }),
     )
@@ -234,7 +234,7 @@ export class TrialRun implements Trial {
   ): Reply | Promise<Reply> {
     // A script may be running now. An entry applied here could be a script too, and the interpreter is not reentrant.
     const replica = mayBeLocal ? usableReplica(this.steps, shard, false) : null
-    if (replica === null || replica.revision < (this.progress.revisions.get(shard) ?? 0)) {
+    if (replica === null || replica.revision < (this.state.revisions.get(shard) ?? 0)) {
       piece.local = null
       return this.runAtLeader(shard, piece, operation).catch((error: Error) => this.fail(error))
     }
@@ -277,7 +277,7 @@ export class TrialRun implements Trial {
     })
     // Sending can apply entries at the local replica, so it waits until a running script has unwound.
     await Promise.resolve()
-    const { reply } = await this.steps.send(shard, readPiece, args, this.progress.deadline)
+    const { reply } = await this.steps.send(shard, readPiece, args, this.state.deadline)
     const response = readResponse(reply, 3)
     if (response instanceof Error) throw response
     piece.timeMs = response.numbers[0]!

@@ -14,7 +14,7 @@ export interface Subscription {
   readonly shard: number
   readonly target: Target
   /** The index of the last entry that it has read. While it is waiting, this is a lower bound. */
-  place: number
+  position: number
   isWaiting: boolean
   /** Called when the subscription falls behind. */
   readonly onBehind: (subscription: Subscription) => void
@@ -55,13 +55,13 @@ export class WatchFeed {
       this.byDatabase.get(target.database ?? 0)!.remove(target.kind, nameOf(target), subscription)
   }
 
-  placeOf({ isWaiting, place }: Subscription): number {
-    return isWaiting ? Math.max(place, this.seen) : place
+  positionOf({ isWaiting, position }: Subscription): number {
+    return isWaiting ? Math.max(position, this.seen) : position
   }
 
-  /** Marks a subscription as waiting after it has read everything up to `place`. */
-  wait(subscription: Subscription, place: number): void {
-    subscription.place = place
+  /** Marks a subscription as waiting after it has read everything up to `position`. */
+  wait(subscription: Subscription, position: number): void {
+    subscription.position = position
     subscription.isWaiting = true
   }
 
@@ -71,11 +71,11 @@ export class WatchFeed {
     // Changes that have left the ring may have matched any subscription.
     if (ring.start > before)
       for (const each of this.all)
-        if (each.isWaiting && this.placeOf(each) < ring.start) this.wake(each, this.placeOf(each))
+        if (each.isWaiting && this.positionOf(each) < ring.start) this.wake(each, this.positionOf(each))
     if (this.all.size > 0)
       ring.visit(Math.max(before, ring.start), (key, index, database) => {
         const wake = (each: Subscription) => {
-          if (each.isWaiting && index > each.place) this.wake(each, index - 1)
+          if (each.isWaiting && index > each.position) this.wake(each, index - 1)
         }
         this.byDatabase.get(database)?.visitMatches(key, wake)
         this.byDatabase.get('all')?.visitMatches(key, wake)
@@ -83,9 +83,9 @@ export class WatchFeed {
     this.seen = end
   }
 
-  private wake(subscription: Subscription, place: number): void {
+  private wake(subscription: Subscription, position: number): void {
     subscription.isWaiting = false
-    subscription.place = place
+    subscription.position = position
     subscription.onBehind(subscription)
   }
 }
@@ -94,5 +94,5 @@ const nameOf = (target: Target) => (target.kind === 'key' ? target.key : target.
 
 /** The result of a read. `compacted` means that the changes after the position are no longer available. */
 export type FeedRead =
-  | { readonly kind: 'changes'; readonly changes: readonly Change[]; readonly place: number }
+  | { readonly kind: 'changes'; readonly changes: readonly Change[]; readonly position: number }
   | { readonly kind: 'compacted'; readonly start: number }

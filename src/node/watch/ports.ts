@@ -61,6 +61,6 @@ export type WatchResult =
       readonly shard: number
       readonly changes: readonly Change[]
       /** The shard's position after these changes. */
-      readonly place: number
+      readonly position: number
     }
   | { readonly kind: 'idle' }

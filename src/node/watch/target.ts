@@ -38,26 +38,26 @@ function hasHashTag(prefix: Bytes): boolean {
 }
 
 /** Throws INVALID_ARGUMENT. */
-export function placesFrom(
+export function positionsFrom(
   from: NonNullable<WatchOptions['from']>,
   shards: readonly number[],
   shardCount: number,
 ): Map<number, number> {
-  const refuse = (what: string, accepted: string): never => {
+  const reject = (what: string, accepted: string): never => {
     throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
   }
   if (typeof from === 'number') {
     if (shards.length > 1)
-      refuse('revision of a prefix', 'a cursor, because each shard has its own revisions')
+      reject('revision of a prefix', 'a cursor, because each shard has its own revisions')
     return new Map([[shards[0]!, from]])
   }
   for (const shard of from.keys())
-    if (shard >= shardCount) refuse(`cursor: shard ${shard}`, `shards 0 to ${shardCount - 1}`)
-  const places = new Map<number, number>()
+    if (shard >= shardCount) reject(`cursor: shard ${shard}`, `shards 0 to ${shardCount - 1}`)
+  const positions = new Map<number, number>()
   for (const shard of shards)
-    places.set(
+    positions.set(
       shard,
-      from.get(shard) ?? refuse(`cursor without shard ${shard}`, 'a position for every shard of the watch'),
+      from.get(shard) ?? reject(`cursor without shard ${shard}`, 'a position for every shard of the watch'),
     )
-  return places
+  return positions
 }

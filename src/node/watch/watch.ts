@@ -8,7 +8,7 @@ import type { OpenWatch, WatchResult } from './ports.ts'
 /** What a watch needs from its node. */
 export interface WatchOwner {
   readonly clock: Clock
-  placeOf(subscription: Subscription): number
+  positionOf(subscription: Subscription): number
   /** The shard's last entry as far as this node knows, or -1 if it is unknown. */
   endOf(shard: number): number
   /** Reads the changes after the position of a subscription that is behind. Returns null if it must wait. */
@@ -27,20 +27,20 @@ export class Watch implements OpenWatch {
   private isClosed = false
   private wake: () => void = () => {}
 
-  constructor(watches: WatchOwner, target: Target, places: ReadonlyMap<number, number>) {
+  constructor(watches: WatchOwner, target: Target, positions: ReadonlyMap<number, number>) {
     this.watches = watches
     const onBehind = (subscription: Subscription) => {
       this.behind.add(subscription)
       this.wake()
     }
-    this.subscriptions = [...places]
+    this.subscriptions = [...positions]
       .sort(([a], [b]) => a - b)
-      .map(([shard, place]) => ({ shard, target, place, isWaiting: false, onBehind }))
+      .map(([shard, position]) => ({ shard, target, position, isWaiting: false, onBehind }))
     this.behind = new Set(this.subscriptions)
   }
 
   get cursor(): ReadonlyMap<number, number> {
-    return new Map(this.subscriptions.map(each => [each.shard, this.watches.placeOf(each)]))
+    return new Map(this.subscriptions.map(each => [each.shard, this.watches.positionOf(each)]))
   }
 
   async next(bytesMax: number, waitMs: number): Promise<WatchResult> {
@@ -60,8 +60,8 @@ export class Watch implements OpenWatch {
       // A stopping node has not queried the other replicas, so it reports the shutdown instead.
       if (found.kind === 'compacted') throw this.failure ?? this.compacted(subscription, found.start)
       if (!subscription.isWaiting) this.behind.add(subscription)
-      const { changes, place } = found
-      if (changes.length > 0) return { kind: 'changes', shard: subscription.shard, changes, place }
+      const { changes, position } = found
+      if (changes.length > 0) return { kind: 'changes', shard: subscription.shard, changes, position }
     }
   }
 
@@ -97,11 +97,16 @@ export class Watch implements OpenWatch {
   }
 
   /** The client rereads all keys after this error, so the other shards skip to their current positions too. */
-  private compacted({ shard, place }: Subscription, start: number): RoundhouseError {
+  private compacted({ shard, position }: Subscription, start: number): RoundhouseError {
     for (const each of this.subscriptions) {
       const end = this.watches.endOf(each.shard)
-      if (each.shard === shard || !each.isWaiting) each.place = Math.max(each.place, end)
+      if (each.shard === shard || !each.isWaiting) each.position = Math.max(each.position, end)
     }
-    return new RoundhouseError('COMPACTED', { shard, after: place, start, cursor: cursorText(this.cursor) })
+    return new RoundhouseError('COMPACTED', {
+      shard,
+      after: position,
+      start,
+      cursor: cursorText(this.cursor),
+    })
   }
 }

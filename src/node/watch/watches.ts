@@ -22,7 +22,7 @@ import {
 } from './changes-request.ts'
 import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
-import { placesFrom, shardsOf, targetOf } from './target.ts'
+import { positionsFrom, shardsOf, targetOf } from './target.ts'
 import { Watch, type WatchOwner } from './watch.ts'
 import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
 
@@ -53,20 +53,20 @@ export const watchLimits = {
   /** The total size of all rings on a node, except that each ring gets its minimum. */
   nodeBytesMax: 64 * 1024 * 1024,
   /** The size of one response from another node. */
-  answerBytesMax: 512 * 1024,
+  responseBytesMax: 512 * 1024,
   /** Concurrent requests to other nodes for older changes. */
-  recallsMax: 16,
-  recallMs: 3_000,
+  historyFetchesMax: 16,
+  historyFetchMs: 3_000,
   /** How many times all replicas are queried while one of them cannot give a definite response. */
-  recallRounds: 4,
+  historyFetchRounds: 4,
   /** The duration of a long poll, and the allowance for network delay. */
-  askMs: 20_000,
-  askSlackMs: 5_000,
+  longPollMs: 20_000,
+  pollSlackMs: 5_000,
   retryMs: { min: 20, max: 1_000 },
   /** The polling interval while watches are open, because a replica can be added or removed without applying an entry. */
   pollMs: 1_000,
   /** The number of shards whose position is queried concurrently. */
-  placesAtOnce: 32,
+  positionReadsMax: 32,
   /** How long a lenient watch waits for a shard's position. */
   lenientMs: 1_000,
   /** How long a new watch waits for a transaction that has locked one of its keys. */
@@ -96,8 +96,8 @@ export class Watches implements WatchService, WatchOwner {
   private readonly watches = new Set<Watch>()
   private subscriptions = 0
   private opening = 0
-  private recalls = 0
-  private readonly recallQueue: (() => void)[] = []
+  private historyFetches = 0
+  private readonly historyFetchQueue: (() => void)[] = []
   private cancelCheck: (() => void) | null = null
   private isStopped = false
 
@@ -129,19 +129,19 @@ export class Watches implements WatchService, WatchOwner {
       : database === 'all'
         ? shardsOf(null, emptyBytes, shardCount)
         : shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)
-    const given = from === null ? null : placesFrom(from, shards, shardCount)
+    const given = from === null ? null : positionsFrom(from, shards, shardCount)
     this.reserve(shards.length)
     this.opening++
     try {
       // This read fails below feature level 4, where another node could respond with the changes of database 0.
       if (isOneShard)
         await this.options.router.execute({ ...plainCall('DBSIZE', [], this.options.timeoutMsMax), database })
-      const places =
+      const positions =
         given === null
-          ? await this.placesNow(shards, signal, isLenient, isOneShard ? null : target)
+          ? await this.currentPositions(shards, signal, isLenient, isOneShard ? null : target)
           : await this.checked(given, signal)
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-      return this.begin(target, places)
+      return this.start(target, positions)
     } finally {
       this.opening--
       this.subscriptions -= shards.length
@@ -160,10 +160,10 @@ export class Watches implements WatchService, WatchOwner {
     this.subscriptions += count
   }
 
-  private begin(target: Target, places: ReadonlyMap<number, number>): Watch {
-    const watch = new Watch(this, target, places)
+  private start(target: Target, positions: ReadonlyMap<number, number>): Watch {
+    const watch = new Watch(this, target, positions)
     this.watches.add(watch)
-    this.subscriptions += places.size
+    this.subscriptions += positions.size
     for (const subscription of watch.subscriptions) this.shard(subscription.shard).feed.add(subscription)
     this.scheduleCheck()
     return watch
@@ -196,60 +196,60 @@ export class Watches implements WatchService, WatchOwner {
    * An acknowledged transaction may not have been applied here yet. Only those that write to `target` are waited for, and
    * only briefly. A transaction that is stuck is reported as a change when it finishes.
    */
-  private async placesNow(
+  private async currentPositions(
     shards: readonly number[],
     signal?: AbortSignal,
     isLenient = false,
     target: Target | null = null,
   ): Promise<Map<number, number>> {
     const timeoutMs = isLenient ? watchLimits.lenientMs : this.options.timeoutMsMax
-    const places = new Map<number, number>()
+    const positions = new Map<number, number>()
     const left = [...shards]
     const shardCount = requireJoined(this.options.shardCount())
     const { clock, router } = this.options
     const execute = (call: Call) => router.execute(signal === undefined ? call : { ...call, signal })
-    const ask = async () => {
+    const poll = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
         const deadline = clock.now() + timeoutMs
         const withoutWaiting = () =>
           execute(positionRead(shard, shardCount, Math.max(1, deadline - clock.now())))
         const waitMs = Math.min(watchLimits.lockWaitMs, timeoutMs / 2)
-        const asked =
+        const request =
           target === null
             ? withoutWaiting()
             : execute(positionReadAfter(target, shard, waitMs)).catch(withoutWaiting)
         const { revision } = await (isLenient
-          ? asked.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
-          : asked)
-        places.set(shard, revision)
+          ? request.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
+          : request)
+        positions.set(shard, revision)
       }
     }
-    await Promise.all(Array.from({ length: Math.min(left.length, watchLimits.placesAtOnce) }, ask))
-    return places
+    await Promise.all(Array.from({ length: Math.min(left.length, watchLimits.positionReadsMax) }, poll))
+    return positions
   }
 
   /**
    * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
    * would skip every change before it.
    */
-  private async checked(places: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
-    const unknown = [...places].filter(([shard, place]) => {
+  private async checked(positions: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
+    const unknown = [...positions].filter(([shard, position]) => {
       const replica = this.options.host.readable(shard)
-      return replica === null || replica.revision < place
+      return replica === null || replica.revision < position
     })
-    const now = await this.placesNow(
+    const now = await this.currentPositions(
       unknown.map(([shard]) => shard),
       signal,
     )
-    for (const [shard, place] of unknown) {
+    for (const [shard, position] of unknown) {
       const end = now.get(shard)!
-      if (place > end)
+      if (position > end)
         throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `cursor: ${place} of shard ${shard}`,
+          what: `cursor: ${position} of shard ${shard}`,
           accepted: `at most ${end}, the shard's current position; this cursor is from another cluster`,
         })
     }
-    return places
+    return positions
   }
 
   // --- Delivery -----------------------------------------------------------------------------------------------------
@@ -274,24 +274,29 @@ export class Watches implements WatchService, WatchOwner {
 
   /** Serves a node that has no replica of the shard. */
   serveRead(request: ChangesRequest): Promise<ChangesJson> {
-    return this.answerRead(request).then(writeResponse)
+    return this.serveChanges(request).then(writeResponse)
   }
 
   stop(): void {
     this.isStopped = true
     this.cancelCheck?.()
     for (const watch of [...this.watches]) watch.fail(new RoundhouseError('SHUTTING_DOWN', {}))
-    for (const resolve of this.recallQueue.splice(0)) resolve()
+    for (const resolve of this.historyFetchQueue.splice(0)) resolve()
   }
 
   private shard(number: number): Shard {
     const found = this.shards.get(number)
     if (found !== undefined) return found
-    const made: Shard = { feed: new WatchFeed(number), mirror: null, isFollowing: false, parked: new Set() }
-    this.shards.set(number, made)
-    const source = this.sourceOf(made)
-    if (source !== null) made.feed.seen = source.end
-    return made
+    const created: Shard = {
+      feed: new WatchFeed(number),
+      mirror: null,
+      isFollowing: false,
+      parked: new Set(),
+    }
+    this.shards.set(number, created)
+    const source = this.sourceOf(created)
+    if (source !== null) created.feed.seen = source.end
+    return created
   }
 
   private advance(shard: Shard): void {
@@ -328,8 +333,8 @@ export class Watches implements WatchService, WatchOwner {
     })
   }
 
-  placeOf(subscription: Subscription): number {
-    return this.shards.get(subscription.shard)?.feed.placeOf(subscription) ?? subscription.place
+  positionOf(subscription: Subscription): number {
+    return this.shards.get(subscription.shard)?.feed.positionOf(subscription) ?? subscription.position
   }
 
   /** The shard's last entry as far as this node knows, or -1. */
@@ -349,42 +354,50 @@ export class Watches implements WatchService, WatchOwner {
       return null
     }
     // The watch was opened while the shard's position was unknown.
-    if (subscription.place < 0) subscription.place = source.end
-    const { place, target } = subscription
-    if (place < source.ring.start) return this.recall(subscription, source.ring.start, bytesMax)
-    const { changes, upTo } = source.ring.read(place, source.end, target, bytesMax)
+    if (subscription.position < 0) subscription.position = source.end
+    const { position, target } = subscription
+    if (position < source.ring.start) return this.fetchHistory(subscription, source.ring.start, bytesMax)
+    const { changes, upTo } = source.ring.read(position, source.end, target, bytesMax)
     if (upTo >= source.end) shard.feed.wait(subscription, upTo)
-    else subscription.place = upTo
-    return { kind: 'changes', changes, place: upTo }
+    else subscription.position = upTo
+    return { kind: 'changes', changes, position: upTo }
   }
 
   // --- Other nodes --------------------------------------------------------------------------------------------------
 
   /** Reads older changes from another replica's ring. The result is `compacted` if no replica has them. */
-  private async recall(subscription: Subscription, start: number, bytesMax: number): Promise<FeedRead> {
-    const { recallsMax, recallRounds, retryMs } = watchLimits
-    if (this.recalls >= recallsMax) await new Promise<void>(resolve => void this.recallQueue.push(resolve))
-    this.recalls++
+  private async fetchHistory(subscription: Subscription, start: number, bytesMax: number): Promise<FeedRead> {
+    const { historyFetchesMax, historyFetchRounds, retryMs } = watchLimits
+    if (this.historyFetches >= historyFetchesMax)
+      await new Promise<void>(resolve => void this.historyFetchQueue.push(resolve))
+    this.historyFetches++
     try {
       // A node that does not respond may have the changes, and a lagging one may not have reached them yet.
-      for (let round = 1, isCertain = false; round <= recallRounds && !isCertain; round++) {
+      for (let round = 1, isCertain = false; round <= historyFetchRounds && !isCertain; round++) {
         if (round > 1) await sleep(this.options.clock, retryMs.min * 4 ** round)
         isCertain = true
         for (const node of this.options.candidates(subscription.shard)) {
           if (this.isStopped) break
-          const answer = await this.ask(node, recallOf(subscription, bytesMax), watchLimits.recallMs)
-          if (answer === null || (answer.start <= subscription.place && answer.upTo <= subscription.place))
+          const response = await this.poll(
+            node,
+            historyRequestOf(subscription, bytesMax),
+            watchLimits.historyFetchMs,
+          )
+          if (
+            response === null ||
+            (response.start <= subscription.position && response.upTo <= subscription.position)
+          )
             isCertain = false
-          else if (answer.start <= subscription.place) {
-            subscription.place = answer.upTo
-            return { kind: 'changes', changes: answer.changes, place: answer.upTo }
+          else if (response.start <= subscription.position) {
+            subscription.position = response.upTo
+            return { kind: 'changes', changes: response.changes, position: response.upTo }
           }
         }
       }
       return { kind: 'compacted', start }
     } finally {
-      this.recalls--
-      this.recallQueue.shift()?.()
+      this.historyFetches--
+      this.historyFetchQueue.shift()?.()
     }
   }
 
@@ -397,27 +410,31 @@ export class Watches implements WatchService, WatchOwner {
     const hasLocal = () => this.localOf(feed) !== null
     for (let attempt = 0, gaps = 0; isWanted() && !hasLocal(); ) {
       const after = shard.mirror?.end ?? feed.seen
-      const { answerBytesMax, askMs, askSlackMs, retryMs } = watchLimits
+      const { responseBytesMax, longPollMs, pollSlackMs, retryMs } = watchLimits
       const request: ChangesRequest = {
         shard: feed.shard,
         after,
         target: everything,
-        bytesMax: answerBytesMax,
-        waitMs: askMs,
+        bytesMax: responseBytesMax,
+        waitMs: longPollMs,
       }
-      const timeoutMs = askMs + askSlackMs
-      const answer = readOrNull(
-        await this.longPolls.ask(feed.shard, attempt, this.watched.method, request, timeoutMs),
+      const timeoutMs = longPollMs + pollSlackMs
+      const response = readOrNull(
+        await this.longPolls.poll(feed.shard, attempt, this.watched.method, request, timeoutMs),
       )
       if (!isWanted()) break
-      if (answer === null) {
+      if (response === null) {
         const pauseMs = Math.min(retryMs.max, retryMs.min * 2 ** attempt++)
         await sleep(this.options.clock, pauseMs)
-      } else if (answer.start > after && after >= 0 && ++gaps < this.options.candidates(feed.shard).length) {
+      } else if (
+        response.start > after &&
+        after >= 0 &&
+        ++gaps < this.options.candidates(feed.shard).length
+      ) {
         // This node's ring starts too late, but another node's may not.
         attempt++
       } else {
-        this.take(shard, after, answer)
+        this.take(shard, after, response)
         attempt = gaps = 0
       }
     }
@@ -427,29 +444,29 @@ export class Watches implements WatchService, WatchOwner {
     else this.drop(shard)
   }
 
-  private take(shard: Shard, after: number, answer: ChangesResponse): void {
-    const isWhole = after >= 0 && answer.start <= after
+  private take(shard: Shard, after: number, response: ChangesResponse): void {
+    const isWhole = after >= 0 && response.start <= after
     const mirror = shard.mirror ?? { ring: new ChangeRing(), end: after }
-    if (shard.mirror === null || !isWhole) mirror.ring.reset(isWhole ? after : answer.end)
+    if (shard.mirror === null || !isWhole) mirror.ring.reset(isWhole ? after : response.end)
     shard.mirror = mirror
-    if (isWhole) mirror.ring.append(answer.changes)
-    mirror.end = isWhole ? Math.max(mirror.end, answer.upTo) : answer.end
+    if (isWhole) mirror.ring.append(response.changes)
+    mirror.end = isWhole ? Math.max(mirror.end, response.upTo) : response.end
     this.limitRing(mirror.ring, Math.max(1, this.shards.size))
     this.advance(shard)
   }
 
-  private async ask(
+  private async poll(
     node: string,
     request: ChangesRequest,
     timeoutMs: number,
   ): Promise<ChangesResponse | null> {
     const address = this.options.addressOf(node)
     if (address === null) return null
-    const answer = callPeer(this.options.peers, address, this.watched.method, request, timeoutMs)
-    return readOrNull(await answer.catch(() => null))
+    const response = callPeer(this.options.peers, address, this.watched.method, request, timeoutMs)
+    return readOrNull(await response.catch(() => null))
   }
 
-  private async answerRead({
+  private async serveChanges({
     shard,
     after,
     target,
@@ -468,16 +485,21 @@ export class Watches implements WatchService, WatchOwner {
       const ring = this.watched.ringOf(replica)
       if (after < 0) return { start: end, end, changes: [], upTo: end }
       if (after < ring.start) return { start: ring.start, end, changes: [], upTo: after }
-      const { changes, upTo } = ring.read(after, end, target, Math.min(bytesMax, watchLimits.answerBytesMax))
+      const { changes, upTo } = ring.read(
+        after,
+        end,
+        target,
+        Math.min(bytesMax, watchLimits.responseBytesMax),
+      )
       return { start: ring.start, end, changes, upTo }
     }
     const found = now()
     if (waitMs === 0 || after < found.start || found.changes.length > 0) return found
     this.reserve(1)
     this.subscriptions--
-    const watch = this.begin(target, new Map([[shard, found.upTo]]))
+    const watch = this.start(target, new Map([[shard, found.upTo]]))
     try {
-      await watch.changed(Math.min(waitMs, watchLimits.askMs))
+      await watch.changed(Math.min(waitMs, watchLimits.longPollMs))
     } finally {
       watch.close()
     }
@@ -490,14 +512,20 @@ export class Watches implements WatchService, WatchOwner {
 }
 
 /** Returns null if there is no response or this release cannot read it. */
-function readOrNull(answer: ChangesJson | null): ChangesResponse | null {
+function readOrNull(response: ChangesJson | null): ChangesResponse | null {
   try {
-    return answer === null ? null : readResponse(answer)
+    return response === null ? null : readResponse(response)
   } catch {
     return null
   }
 }
 
-function recallOf({ shard, place, target }: Subscription, bytesMax: number): ChangesRequest {
-  return { shard, after: place, target, bytesMax: Math.min(bytesMax, watchLimits.answerBytesMax), waitMs: 0 }
+function historyRequestOf({ shard, position, target }: Subscription, bytesMax: number): ChangesRequest {
+  return {
+    shard,
+    after: position,
+    target,
+    bytesMax: Math.min(bytesMax, watchLimits.responseBytesMax),
+    waitMs: 0,
+  }
 }

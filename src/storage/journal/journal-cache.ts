@@ -65,9 +65,9 @@ export class CachedEntries {
     for (;;) {
       const block = this.blocks.at(-1)
       if (block === undefined || block.first + block.entries.length <= index) return
-      const kept = Math.max(0, index - block.first)
-      this.cache.shrink(block, kept === 0 ? [] : block.entries.slice(0, kept))
-      if (kept > 0) return
+      const retained = Math.max(0, index - block.first)
+      this.cache.shrink(block, retained === 0 ? [] : block.entries.slice(0, retained))
+      if (retained > 0) return
       this.blocks.pop()
     }
   }

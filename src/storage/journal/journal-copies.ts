@@ -27,7 +27,7 @@ export interface Relocation {
 export class Copier {
   private readonly pins: SegmentReferences
   /** The last segment that was too full to be worth copying, and its number of live entries then. */
-  private refused = { segment: 0, count: 0 }
+  private rejected = { segment: 0, count: 0 }
 
   constructor(pins: SegmentReferences) {
     this.pins = pins
@@ -47,10 +47,10 @@ export class Copier {
     const records: CopyRecord[] = []
     const relocations: Relocation[] = []
     if (count === 0) return { records, relocations }
-    if (this.refused.segment === segment && count > this.refused.count / 2) return { records, relocations }
+    if (this.rejected.segment === segment && count > this.rejected.count / 2) return { records, relocations }
     const pinning = [...logs].filter(log => log.index.pins.count(key) > 0)
     if (pinning.reduce((sum, log) => sum + bytesIn(log, key), 0) > segmentBytes / 2) {
-      this.refused = { segment, count }
+      this.rejected = { segment, count }
       return { records, relocations }
     }
     let bytes = 0

@@ -9,8 +9,8 @@ import { BrokenInvariant } from '../../lib/assert.ts'
 const holeKey = 0
 const keyLimit = 2 ** 24
 
-/** An entry's 32-bit words. The first two hold its term, and `place` is its segment key × 256 + its kind. */
-const word = { position: 2, length: 3, crc: 4, place: 5 } as const
+/** An entry's 32-bit words. The first two hold its term, and `location` is its segment key × 256 + its kind. */
+const word = { position: 2, length: 3, crc: 4, location: 5 } as const
 const entryWords = 6
 
 /** Reduces a segment number to 24 bits, avoiding the hole key. Far fewer segments exist at any time. */
@@ -63,11 +63,11 @@ export class JournalIndex {
   }
 
   keyAt(index: number): number {
-    return this.words[this.at(index) + word.place]! >>> 8
+    return this.words[this.at(index) + word.location]! >>> 8
   }
 
   kindAt(index: number): number {
-    return this.words[this.at(index) + word.place]! & 0xff
+    return this.words[this.at(index) + word.location]! & 0xff
   }
 
   /** Returns 0 for a hole whose term is unknown. */
@@ -116,7 +116,7 @@ export class JournalIndex {
     this.put(index, segmentKey(segment), kind, term, position, length, crc)
   }
 
-  makeHole(index: number): void {
+  punchHole(index: number): void {
     this.release(index, index + 1)
     this.put(index, holeKey, 0, this.termAt(index), 0, 0, 0)
   }
@@ -169,7 +169,7 @@ export class JournalIndex {
     words[at + word.position] = position
     words[at + word.length] = length
     words[at + word.crc] = crc
-    words[at + word.place] = key * 256 + kind
+    words[at + word.location] = key * 256 + kind
     this.count(key, 1)
   }
 
@@ -199,10 +199,10 @@ export class JournalIndex {
       this.moveToFront()
       return
     }
-    const kept = this.words.subarray(this.head * entryWords)
+    const retained = this.words.subarray(this.head * entryWords)
     this.capacity = Math.max(16, this.capacity * 2)
     this.words = new Uint32Array(this.capacity * entryWords)
-    this.words.set(kept)
+    this.words.set(retained)
     this.head = 0
   }
 }

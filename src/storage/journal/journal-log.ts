@@ -124,7 +124,7 @@ export class ReplicaLog {
   }
 
   /** Applies `record` except for its entries, whose location is not yet known. Drops the entries that they replace. */
-  beginAppend(record: Append<Entry>): void {
+  startAppend(record: Append<Entry>): void {
     if (this.isInDoubt) this.doubt = { log: false, hardState: false, configuration: false }
     this.hardState = record.hardState
     if (record.configuration !== null) this.configuration = record.configuration
@@ -274,7 +274,7 @@ export class ReplicaLog {
   }
 
   private loseEntries(to = this.lastIndex + 1): void {
-    for (let index = this.index.first; index < to; index++) this.index.makeHole(index)
+    for (let index = this.index.first; index < to; index++) this.index.punchHole(index)
   }
 
   /** Adds holes up to `last`. If there are too many, restarts the log there and returns false. */

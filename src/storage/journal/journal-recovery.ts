@@ -90,21 +90,21 @@ export function* recoverJournal(
   if (last === undefined || journalId === undefined) return null
   let lastScan = scan(last)
   // Only the last frame started can be torn.
-  const begun = lastScan.frames.at(-1)!
-  if (!begun.isValid && lastScan.gapFrom === null && !lastScan.isTorn) {
-    torn = { file: last.file, position: begun.header.position }
+  const started = lastScan.frames.at(-1)!
+  if (!started.isValid && lastScan.gapFrom === null && !lastScan.isTorn) {
+    torn = { file: last.file, position: started.header.position }
     lastScan.frames.pop()
     if (lastScan.frames.length > 0) {
-      const gapFrom = begun.gapFrom
-      lastScan = { frames: lastScan.frames, end: begun.header.position, gapFrom, isTorn: true }
-    } else if (begun.gapFrom === null) {
+      const gapFrom = started.gapFrom
+      lastScan = { frames: lastScan.frames, end: started.header.position, gapFrom, isTorn: true }
+    } else if (started.gapFrom === null) {
       // The torn frame opened a new segment, so the previous segment is the last one again.
       last = ours.pop()
       if (last === undefined) return null
       lastScan = scan(last)
     } else {
       // The opening frame is corrupt and a torn one follows. There is nothing to replay, but writing can resume here.
-      lastScan = { frames: [], end: begun.header.position, gapFrom: 0, isTorn: true }
+      lastScan = { frames: [], end: started.header.position, gapFrom: 0, isTorn: true }
     }
   }
   const replay = new Replay(logs)
@@ -136,7 +136,7 @@ export function* recoverJournal(
     last: previous?.isValid
       ? { file, position: previous.header.position, length: previous.header.length }
       : null,
-    nextSequence: torn !== null && skipped === 1 ? begun.header.sequence : replay.sequence + 1 + skipped,
+    nextSequence: torn !== null && skipped === 1 ? started.header.sequence : replay.sequence + 1 + skipped,
     previousCrc: skipped === 1 ? 0 : replay.previousCrc,
     frames: replay.frames,
     isSealed:
@@ -183,7 +183,7 @@ function scan(source: SegmentFile): Scan {
       header.sequence > sequence
     return isOurs ? header : null
   }
-  const isBegun = (position: number) =>
+  const isStarted = (position: number) =>
     decodeHeader(bytes, position) === null && isTrace(bytes, position, source.journalId, source.incarnation)
   let position = 0
   let gapFrom: number | null = null
@@ -198,8 +198,8 @@ function scan(source: SegmentFile): Scan {
       continue
     }
     let next = position + frameAlignment
-    while (next < bytes.length && headerAt(next) === null && !isBegun(next)) next += frameAlignment
-    if (next >= bytes.length) return { frames, end: position, gapFrom, isTorn: isBegun(position) }
+    while (next < bytes.length && headerAt(next) === null && !isStarted(next)) next += frameAlignment
+    if (next >= bytes.length) return { frames, end: position, gapFrom, isTorn: isStarted(position) }
     gapFrom ??= position
     position = next
   }

@@ -204,7 +204,7 @@ export class Journal {
     const all = files.openAll()
     const recovered = yield* recoverJournal(all, logs)
     const journal = new Journal(options, files, budgetBytes, logs, recovered)
-    journal.begin(recovered, all)
+    journal.start(recovered, all)
     const torn = recovered?.torn ?? null
     return {
       journal,
@@ -341,7 +341,7 @@ export class Journal {
     replica: number,
     from: number,
     bytesMax: number,
-  ): { next: number | null; bytes: number; broken: { index: number; why: string } | null } {
+  ): { next: number | null; bytes: number; broken: { index: number; reason: string } | null } {
     const log = this.logs.get(replica)
     const open = this.inFlight?.segment.number ?? this.files.current.number
     let bytes = 0
@@ -362,7 +362,7 @@ export class Journal {
       } catch (error) {
         if (!isError(error, 'CORRUPT')) throw error
         const broken = index + entries.length
-        return { next: broken + 1, bytes, broken: { index: broken, why: error.message } }
+        return { next: broken + 1, bytes, broken: { index: broken, reason: error.message } }
       }
       // Charge a minimum per entry, since even a small one costs a read.
       for (const { data } of entries) bytes += Math.max(data.length, 512)
@@ -407,15 +407,15 @@ export class Journal {
     const log = this.logs.get(replica)
     const lastIndex = reset?.index ?? log?.lastIndex ?? 0
     const first = entries[0]?.index ?? lastIndex + 1
-    const begins = reset ?? log?.snapshotPoint ?? { index: 0, term: 0 }
+    const starts = reset ?? log?.snapshotPoint ?? { index: 0, term: 0 }
     assert(
-      first > begins.index && first <= lastIndex + 1,
-      () => `journal: replica ${replica} appends ${first} to a log of [${begins.index + 1}, ${lastIndex}]`,
+      first > starts.index && first <= lastIndex + 1,
+      () => `journal: replica ${replica} appends ${first} to a log of [${starts.index + 1}, ${lastIndex}]`,
     )
     for (let i = 1; i < entries.length; i++) {
       assert(entries[i]!.index === first + i, () => `journal: replica ${replica} skips entry ${first + i}`)
     }
-    const previousTerm = first - 1 === begins.index ? begins.term : log!.term(first - 1)
+    const previousTerm = first - 1 === starts.index ? starts.term : log!.term(first - 1)
     // A record without entries, such as a quarantine, does not depend on earlier entries and may follow damage.
     assert(
       previousTerm !== undefined || entries.length === 0,
@@ -501,7 +501,7 @@ export class Journal {
     const position = segment.end
     const isSeal = wantsSeal && records.length === 0
     const flags = (isSeal ? sealFlag : 0) | (position === 0 ? openingFlag : 0)
-    for (const record of appends) this.logs.of(record.replica).beginAppend(record)
+    for (const record of appends) this.logs.of(record.replica).startAppend(record)
     const oldestSegment = this.oldestNeeded()
     const sequence = this.nextSequence++
     const encoded = encodeFrame(
@@ -662,7 +662,7 @@ export class Journal {
   }
 
   /** Finishes recovery: erases a torn frame and seals the journal, or initializes a new one. */
-  private begin(recovered: Recovered | null, all: readonly Segment['file'][]): void {
+  private start(recovered: Recovered | null, all: readonly Segment['file'][]): void {
     for (const segment of recovered?.segments ?? [])
       this.files.inUse.push({ ...segment, bytes: this.files.bytesOf(segment.file) })
     if (recovered?.last != null)

@@ -31,7 +31,7 @@ import { isNoSpace } from '../no-space.ts'
  * A file is unlinked only after a checkpoint that does not need it is durable, and never while a snapshot is being
  * taken. Unlinks run one at a time, off the main thread.
  */
-export interface RecordHome {
+export interface RecordContext {
   readonly disk: Disk
   readonly map: MapFile
   readonly random: Random
@@ -81,7 +81,7 @@ export interface FrozenLogs {
 
 export class RecordLogs implements RecordStore {
   readonly directory: string
-  private readonly home: RecordHome
+  private readonly context: RecordContext
   private readonly logs = new Map<string, OpenLog>()
   /** Dropped logs, whose files remain until the next checkpoint. */
   private readonly dropped = new Map<string, OpenLog>()
@@ -95,8 +95,8 @@ export class RecordLogs implements RecordStore {
    */
   private readonly unsyncedDirectories = new Set<string>()
 
-  constructor(home: RecordHome, directory: string) {
-    this.home = home
+  constructor(context: RecordContext, directory: string) {
+    this.context = context
     this.directory = directory
   }
 
@@ -106,15 +106,15 @@ export class RecordLogs implements RecordStore {
   }
 
   private openSegments(log: string, start: number, end: number): SegmentedLog {
-    const { disk, map, random, warm, segmentBytesMax } = this.home
+    const { disk, map, random, warm, segmentBytesMax } = this.context
     const opening = SegmentedLog.open({
       ...{ disk, map, random, warm, timeOf: timestampOf, noted: { start, end } },
       directory: `${this.directory}/${log}`,
       ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }),
     })
     if (opening.kind === 'data_loss') {
-      const { path, wantedOffset, foundOffset, why } = opening
-      const what = `records ${foundOffset} to ${wantedOffset - 1} are missing: ${why}`
+      const { path, wantedOffset, foundOffset, reason } = opening
+      const what = `records ${foundOffset} to ${wantedOffset - 1} are missing: ${reason}`
       throw new RoundhouseError('CORRUPT', { where: path, what })
     }
     return opening.log
@@ -145,7 +145,7 @@ export class RecordLogs implements RecordStore {
     }
     if (found.unwrittenBytes < found.writeAt) return
     // At the descriptor limit, keep buffering. The buffer counts as memory, so a checkpoint will soon sync the logs.
-    if (this.home.warm.isCrowded && found.segments?.needsSync !== true) return
+    if (this.context.warm.isCrowded && found.segments?.needsSync !== true) return
     if (!this.write(log, found)) found.writeAt = 2 * found.unwrittenBytes
   }
 
@@ -218,14 +218,14 @@ export class RecordLogs implements RecordStore {
     const found = this.logs.get(log)
     assert(found !== undefined, `${this.directory}/${log}: trim of a log that does not exist`)
     found.start = start
-    this.cut(found)
+    this.trimLog(found)
   }
 
   /**
    * Trims the log to its start. If the disk is full, a later checkpoint retries. Trimmed records that are still
    * buffered are discarded without being written, since a full disk would have no space for them.
    */
-  private cut(log: OpenLog): void {
+  private trimLog(log: OpenLog): void {
     if ((log.segments?.lowestOffset ?? log.base) >= log.start) return
     const unwritten = log.start - writtenTo(log)
     if (unwritten > 0 && this.isFrozen) return
@@ -285,7 +285,7 @@ export class RecordLogs implements RecordStore {
     return found === undefined ? 0 : (found.segments?.bytes ?? 0) + found.unwrittenBytes
   }
 
-  cutFor(log: string, bytesMax: number): number {
+  trimOffsetFor(log: string, bytesMax: number): number {
     const found = this.logs.get(log)
     if (found === undefined) return 0
     return Math.max(
@@ -298,7 +298,7 @@ export class RecordLogs implements RecordStore {
   freeze(): FrozenLogs {
     // An earlier checkpoint may have failed. This one supersedes it.
     this.isFrozen = false
-    for (const log of this.logs.values()) this.cut(log)
+    for (const log of this.logs.values()) this.trimLog(log)
     this.isFrozen = true
     const isDue = ({ unwritten, segments }: OpenLog) => unwritten.length > 0 || segments?.needsSync === true
     return {
@@ -327,7 +327,7 @@ export class RecordLogs implements RecordStore {
     const results = await Promise.allSettled(Array.from({ length: syncsAtOnceMax }, inTurn))
     for (const result of results) if (result.status === 'rejected') throw result.reason
     for (const directory of directories) {
-      await settled(done => this.home.disk.syncDirectoryAside(directory, done))
+      await settled(done => this.context.disk.syncDirectoryAsync(directory, done))
       directories.delete(directory)
     }
   }
@@ -338,7 +338,7 @@ export class RecordLogs implements RecordStore {
     if (this.pins > 0) return
     for (const [name, start] of frozen.starts)
       for (const path of this.logs.get(name)?.segments?.releaseBefore(start) ?? [])
-        this.home.disk.removeAside(path, ignoreUntilNextStart)
+        this.context.disk.removeAsync(path, ignoreUntilNextStart)
     for (const name of frozen.dropped) {
       const log = this.dropped.get(name)
       if (log === undefined) continue
@@ -346,7 +346,7 @@ export class RecordLogs implements RecordStore {
       for (const { capacity } of log.unwritten) this.waiting -= capacity
       if (log.segments === null) continue
       log.segments.close()
-      this.home.disk.removeAside(`${this.directory}/${name}`, ignoreUntilNextStart)
+      this.context.disk.removeAsync(`${this.directory}/${name}`, ignoreUntilNextStart)
     }
   }
 
@@ -379,11 +379,11 @@ export class RecordLogs implements RecordStore {
  * STORAGE_FAILED on a possibly transient error. The node's other replicas are unaffected.
  */
 export function openLogs(
-  home: RecordHome,
+  context: RecordContext,
   directory: string,
   rows: Iterable<readonly [row: string, value: Bytes]>,
 ): RecordLogs {
-  const logs = new RecordLogs(home, directory)
+  const logs = new RecordLogs(context, directory)
   try {
     const named = new Set<string>()
     for (const [row, value] of rows) {
@@ -395,9 +395,9 @@ export function openLogs(
       // An empty log needs no files.
       if (start < end) named.add(log)
     }
-    for (const stream of home.disk.list(directory))
-      for (const log of home.disk.list(`${directory}/${stream}`))
-        if (!named.has(`${stream}/${log}`)) setAside(home, `${directory}/${stream}/${log}`)
+    for (const stream of context.disk.list(directory))
+      for (const log of context.disk.list(`${directory}/${stream}`))
+        if (!named.has(`${stream}/${log}`)) setAside(context, `${directory}/${stream}/${log}`)
     return logs
   } catch (error) {
     logs.close()
@@ -420,7 +420,7 @@ const damageCodes = ['EIO', 'ENOENT', 'EUCLEAN', 'EBADMSG', 'ENOTDIR', 'EISDIR']
 const ignoreUntilNextStart = () => {}
 
 /** Renames a path and removes it in the background. Journal replay can reuse the name immediately. */
-function setAside({ disk, random }: RecordHome, path: string): void {
+function setAside({ disk, random }: RecordContext, path: string): void {
   const aside = `${path}.gone.${random.below(2 ** 32)}`
   try {
     disk.rename(path, aside)
@@ -429,24 +429,24 @@ function setAside({ disk, random }: RecordHome, path: string): void {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return
     throw error
   }
-  disk.removeAside(aside, ignoreUntilNextStart)
+  disk.removeAsync(aside, ignoreUntilNextStart)
 }
 
 /** Removes the generations below `generation`. A higher one may belong to an install in progress. */
-export function removeOlderLogs({ disk }: RecordHome, replica: number, generation: number): void {
+export function removeOlderLogs({ disk }: RecordContext, replica: number, generation: number): void {
   const parent = directoryOf(replica)
   try {
     // Generation numbers are never reused.
     for (const name of disk.list(parent))
-      if (Number(name) < generation) disk.removeAside(`${parent}/${name}`, ignoreUntilNextStart)
+      if (Number(name) < generation) disk.removeAsync(`${parent}/${name}`, ignoreUntilNextStart)
   } catch (error) {
     // The error surfaces when the replica's logs are opened.
     if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
   }
 }
 
-function settled(begin: (done: (error: Error | null) => void) => void): Promise<void> {
-  return new Promise((resolve, reject) => begin(error => (error === null ? resolve() : reject(error))))
+function settled(start: (done: (error: Error | null) => void) => void): Promise<void> {
+  return new Promise((resolve, reject) => start(error => (error === null ? resolve() : reject(error))))
 }
 
 /** Appends `records` to `blocks`, each prefixed with `stamp`. Returns the data size and the memory allocated. */
@@ -463,7 +463,7 @@ function addTo(
   let left = records.bytes.length + records.count * aheadBytes
   for (const walk = new PackedWalk(records.bytes); walk.next(); ) {
     const needed = aheadBytes + walk.to - walk.from
-    if (last === undefined || last.room < needed) {
+    if (last === undefined || last.freeBytes < needed) {
       // Fit the remaining records, or double the last block. A large record gets its own block, as two would not fit.
       const wanted = Math.max(left, 2 * (last?.capacity ?? 0), blockBytes.min)
       const isLarge = 2 * needed > blockBytes.max
@@ -524,17 +524,17 @@ export function directoryOf(replica: number): string {
  * snapshot that was never installed.
  * @param generationOf returns null for a replica without a checkpoint, or 'unknown' to leave its files untouched
  */
-export function removeStrayLogs(
-  home: RecordHome,
+export function removeOrphanedLogs(
+  context: RecordContext,
   generationOf: (replica: number) => number | 'unknown' | null,
 ): void {
-  const { disk } = home
+  const { disk } = context
   for (const replica of disk.list(root)) {
     const named = generationOf(Number(replica))
     if (named === 'unknown') continue
     try {
       for (const generation of disk.list(`${root}/${replica}`))
-        if (generation !== String(named)) setAside(home, `${root}/${replica}/${generation}`)
+        if (generation !== String(named)) setAside(context, `${root}/${replica}/${generation}`)
     } catch (error) {
       // Only this replica is affected: opening its logs will fail.
       if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error

@@ -39,27 +39,29 @@ export function scrubRecords(
     if (limit <= start || base >= end) continue
     const path = `${directory}/${segmentName(base)}${storeSuffix}`
     const found =
-      base > next ? { offset: next, bytes: 0, what: 'the file before it is missing' } : read(disk, path, base)
+      base > next
+        ? { offset: next, bytes: 0, problem: 'the file before it is missing' }
+        : read(disk, path, base)
     bytes += found.bytes
     next = Math.max(next, found.offset)
-    if (next < limit) return gone(partition, next, current, path, found.what)
+    if (next < limit) return gone(partition, next, current, path, found.problem)
   }
   return next < end ? gone(partition, next, current, directory, 'the segment file is missing') : bytes
 }
 
-function read(disk: Disk, path: string, base: number): { offset: number; bytes: number; what: string } {
+function read(disk: Disk, path: string, base: number): { offset: number; bytes: number; problem: string } {
   try {
     const store = Store.open(disk, path)
     try {
       const { offset, position } = store.scan({ offset: base, position: storeHeaderBytes })
-      return { offset, bytes: position, what: 'invalid length or checksum' }
+      return { offset, bytes: position, problem: 'invalid length or checksum' }
     } finally {
       store.close()
     }
   } catch (error) {
     const isMissing = (error as NodeJS.ErrnoException).code === 'ENOENT'
     if (!isMissing && !isError(error, 'CORRUPT')) throw error
-    return { offset: base, bytes: 0, what: (error as Error).message }
+    return { offset: base, bytes: 0, problem: (error as Error).message }
   }
 }
 
@@ -68,10 +70,10 @@ function gone(
   offset: number,
   current: () => Bytes | undefined,
   path: string,
-  what: string,
+  problem: string,
 ): number {
   const bytes = current()
   const now = bytes === undefined ? null : decodePartition(bytes)
   if (now === null || now.birth !== birth || logStart(now) > offset) return 0
-  throw new RoundhouseError('CORRUPT', { where: path, what: `record ${offset} of ${path}: ${what}` })
+  throw new RoundhouseError('CORRUPT', { where: path, what: `record ${offset} of ${path}: ${problem}` })
 }

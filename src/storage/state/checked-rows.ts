@@ -19,13 +19,13 @@ export type RowVisitor = (key: string, value: Bytes, checksum: number) => void
 /**
  * Reads and verifies a whole checkpoint in one read transaction. Every row must match its checksum, and the row count
  * and digest must match the checkpoint record, which detects rows hidden by a corrupt page. Throws CORRUPT otherwise.
- * `begin` receives the record before the rows. The generation must not be dropped meanwhile.
+ * `start` receives the record before the rows. The generation must not be dropped meanwhile.
  */
 export function readCheckpoint(
   root: Root,
   directory: Rows,
   replica: number,
-  begin: (record: CheckpointRecord) => RowVisitor,
+  start: (record: CheckpointRecord) => RowVisitor,
 ): CheckpointRecord {
   const where = `replica ${replica}'s state`
   const recordBytes = () => {
@@ -41,7 +41,7 @@ export function readCheckpoint(
   try {
     const record = decodeRecord(replica, directory.get(directoryKey(replica), { transaction })!)
     const salt = rowSalt(replica, generation)
-    const visit = begin(record)
+    const visit = start(record)
     const digest = new RowDigest()
     for (const { key, value: stored } of rows.getRange({ start: '\x00', transaction })) {
       const value = checkedValue(stored, key, replica, salt)

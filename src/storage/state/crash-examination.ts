@@ -15,7 +15,7 @@ export async function examineCrash(directory: string): Promise<ScrubFinding[]> {
   const { replicas, isShared } = readMarks(statePath)
   if ((replicas.length === 0 && !isShared) || !existsSync(join(statePath, 'data.mdb'))) return []
   try {
-    return (await scrubState({ directory, replicas })).filter(({ trouble }) => trouble !== null)
+    return (await scrubState({ directory, replicas })).filter(({ failure }) => failure !== null)
   } catch (error) {
     const why = `its state can't be read (${(error as Error).message}): check the disk, or replace this node`
     throw new RoundhouseError('DATA_DIR', { path: directory, why })

@@ -186,6 +186,6 @@ function treeAt(bytes: Buffer, position: number): Tree {
   }
 }
 
-function check(isTrue: boolean, what: string): void {
-  if (!isTrue) throw new Error(`cannot account for the pages of the state file: ${what}`)
+function check(isTrue: boolean, description: string): void {
+  if (!isTrue) throw new Error(`cannot account for the pages of the state file: ${description}`)
 }

@@ -15,8 +15,8 @@ import type { CheckpointMeta, Snapshot, SnapshotManifest, SnapshotPart } from '.
 import {
   directoryOf,
   generationDirectory,
+  type RecordContext,
   type RecordFile,
-  type RecordHome,
   recordPartName,
 } from '../records/record-logs.ts'
 import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
@@ -98,8 +98,8 @@ interface Handle {
 
 class LmdbBase implements StateBase {
   failure: Error | null = null
-  readonly recordHome: RecordHome
-  private readonly home: string
+  readonly recordContext: RecordContext
+  private readonly baseDir: string
   private isClosing = false
   private repacking: RepackJob | null = null
   private readonly root: Root
@@ -147,8 +147,8 @@ class LmdbBase implements StateBase {
     mkdirSync(this.snapshots, { recursive: true })
     mkdirSync(this.staging, { recursive: true })
     const disk = new FileDisk(options.directory)
-    this.home = options.directory
-    this.recordHome = {
+    this.baseDir = options.directory
+    this.recordContext = {
       ...{ disk, map: memoryMapper(options.directory, heapMapper(disk)), random: systemRandom },
       warm: new WarmSegments(),
       ...(options.streamSegmentBytes === undefined ? {} : { segmentBytesMax: options.streamSegmentBytes }),
@@ -160,11 +160,11 @@ class LmdbBase implements StateBase {
     this.hasSweepDied = readMarks(path).hasSweepDied
     this.marks = new ReadMarks(path, this.hasSweepDied)
     this.marks.set(reading.shared)
-    const onFatal = (why: string) => this.fail(why)
-    const place = { path, replicasMax, isTemporary, mapBytes }
+    const onFatal = (reason: string) => this.fail(reason)
+    const environment = { path, replicasMax, isTemporary, mapBytes }
     this.isTemporary = isTemporary
-    this.writer = new StateWorker(place, false, onFatal)
-    this.bulk = new StateWorker(place, true, onFatal)
+    this.writer = new StateWorker(environment, false, onFatal)
+    this.bulk = new StateWorker(environment, true, onFatal)
     // A temporary store needs no throttle, because its caller paces the downloads.
     if (isTemporary) this.bulk.stopThrottling()
     this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
@@ -197,8 +197,8 @@ class LmdbBase implements StateBase {
         else this.generations.set(replica, Math.max(generation, this.generations.get(replica) ?? 0))
       }
     })
-    const there = new Set(present)
-    for (const name of named) if (!there.has(name)) this.missing.add(parseRowsName(name)!.replica)
+    const existing = new Set(present)
+    for (const name of named) if (!existing.has(name)) this.missing.add(parseRowsName(name)!.replica)
     return present.some(name => !named.has(name))
   }
 
@@ -245,18 +245,23 @@ class LmdbBase implements StateBase {
     return stats.pageSize! * (stats.treeBranchPageCount! + stats.treeLeafPageCount! + stats.overflowPages!)
   }
 
-  get(replica: number, key: string, isGlance = false): Bytes | undefined {
+  get(replica: number, key: string, isHeaderOnly = false): Bytes | undefined {
     const handle = this.handles.get(replica)
     if (handle === undefined || key.length === 0 || key.length > keyBytesMax) return undefined
     this.assertReadable(replica)
     if (this.lastRead?.handle === handle && this.lastRead.key === key) return this.lastRead.value
     const value = this.noticing(replica, () => {
       // Returns a shared buffer that the next read overwrites. Its `length` is set to the value's size.
-      const lent = handle.rows.getBinaryFast(key)
-      if (lent === undefined) return undefined
-      return checkedValue(isGlance ? lent : this.arena.copy(lent, lent.length), key, replica, handle.salt)
+      const borrowed = handle.rows.getBinaryFast(key)
+      if (borrowed === undefined) return undefined
+      return checkedValue(
+        isHeaderOnly ? borrowed : this.arena.copy(borrowed, borrowed.length),
+        key,
+        replica,
+        handle.salt,
+      )
     })
-    if (!isGlance) this.lastRead = { handle, key, value }
+    if (!isHeaderOnly) this.lastRead = { handle, key, value }
     return value
   }
 
@@ -424,7 +429,7 @@ class LmdbBase implements StateBase {
     )
     for (const staged of this.stages) if (staged.replica === replica) await this.leave(staged)
     await rm(join(this.staging, String(replica)), { recursive: true, force: true })
-    await rm(join(this.home, directoryOf(replica)), { recursive: true, force: true })
+    await rm(join(this.baseDir, directoryOf(replica)), { recursive: true, force: true })
   }
 
   async snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot> {
@@ -457,7 +462,7 @@ class LmdbBase implements StateBase {
     files: readonly RecordFile[],
   ): Promise<SnapshotPart[]> {
     const named = files.map(file => ({
-      ...{ name: recordPartName(file), path: join(this.home, file.path), bytes: file.bytes },
+      ...{ name: recordPartName(file), path: join(this.baseDir, file.path), bytes: file.bytes },
     }))
     if (named.length > 0)
       await this.during(replica, this.bulk.request({ kind: 'link', directory, files: named }))
@@ -536,7 +541,7 @@ class LmdbBase implements StateBase {
         replica,
         this.bulk.request({
           ...{ kind: 'install', replica, generation, meta, files: parts },
-          home: this.home,
+          dataDir: this.baseDir,
           records: generationDirectory(replica, generation),
         }),
       )

@@ -1,5 +1,5 @@
 import { rowInDatabase } from '../../keyspace/rows/database-rows.ts'
-import { glanceBytes } from '../../keyspace/rows/row-store.ts'
+import { headerPrefixBytes } from '../../keyspace/rows/row-store.ts'
 import { prefixes } from '../../keyspace/rows/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 
@@ -29,7 +29,7 @@ export class LongRows {
     )
       return
     // Copy the bytes, since a view would retain the whole value.
-    heads.set(key, new Uint8Array(value.subarray(0, glanceBytes)))
+    heads.set(key, new Uint8Array(value.subarray(0, headerPrefixBytes)))
     if (heads.size > longRowLimits.rowsMax) heads.delete(heads.keys().next().value!)
   }
 }

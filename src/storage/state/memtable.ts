@@ -94,12 +94,12 @@ export class Memtable {
     const found: BTree<string, undefined>[] = []
     for (const namespace of namespaces) {
       const order = this.orders.get(namespace)
-      if (order !== undefined) found.push(order ?? this.makeOrder(namespace))
+      if (order !== undefined) found.push(order ?? this.createOrder(namespace))
     }
     return found
   }
 
-  private makeOrder(namespace: number): BTree<string, undefined> {
+  private createOrder(namespace: number): BTree<string, undefined> {
     const order = new BTree<string, undefined>(undefined, compareKeys)
     for (const key of this.rows.keys()) if (namespaceOf(key) === namespace) order.set(key, undefined)
     this.orders.set(namespace, order)

@@ -65,7 +65,7 @@ export interface PackedRow {
 const nothing = Buffer.alloc(0)
 
 /** Yields the rows of a packed buffer. Throws the result of `fail` if the lengths are inconsistent. */
-export function* unpackRows(packed: Bytes, fail: (what: string) => Error): Generator<PackedRow> {
+export function* unpackRows(packed: Bytes, fail: (description: string) => Error): Generator<PackedRow> {
   const buffer = bufferOf(packed) as LatinBuffer
   let position = 0
   while (position < buffer.length) {

@@ -29,9 +29,9 @@ export interface RowTotals {
   readonly mixed: number
 }
 
-/** Receives the encoded bytes. `begin` starts a new part. */
+/** Receives the encoded bytes. `start` starts a new part. */
 export interface PartSink {
-  begin(name: string): void
+  start(name: string): void
   write(bytes: Bytes): void
 }
 
@@ -58,7 +58,7 @@ export class SnapshotWriter {
     this.sink = sink
     this.totals = totals
     this.partBytes = partBytes
-    this.beginPart()
+    this.startPart()
   }
 
   /** `checksum` is the row's `rowChecksum`, which is carried end to end to detect corruption in transit. */
@@ -80,7 +80,7 @@ export class SnapshotWriter {
   private flush(): void {
     if (this.partLength >= this.partBytes) {
       this.part++
-      this.beginPart()
+      this.startPart()
     }
     const payload = this.block.subarray(0, this.blockLength)
     const head = Buffer.alloc(blockHeadBytes)
@@ -92,7 +92,7 @@ export class SnapshotWriter {
     this.blockLength = 0
   }
 
-  private beginPart(): void {
+  private startPart(): void {
     const header = Buffer.alloc(headerBytes)
     magic.copy(header)
     header.writeUInt32LE(this.part, 8)
@@ -100,7 +100,7 @@ export class SnapshotWriter {
     header.writeUInt32LE(this.totals.sum, 20)
     header.writeUInt32LE(this.totals.mixed, 24)
     header.writeUInt32LE(crc32(header.subarray(0, 28)), 28)
-    this.sink.begin(rowsPartName(this.part))
+    this.sink.start(rowsPartName(this.part))
     this.sink.write(header)
     this.partLength = headerBytes
   }

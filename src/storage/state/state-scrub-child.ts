@@ -28,7 +28,7 @@ const directory = openRows(root, directoryName)
 const disk = new FileDisk(task.directory)
 
 /** Writes synchronously, because the next read may crash the process. */
-const say = (line: ScrubLine) => void writeSync(1, `${JSON.stringify(line)}\n`)
+const print = (line: ScrubLine) => void writeSync(1, `${JSON.stringify(line)}\n`)
 
 /** The replica's current generation, or null if it has none. Throws CORRUPT. */
 function generationOf(replica: number): number | null {
@@ -51,8 +51,8 @@ for (const _ of directory.getRange({ start: '\x00' })) {
 }
 
 for (const replica of task.replicas) {
-  say({ begin: replica })
-  let trouble: string | null = null
+  print({ start: replica })
+  let failure: string | null = null
   let bytes = 0
   let generation: number | null = null
   try {
@@ -63,20 +63,20 @@ for (const replica of task.replicas) {
         bytes += key.length + value.length
         if (key.startsWith(prefixes.partition)) partitions.set(key, Uint8Array.from(value))
       })
-      const home = generationDirectory(replica, generation)
+      const baseDir = generationDirectory(replica, generation)
       for (const [row, value] of partitions)
-        bytes += scrubRecords(disk, home, row, value, () => rowNow(replica, row))
+        bytes += scrubRecords(disk, baseDir, row, value, () => rowNow(replica, row))
     }
   } catch (error) {
-    trouble = isError(error, 'CORRUPT') ? error.facts.what : String(error)
+    failure = isError(error, 'CORRUPT') ? error.facts.what : String(error)
     try {
       // The rows were dropped or replaced by a snapshot during the read: their damage no longer matters.
-      if (generation !== null && generationOf(replica) !== generation) trouble = null
+      if (generation !== null && generationOf(replica) !== generation) failure = null
     } catch {
       // An unreadable directory database is damage too.
     }
   }
-  say({ replica, trouble })
+  print({ replica, failure })
   if (task.bytesPerSecond !== null) await pause((bytes * 1000) / task.bytesPerSecond)
 }
 await root.close()

@@ -27,7 +27,7 @@ export interface ScrubOptions {
 export interface ScrubFinding {
   readonly replica: number
   /** Null if all rows are present and intact. */
-  readonly trouble: string | null
+  readonly failure: string | null
 }
 
 /** Input of the child. */
@@ -39,8 +39,8 @@ export interface ScrubTask {
   readonly bytesPerSecond: number | null
 }
 
-/** The child prints one JSON line with `begin` before it reads a replica, and one with the finding after. */
-export type ScrubLine = { readonly begin: number } | ScrubFinding
+/** The child prints one JSON line with `start` before it reads a replica, and one with the finding after. */
+export type ScrubLine = { readonly start: number } | ScrubFinding
 
 export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]> {
   const findings: ScrubFinding[] = []
@@ -60,7 +60,7 @@ export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]>
       // A child that dies before its first replica (no memory, no executable) would fail the same way on a retry.
       if (outcome.replica === null)
         throw new Error(`the scrub's process ${outcome.how} before it read anything`)
-      note({ replica: outcome.replica, trouble: `the process that read it ${outcome.how}` })
+      note({ replica: outcome.replica, failure: `the process that read it ${outcome.how}` })
       done.add(outcome.replica)
     }
     left = left.filter(replica => !done.has(replica))
@@ -102,7 +102,7 @@ async function runChild(
   let at: number | null = null
   for await (const text of createInterface({ input: child.stdout })) {
     const line = JSON.parse(text) as ScrubLine
-    if ('begin' in line) at = line.begin
+    if ('start' in line) at = line.start
     else {
       at = null
       found(line)

@@ -26,7 +26,7 @@ export type WorkerRequest =
       meta: CheckpointMeta
       files: readonly StagedFile[]
       /** The node's data directory. `records` is the path of this generation's record logs within it. */
-      home: string
+      dataDir: string
       records: string
     }
   /** The methods of `StateSpace` and `StateRepacker`. */
@@ -71,8 +71,8 @@ export class StateWorker {
   private readonly isTemporary: boolean
   /** A bulk worker throttles itself (throttle.ts) until the store closes. */
   private readonly isBulk: boolean
-  private readonly hurry = new Int32Array(new SharedArrayBuffer(4))
-  private readonly onFatal: (why: string) => Error
+  private readonly urgentFlag = new Int32Array(new SharedArrayBuffer(4))
+  private readonly onFatal: (reason: string) => Error
   private worker: Worker | null = null
   private closed = false
   private nextId = 0
@@ -80,9 +80,9 @@ export class StateWorker {
 
   /** `onFatal` marks the state as failed and returns the error for all pending and later requests. */
   constructor(
-    { path, replicasMax, mapBytes, isTemporary }: Omit<WorkerData, 'isBulk' | 'hurry'>,
+    { path, replicasMax, mapBytes, isTemporary }: Omit<WorkerData, 'isBulk' | 'urgentFlag'>,
     isBulk: boolean,
-    onFatal: (why: string) => Error,
+    onFatal: (reason: string) => Error,
   ) {
     this.path = path
     this.replicasMax = replicasMax
@@ -104,8 +104,8 @@ export class StateWorker {
 
   /** Turns off throttling. */
   stopThrottling(): void {
-    Atomics.store(this.hurry, 0, 1)
-    Atomics.notify(this.hurry, 0)
+    Atomics.store(this.urgentFlag, 0, 1)
+    Atomics.notify(this.urgentFlag, 0)
   }
 
   async close(): Promise<void> {
@@ -121,8 +121,8 @@ export class StateWorker {
   }
 
   private start(): Worker {
-    const { path, replicasMax, mapBytes, isTemporary, isBulk, hurry } = this
-    const worker = startThread({ path, replicasMax, mapBytes, isTemporary, isBulk, hurry })
+    const { path, replicasMax, mapBytes, isTemporary, isBulk, urgentFlag } = this
+    const worker = startThread({ path, replicasMax, mapBytes, isTemporary, isBulk, urgentFlag })
     worker.unref()
     worker.on('message', (reply: WorkerReply) => this.settle(reply))
     worker.on('error', error => this.died(error.message))
@@ -143,9 +143,9 @@ export class StateWorker {
     else response.reject(new RoundhouseError('STORAGE_FAILED', { what: 'snapshot', why: reply.failure.text }))
   }
 
-  private died(why: string): void {
+  private died(reason: string): void {
     if (this.closed && this.waiting.size === 0) return
-    const error = this.onFatal(why)
+    const error = this.onFatal(reason)
     for (const response of this.waiting.values()) response.reject(error)
     this.waiting.clear()
   }
@@ -159,7 +159,7 @@ export interface WorkerData {
   /** Disables syncing. */
   readonly isTemporary: boolean
   readonly isBulk: boolean
-  readonly hurry: Int32Array
+  readonly urgentFlag: Int32Array
 }
 
 /**

@@ -83,7 +83,7 @@ class Writer {
   }
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
-    const fail = (what: string) => new Error(`packed rows: ${what}`)
+    const fail = (description: string) => new Error(`packed rows: ${description}`)
     // Writing in key order fills adjacent pages. Keys are unique.
     const sorted = packed
       .flatMap(each => [...unpackRows(each, fail)])
@@ -181,9 +181,9 @@ class Writer {
     try {
       let writer: SnapshotWriter | undefined
       const record = readCheckpoint(this.root, this.directory, replica, totals => {
-        const begun = new SnapshotWriter(sink, totals, partBytes)
-        writer = begun
-        return (key, value, checksum) => begun.add(key, value, checksum)
+        const started = new SnapshotWriter(sink, totals, partBytes)
+        writer = started
+        return (key, value, checksum) => started.add(key, value, checksum)
       })
       writer!.end()
       return { record, parts: sink.end() }
@@ -229,7 +229,7 @@ class Writer {
     }
     load()
     if (!digest.equals(totals)) throw fail('rows are missing')
-    placeRecords(request.home, request.records, files, this.partitions(replica, generation, salt))
+    installRecords(request.dataDir, request.records, files, this.partitions(replica, generation, salt))
     this.root.transactionSync(() => this.flip(replica, meta, generation, digest))
   }
 
@@ -274,31 +274,31 @@ function sum(path: string, bytes: number, rests: Throttle): number {
  * Turns the received record files into the logs of a generation that is not referenced yet. Links each file into place,
  * builds the indexes so that the main thread does not have to, and syncs the directories.
  */
-function placeRecords(
-  home: string,
+function installRecords(
+  dataDir: string,
   records: string,
   files: readonly StagedFile[],
   partitions: readonly (readonly [row: string, value: Uint8Array])[],
 ): void {
-  const disk = new FileDisk(home)
+  const disk = new FileDisk(dataDir)
   // Remove what an earlier attempt left under the same generation.
   disk.removeTree(records)
-  const places = files.flatMap(({ name, path }) => {
-    const place = parseRecordPartName(name)
-    return place === null ? [] : [{ ...place, path }]
+  const parts = files.flatMap(({ name, path }) => {
+    const part = parseRecordPartName(name)
+    return part === null ? [] : [{ ...part, path }]
   })
-  if (places.length === 0 && partitions.length === 0) return
-  for (const { log, baseOffset, path } of places) {
+  if (parts.length === 0 && partitions.length === 0) return
+  for (const { log, baseOffset, path } of parts) {
     disk.makeDirectory(`${records}/${log}`)
-    linkSync(path, join(home, records, log, `${segmentName(baseOffset)}${storeSuffix}`))
+    linkSync(path, join(dataDir, records, log, `${segmentName(baseOffset)}${storeSuffix}`))
   }
-  const recordHome = { disk, map: heapMapper(disk), random: systemRandom, warm: new WarmSegments() }
-  openLogs(recordHome, records, partitions).close()
+  const recordContext = { disk, map: heapMapper(disk), random: systemRandom, warm: new WarmSegments() }
+  openLogs(recordContext, records, partitions).close()
   const directories = new Set<string>()
-  for (const { log } of places)
+  for (const { log } of parts)
     for (let path = `${records}/${log}`; path !== '.'; path = dirname(path))
       // The sender may still have had a file for an emptied partition. `openLogs` has removed that directory.
-      if (existsSync(join(home, path))) directories.add(path)
+      if (existsSync(join(dataDir, path))) directories.add(path)
   for (const directory of [...directories, '']) disk.syncDirectory(directory)
 }
 
@@ -323,7 +323,7 @@ class FileSink {
     this.rests = rests
   }
 
-  begin(name: string): void {
+  start(name: string): void {
     this.close()
     this.file = openSync(join(this.directory, name), 'w')
     this.parts.push({ name, bytes: 0, crc: 0 })
@@ -425,7 +425,7 @@ function syncFile(path: string, mode: string, sync: (file: number) => void): voi
 }
 
 async function perform(writer: Writer, request: WorkerRequest, rests: Throttle): Promise<unknown> {
-  rests.begin()
+  rests.start()
   switch (request.kind) {
     case 'commit':
       return writer.commit(request.replica, request.meta, request.rows)
@@ -501,8 +501,8 @@ const fullBytes = 1024 * 1024
 
 if (parentPort !== null) {
   const port = parentPort
-  const { path, isBulk, hurry } = workerData as WorkerData
-  const rests = new Throttle(hurry)
+  const { path, isBulk, urgentFlag } = workerData as WorkerData
+  const rests = new Throttle(urgentFlag)
   if (isBulk) stepBack()
   const writer = new Writer(workerData as WorkerData, rests)
   const mark = workerMarks(path, isBulk)

@@ -16,11 +16,11 @@ import type {
 import {
   generationDirectory,
   openLogs,
+  type RecordContext,
   type RecordFile,
-  type RecordHome,
   type RecordLogs,
   removeOlderLogs,
-  removeStrayLogs,
+  removeOrphanedLogs,
 } from '../records/record-logs.ts'
 import type { CheckpointRecord } from './checkpoint-record.ts'
 import { headersEndOf, type IndexBudget, isHeaderRow, KeyIndex, keyIndexLimits, shapes } from './key-index.ts'
@@ -43,14 +43,14 @@ import { keyBytesMax } from './row-codec.ts'
 /** The durable layer below the memtables of a node. */
 export interface StateBase {
   /** The location of record logs, or null if this base does not support them. */
-  readonly recordHome: RecordHome | null
+  readonly recordContext: RecordContext | null
   /** Set after a failed commit. All later calls fail with it. */
   readonly failure: Error | null
   replicas(): readonly number[]
   /** The durable checkpoint as a new read transaction shows it. */
   record(replica: number): CheckpointRecord | null
-  /** See `RowStore.get` for `isGlance`. */
-  get(replica: number, key: string, isGlance?: boolean): Bytes | undefined
+  /** See `RowStore.get` for `isHeaderOnly`. */
+  get(replica: number, key: string, isHeaderOnly?: boolean): Bytes | undefined
   range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]>
   /** The key of the last row before `end`, or '' if there is none. If that row is corrupt, it returns `end`. */
   lastBefore(replica: number, end: string): string
@@ -97,7 +97,7 @@ class LayeredState implements ReplicaState {
   /** The checkpoint or install in progress. Never rejects. */
   private running: Promise<void> | null = null
   /** The error of a failed checkpoint. Its rows stay readable in `frozen`, and no further checkpoint starts. */
-  private refused: Error | null = null
+  private failure: Error | null = null
   private destroyed = false
   /** Opened on first use. */
   private logs: RecordLogs | null = null
@@ -134,14 +134,16 @@ class LayeredState implements ReplicaState {
     return this.record?.count ?? 0
   }
 
-  get(key: string, isGlance = false): Bytes | undefined {
+  get(key: string, isHeaderOnly = false): Bytes | undefined {
     const fresh = this.memtable.get(key)
     if (fresh !== undefined) return fresh ?? undefined
     const frozen = this.frozen?.get(key)
     if (frozen !== undefined) return frozen ?? undefined
     if (this.isBeyondBase(key)) return undefined
     if (isHeaderRow(key) && this.keys.shapeOf(key) === shapes.missing) return undefined
-    return (isGlance ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isGlance)
+    return (
+      (isHeaderOnly ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isHeaderOnly)
+    )
   }
 
   /**
@@ -189,7 +191,7 @@ class LayeredState implements ReplicaState {
   }
 
   openRecords(): void {
-    if (this.base.recordHome !== null) void this.recordLogs
+    if (this.base.recordContext !== null) void this.recordLogs
   }
 
   private get recordLogs(): RecordLogs {
@@ -199,14 +201,14 @@ class LayeredState implements ReplicaState {
 
   /** Opens the logs as of the last durable checkpoint. Throws CORRUPT if records are missing. */
   private openLogs(): RecordLogs {
-    const home = this.base.recordHome
-    assert(home !== null, `replica ${this.replica}: this state keeps no records`)
+    const context = this.base.recordContext
+    assert(context !== null, `replica ${this.replica}: this state keeps no records`)
     const { replica, record, base } = this
     const partitions =
       record === null ? [] : base.range(replica, prefixes.partition, endOf(prefixes.partition))
     const generation = record?.generation ?? firstGeneration
-    removeOlderLogs(home, replica, generation)
-    return openLogs(home, generationDirectory(replica, generation), partitions)
+    removeOlderLogs(context, replica, generation)
+    return openLogs(context, generationDirectory(replica, generation), partitions)
   }
 
   put(key: string, value: Bytes): void {
@@ -249,8 +251,8 @@ class LayeredState implements ReplicaState {
       this.record === null || meta.index >= this.record.index,
       `replica ${this.replica}: a checkpoint at ${meta.index} after one at ${this.record?.index}`,
     )
-    const refused = this.refused ?? this.base.failure
-    if (refused !== null) return Promise.reject(refused)
+    const failure = this.failure ?? this.base.failure
+    if (failure !== null) return Promise.reject(failure)
     const logs = this.logs?.freeze() ?? null
     // Later puts go to the new memtable.
     const frozen = this.memtable
@@ -263,7 +265,7 @@ class LayeredState implements ReplicaState {
         await this.base.commit(this.replica, frozen, meta)
       } catch (error) {
         if (isError(error, 'NO_SPACE')) this.thaw(frozen)
-        else this.refused = error as Error
+        else this.failure = error as Error
         throw error
       }
       this.showRecord(meta)
@@ -285,7 +287,7 @@ class LayeredState implements ReplicaState {
       `replica ${this.replica}: a snapshot is a copy of a checkpoint, and there is none`,
     )
     // Retain this checkpoint's files until they are linked, even if later checkpoints no longer need them.
-    const logs = this.base.recordHome === null ? null : this.recordLogs
+    const logs = this.base.recordContext === null ? null : this.recordLogs
     logs?.pin()
     try {
       return await this.base.snapshot(this.replica, () => logs?.files() ?? [])
@@ -325,7 +327,7 @@ class LayeredState implements ReplicaState {
         this.longRows = new LongRows()
         this.keys.clear()
         this.keys = new KeyIndex(this.indexBudget, false)
-        this.refused = null
+        this.failure = null
         this.showRecord(manifest)
         // Close the old generation's logs. The new ones are opened on first use.
         this.logs?.close()
@@ -385,14 +387,14 @@ export class LayeredStateStore implements StateStore {
   constructor(base: StateBase, keyIndexBytesMax: number = keyIndexLimits.nodeBytesMax) {
     this.base = base
     this.indexBudget = { bytesLeft: keyIndexBytesMax }
-    if (base.recordHome === null) return
+    if (base.recordContext === null) return
     const named = new Map<number, number | 'unknown'>()
     for (const replica of base.replicas()) {
       // Keep the files of an unreadable checkpoint for inspection.
       const generation = generationOf(base, replica)
       if (generation !== null) named.set(replica, generation)
     }
-    removeStrayLogs(base.recordHome, replica => named.get(replica) ?? null)
+    removeOrphanedLogs(base.recordContext, replica => named.get(replica) ?? null)
   }
 
   /** Set after a failed commit. Nothing can be made durable after that, and the host stops the process. */

@@ -13,25 +13,25 @@ export const restMsMax = 200
 
 export class Throttle {
   /** A 32-bit flag shared with the main thread, which sets it to 1 to stop throttling. */
-  private readonly hurry: Int32Array
+  private readonly urgentFlag: Int32Array
   private readonly now: () => number
   private sinceMs = 0
 
-  constructor(hurry: Int32Array, now = () => performance.now()) {
-    this.hurry = hurry
+  constructor(urgentFlag: Int32Array, now = () => performance.now()) {
+    this.urgentFlag = urgentFlag
     this.now = now
   }
 
   /** Starts timing a request, so that idle time does not count as work. */
-  begin(): void {
+  start(): void {
     this.sinceMs = this.now()
   }
 
   /** Pauses after a unit of work, and returns the planned pause in ms. The caller must not hold a contended lock. */
   rest(): number {
     const ms = Math.min(restMsMax, (this.now() - this.sinceMs) * restFactor)
-    Atomics.wait(this.hurry, 0, 0, ms)
-    this.begin()
+    Atomics.wait(this.urgentFlag, 0, 0, ms)
+    this.start()
     return ms
   }
 }

@@ -76,12 +76,12 @@ function paintSelected(context: CanvasRenderingContext2D, scene: Scene, shard: n
   const { overview, theme, replicas } = scene
   const count = overview.shards.length
   const [from, to] = bands.slots
-  const [begin, end] = [(shard / count) * fullTurn - quarter, ((shard + 1) / count) * fullTurn - quarter]
+  const [start, end] = [(shard / count) * fullTurn - quarter, ((shard + 1) / count) * fullTurn - quarter]
   context.strokeStyle = theme.ink
   context.lineWidth = 2 * pixel
   context.beginPath()
-  context.arc(0, 0, to, begin, end)
-  context.arc(0, 0, from, end, begin, true)
+  context.arc(0, 0, to, start, end)
+  context.arc(0, 0, from, end, start, true)
   context.closePath()
   context.stroke()
   const middle = onCircle((shard + 0.5) / count, from)
@@ -125,12 +125,12 @@ function paintHub(
   context.setLineDash([])
   const size = Math.max(10.5 * pixel, Math.min(14 * pixel, hub.radius * 0.17))
   const second = isGone ? 'down' : `leads ${node.leaders} of ${node.replicas}`
-  const isRoomy = hub.radius * 2 > 90 * pixel
-  const y = hub.y + hub.radius * (isRoomy ? 0.6 : 0.66)
+  const isLarge = hub.radius * 2 > 90 * pixel
+  const y = hub.y + hub.radius * (isLarge ? 0.6 : 0.66)
   context.textAlign = 'center'
   context.fillStyle = isGone ? theme.bad : theme.ink
   write(context, node.nodeId, hub.x, y, size, 600, hub.radius * 1.5)
-  if (!isRoomy) return
+  if (!isLarge) return
   context.fillStyle = isGone ? theme.bad : theme.muted
   write(context, second, hub.x, y + size * 1.25, size * 0.86, 400, hub.radius * 1.3)
 }
@@ -159,11 +159,11 @@ function paintReplicas(context: CanvasRenderingContext2D, scene: Scene, pixel: n
   const { nodes } = overview.cluster
   const indexes = new Map(nodes.map(({ nodeId }, i) => [nodeId, i]))
   const down = new Set(nodes.filter(node => node.isDown).map(({ nodeId }) => nodeId))
-  const most = Math.max(...nodes.map(({ replicas: count }) => count))
+  const max = Math.max(...nodes.map(({ replicas: count }) => count))
   for (const { shard, node, x, y, size, role } of replicas.dots.values()) {
     const index = indexes.get(node)
     const hub = hubs[index ?? 0]!
-    const radius = seedRadius(hub, most) * size * (role === 'leader' ? 1 : 0.62)
+    const radius = seedRadius(hub, max) * size * (role === 'leader' ? 1 : 0.62)
     const color = index === undefined ? theme.muted : theme.nodeColor(index)
     context.beginPath()
     context.arc(x, y, Math.max(radius, 0.6 * pixel), 0, fullTurn)

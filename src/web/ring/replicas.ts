@@ -39,14 +39,14 @@ export class Replicas {
     const isFirst = this.dots.size === 0
     const present = new Set<Dot>()
     // Dots have the same size in all hubs, so a node with few replicas looks emptier.
-    const most = Math.max(...held.map(({ length }) => length))
+    const max = Math.max(...held.map(({ length }) => length))
     held.forEach((own, node) => {
       const { nodeId } = nodes[node]!
       const hub = layout[node]!
       // The sort is stable, so a dot moves only when roles or the set of replicas change.
       own.sort((a, b) => Number(b.role === 'leader') - Number(a.role === 'leader'))
       own.forEach(({ shard, role }, i) => {
-        const target = seed(hub, i, most)
+        const target = seed(hub, i, max)
         const key = `${shard} ${nodeId}`
         let dot = this.dots.get(key)
         if (dot === undefined) {
@@ -88,9 +88,9 @@ export class Replicas {
       dot.size += (size - dot.size) * share
       dot.x += (dot.target.x - dot.x) * share
       dot.y += (dot.target.y - dot.y) * share
-      const isThere =
+      const exists =
         Math.hypot(dot.target.x - dot.x, dot.target.y - dot.y) < 0.0008 && Math.abs(size - dot.size) < 0.02
-      if (!isThere) isMoving = true
+      if (!exists) isMoving = true
       else if (dot.role === 'gone') this.dots.delete(key)
     }
     return isMoving

@@ -197,7 +197,7 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
   const [turn, problem] = useAction(() =>
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
   )
-  const what = {
+  const description = {
     idle: 'No replicas are moving.',
     running: `${movesDone} of ${amount(movesTotal, 'replica')} moved${etaSeconds === null ? '' : `, about ${durationText(etaSeconds * 1_000)} left`}${bytesPerSecond > 0 ? `, ${bytesText(Math.round(bytesPerSecond))}/s` : ''}.`,
     paused:
@@ -209,7 +209,7 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
   return (
     <div class={`moves ${state}`}>
       <h2>Rebalancing</h2>
-      <p>{what}</p>
+      <p>{description}</p>
       <progress
         max={Math.max(1, movesTotal)}
         value={movesDone}

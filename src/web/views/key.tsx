@@ -195,14 +195,14 @@ function Location({ name }: { readonly name: JsonBytes }) {
       : Uint8Array.from(atob(name.base64), each => each.charCodeAt(0))
   const slot = slotOf(bytes)
   const database = selectedDatabase()
-  const place = database === 0 ? `slot ${slot}` : `database ${database}`
-  if (overview === null || overview.shards.length === 0) return <>{place}</>
+  const location = database === 0 ? `slot ${slot}` : `database ${database}`
+  if (overview === null || overview.shards.length === 0) return <>{location}</>
   const shardCount = overview.shards.length
   const shard =
     database === 0 ? Math.floor((slot * shardCount) / 16_384) : shardOfDatabase(database, shardCount)
   return (
     <>
-      {place}, <a href={`#/shards/${shard}`}>shard {shard}</a>
+      {location}, <a href={`#/shards/${shard}`}>shard {shard}</a>
     </>
   )
 }

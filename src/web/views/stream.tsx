@@ -22,7 +22,7 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
       </>
     )
   const { parts, groups, records, bytes, retentionMs, retentionBytes, isCompacted } = stream
-  const most = Math.max(1, ...parts.map(part => part.records))
+  const max = Math.max(1, ...parts.map(part => part.records))
   return (
     <>
       <h1>{name}</h1>
@@ -64,7 +64,7 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
                   <>
                     <td class="number">{countText(records)}</td>
                     <td class="share-cell">
-                      <i class="share" style={{ width: `${(100 * records) / most}%` }} />
+                      <i class="share" style={{ width: `${(100 * records) / max}%` }} />
                     </td>
                     <td class="number">{start}</td>
                     <td class="number">{end}</td>
@@ -104,7 +104,7 @@ function Group({
   readonly unit: string
 }) {
   const lag = parts.reduce((sum, part) => sum + part.lag, 0)
-  const most = Math.max(1, ...parts.map(part => part.lag))
+  const max = Math.max(1, ...parts.map(part => part.lag))
   return (
     <section class="group">
       <h3>{name}</h3>
@@ -120,7 +120,7 @@ function Group({
             title={member === null ? 'Not assigned' : `Read by ${member}`}
           >
             <span class="column">
-              <i style={{ height: `${(100 * lag) / most}%` }} />
+              <i style={{ height: `${(100 * lag) / max}%` }} />
             </span>
             <small>{partition}</small>
             <span class="unseen">: {amount(lag, unit)} behind</span>

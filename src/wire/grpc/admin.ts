@@ -13,6 +13,9 @@ import {
   LeaveResponse,
   MapRequest,
   MapResponse,
+  type NodeStatus as ProtoNode,
+  type RebalanceStatus as ProtoRebalance,
+  type ShardStatus as ProtoShard,
   ReadCopyRequest,
   ReadCopyResponse,
   RebalanceRequest,
@@ -27,9 +30,6 @@ import {
   StatusResponse,
   VerifyRequest,
   VerifyResponse,
-  type NodeStatus as WireNode,
-  type RebalanceStatus as WireRebalance,
-  type ShardStatus as WireShard,
 } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
@@ -132,15 +132,15 @@ export function adminHandlers(
         .then(status => encodeMessage(RebalanceResponse, { rebalance: writeRebalance(status) }))
     }),
     cut: unary<CutRequest>(async (_, service) => {
-      const { shards, heldMs } = await service.copies.cut()
+      const { shards, heldMs } = await service.copies.takeBarrier()
       return encodeMessage(CutResponse, {
         heldMs,
         shards: shards.map(({ node, index }) => ({ nodeId: node, index: BigInt(index) })),
       })
     }),
-    copyShard: unary<CopyShardRequest>(async ({ shardId, cut }, service) => {
-      const at = cut === undefined ? null : { node: cut.nodeId, index: Number(cut.index) }
-      const { node, id, index, term, parts } = await service.copies.make(shardId, at)
+    copyShard: unary<CopyShardRequest>(async ({ shardId, cut: barrier }, service) => {
+      const at = barrier === undefined ? null : { node: barrier.nodeId, index: Number(barrier.index) }
+      const { node, id, index, term, parts } = await service.copies.create(shardId, at)
       return encodeMessage(CopyShardResponse, {
         nodeId: node,
         copyId: id,
@@ -189,7 +189,7 @@ function hex8(value: number): string {
   return value.toString(16).padStart(8, '0')
 }
 
-function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): WireNode {
+function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): ProtoNode {
   const { isUnreachable, clockAheadMs, certificateExpiresMs, releaseLevel, ...plain } = node
   return {
     ...plain,
@@ -204,7 +204,7 @@ function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): Wir
   }
 }
 
-function writeShard(shard: ShardStatus): WireShard {
+function writeShard(shard: ShardStatus): ProtoShard {
   const [slotFrom, slotTo] = shard.slots
   return {
     shardId: shard.shardId,
@@ -221,7 +221,7 @@ function writeShard(shard: ShardStatus): WireShard {
   }
 }
 
-function writeRebalance(status: RebalanceStatus): WireRebalance {
+function writeRebalance(status: RebalanceStatus): ProtoRebalance {
   return {
     state: status.state,
     movesDone: status.movesDone,

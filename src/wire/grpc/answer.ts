@@ -3,9 +3,9 @@
 import type { GrpcStatus } from '../../net/grpc/status.ts'
 import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
 
-const answerFields = [':status', '200', 'content-type', 'application/grpc+proto']
+const responseFields = [':status', '200', 'content-type', 'application/grpc+proto']
 
-export const responseHeaders = encodeHeaders(answerFields)
+export const responseHeaders = encodeHeaders(responseFields)
 export const okTrailers = encodeHeaders(['grpc-status', '0', 'grpc-message', 'OK'])
 
 /** The trailers that end a call with an error. */
@@ -15,7 +15,7 @@ export function statusTrailers(status: GrpcStatus): Buffer {
 
 /** A trailers-only response, for an error that comes before any other output. */
 export function statusAlone(status: GrpcStatus): Buffer {
-  return encodeHeaders([...answerFields, ...statusFields(status)])
+  return encodeHeaders([...responseFields, ...statusFields(status)])
 }
 
 function statusFields({ code, details, metadata }: GrpcStatus): HeaderList {

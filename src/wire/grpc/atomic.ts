@@ -5,7 +5,7 @@ import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
-import type { AtomicRequest, Append as WireAppend } from '../../gen/clusterpb/cluster.ts'
+import type { AtomicRequest, Append as ProtoAppend } from '../../gen/clusterpb/cluster.ts'
 import { AtomicResponse } from '../../gen/clusterpb/cluster.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
@@ -87,7 +87,7 @@ export async function readAtomic(
 }
 
 /** Returns one operation per partition, starting with that of the first record. */
-async function appendOf(append: WireAppend, { streams }: Service): Promise<Operation[]> {
+async function appendOf(append: ProtoAppend, { streams }: Service): Promise<Operation[]> {
   const { partition, byKey } = append
   const stream = append.stream === '' ? 'default' : append.stream
   const records = append.records.map(producedRecordOf)

@@ -50,12 +50,12 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   readonly principal: Principal
   readonly memory: CallMemory
   readonly connection: Connection
-  isCancelled = false
+  isCanceled = false
   private readonly method: ServerMethod<unknown>
   private readonly handler: Handler<unknown>
   private readonly stream: Stream
   readonly deadlineMs: number
-  private readonly onDenied: (why: string) => void
+  private readonly onDenied: (reason: string) => void
   private readonly encoding: Encoding
   private readonly reader: GrpcReader
   private timer: NodeJS.Timeout | null = null
@@ -79,7 +79,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     readonly connection: Connection
     readonly deadlineMs: number
     readonly encoding: Encoding
-    readonly onDenied: (why: string) => void
+    readonly onDenied: (reason: string) => void
   }) {
     super()
     this.method = options.method
@@ -98,7 +98,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
    * Starts an authorized call. A handler that takes a stream of requests runs now, and any other when its request is
    * complete.
    */
-  begin(): void {
+  startOperation(): void {
     const { deadlineMs } = this
     if (deadlineMs !== Number.POSITIVE_INFINITY) {
       const late = () =>
@@ -109,7 +109,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
         })
       this.timer = setTimeout(late, Math.min(timerMsMax, Math.max(0, deadlineMs - Date.now())))
     }
-    if (this.method.requestStream) this.handler(this, this.answer)
+    if (this.method.requestStream) this.handler(this, this.reply)
   }
 
   // --- Called by the handler ---
@@ -168,8 +168,8 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   }
 
   private cancel(): void {
-    if (this.isCancelled) return
-    this.isCancelled = true
+    if (this.isCanceled) return
+    this.isCanceled = true
     this.emit('cancelled', 'cancelled')
   }
 
@@ -252,10 +252,10 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.isEndReported = true
     if (!this.reader.isEmpty || (!this.method.requestStream && !this.hasRequest)) throw notOneMessage()
     if (this.method.requestStream) this.emit('end')
-    else this.handler(this, this.answer)
+    else this.handler(this, this.reply)
   }
 
-  private readonly answer: Respond = (error, message) => {
+  private readonly reply: Respond = (error, message) => {
     if (error !== null) {
       this.fail(error)
       return

@@ -41,9 +41,9 @@ export interface UnaryArrival<Message> {
   readonly memory: CallMemory
   /** Wall-clock time in ms; Infinity if the caller set no deadline. */
   readonly deadlineMs: number
-  readonly isCancelled: boolean
+  readonly wasCanceled: boolean
   /** `run` is also called at the normal end of a call. A handler that has responded must ignore it. */
-  onCancelled(run: () => void): void
+  onCanceled(run: () => void): void
 }
 
 export interface CommandMethod<Message> {
@@ -82,7 +82,7 @@ interface Served {
   readonly handler: Handler<unknown>
   readonly need: Need
   /** How errors and logs name a call of this method. */
-  readonly what: string
+  readonly description: string
 }
 
 /** The table of methods and their handlers. */
@@ -108,7 +108,7 @@ export class GrpcCalls implements RequestService {
         method,
         handler: handlers[name] as Handler<unknown>,
         need,
-        what: `call ${path}`,
+        description: `call ${path}`,
       })
     }
   }
@@ -130,34 +130,34 @@ export class GrpcCalls implements RequestService {
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null {
     if (!isGrpc(headers)) return null
     const path = knownPath(headerOf(headers, ':path') ?? '')
-    const memory = connection.begin()
-    const refuse = (status: GrpcStatus): StreamReceiver => {
+    const memory = connection.startCall()
+    const reject = (status: GrpcStatus): StreamReceiver => {
       stream.respond(statusAlone(status), true)
       return { data: () => {}, complete: () => {}, taken: () => memory.close(), closed: () => memory.close() }
     }
     const served = this.find(path)
-    if (served === undefined) return refuse(statusWith(status.UNIMPLEMENTED, `unknown method ${path}`))
+    if (served === undefined) return reject(statusWith(status.UNIMPLEMENTED, `unknown method ${path}`))
     const encoding = headerOf(headers, 'grpc-encoding') ?? 'identity'
     if (!isEncoding(encoding)) {
       const accepted = { 'grpc-accept-encoding': encodings.join() }
-      return refuse(statusWith(status.UNIMPLEMENTED, `unsupported grpc-encoding ${encoding}`, accepted))
+      return reject(statusWith(status.UNIMPLEMENTED, `unsupported grpc-encoding ${encoding}`, accepted))
     }
     const deadlineMs = deadlineOf(headerOf(headers, 'grpc-timeout'))
-    if (deadlineMs === null) return refuse(statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
+    if (deadlineMs === null) return reject(statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
 
-    const { method, handler, need, what } = served
+    const { method, handler, need, description } = served
     const peerProof = headerOf(headers, peerHeader)
-    const onDenied = (why: string) => connection.reportDenied(path, why)
+    const onDenied = (reason: string) => connection.reportDenied(path, reason)
     const deny = (error: unknown) => {
       const denial = statusOf(error)
       onDenied(denial.details)
-      return refuse(denial)
+      return reject(denial)
     }
     const start = (principal: Principal): StreamReceiver => {
       try {
         // Nodes pull snapshots and forward calls through the methods that clients use.
         const isNode = need === 'client' && peerProof !== undefined && principal.may('node')
-        connection.admit(principal, isNode ? 'node' : need, what)
+        connection.admit(principal, isNode ? 'node' : need, description)
       } catch (error) {
         return deny(error)
       }
@@ -175,7 +175,7 @@ export class GrpcCalls implements RequestService {
         connection,
         onDenied,
       })
-      call.begin()
+      call.startOperation()
       return call
     }
 
@@ -207,10 +207,10 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   readonly deadlineMs: number
   private readonly method: CommandMethod<unknown>
   private readonly stream: Stream
-  private readonly onDenied: (why: string) => void
+  private readonly onDenied: (reason: string) => void
   private readonly reader = new GrpcReader(grpcLimits.requestBytesMax, unreadable)
   private message: Buffer | null = null
-  private whenCancelled: (() => void) | null = null
+  private whenCanceled: (() => void) | null = null
 
   constructor(
     method: CommandMethod<unknown>,
@@ -218,7 +218,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     principal: Principal,
     memory: CallMemory,
     deadlineMs: number,
-    onDenied: (why: string) => void,
+    onDenied: (reason: string) => void,
   ) {
     this.method = method
     this.stream = stream
@@ -228,12 +228,12 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     this.onDenied = onDenied
   }
 
-  get isCancelled(): boolean {
+  get wasCanceled(): boolean {
     return this.stream.isOver
   }
 
-  onCancelled(run: () => void): void {
-    this.whenCancelled = run
+  onCanceled(run: () => void): void {
+    this.whenCanceled = run
   }
 
   data(chunk: Buffer): void {
@@ -245,19 +245,19 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
       this.message ??= this.reader.next()
       if (this.message !== null && !this.reader.isEmpty) throw notOneMessage()
     } catch (error) {
-      this.answer(statusOf(error))
+      this.respond(statusOf(error))
     }
   }
 
   complete(): void {
     if (this.stream.hasResponded) return
     if (this.message === null) {
-      this.answer(statusOf(notOneMessage()))
+      this.respond(statusOf(notOneMessage()))
       return
     }
     this.request = this.method.deserialize(this.message)
     this.message = null
-    this.method.serve(this, (rejection, message) => this.answer(rejection, message))
+    this.method.serve(this, (rejection, message) => this.respond(rejection, message))
   }
 
   taken(): void {
@@ -266,11 +266,11 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
 
   closed(): void {
     this.memory.close()
-    this.whenCancelled?.()
-    this.whenCancelled = null
+    this.whenCanceled?.()
+    this.whenCanceled = null
   }
 
-  private answer(rejection: GrpcStatus | null, message?: Bytes): void {
+  private respond(rejection: GrpcStatus | null, message?: Bytes): void {
     const { stream } = this
     if (stream.isOver || stream.hasResponded) return
     if (rejection === null) {

@@ -90,18 +90,18 @@ export class ClusterNodeHandlers {
       if (request.message === null) throw request.error
       const { self, peers, clusterId, wallMs, clusterMs } = request.message
       requireIdentity(principal.caller, self?.nodeId ?? '')
-      const greeting = {
+      const heartbeat = {
         clusterId,
         view: readMembers(self, peers),
         wallMs: toSafeInteger(wallMs, 'wall_ms'),
         clusterMs: toSafeInteger(clusterMs, 'cluster_ms'),
       }
-      const answer = principal.service.heartbeat(greeting)
+      const response = principal.service.heartbeat(heartbeat)
       return encodeMessage(HeartbeatResponse, {
-        clusterId: answer.clusterId,
-        peers: answer.view.map(writeMember),
-        wallMs: BigInt(answer.wallMs),
-        clusterMs: BigInt(answer.clusterMs),
+        clusterId: response.clusterId,
+        peers: response.view.map(writeMember),
+        wallMs: BigInt(response.wallMs),
+        clusterMs: BigInt(response.clusterMs),
       })
     })
   }
@@ -109,21 +109,21 @@ export class ClusterNodeHandlers {
   /** The fast path for uncompressed RunCommand calls. */
   commandMethod(): CommandMethod<CommandRequest> {
     const { path, requestDeserialize } = clusterNodeMethods.runCommand
-    return { path, deserialize: requestDeserialize, serve: (call, answer) => this.runCommand(call, answer) }
+    return { path, deserialize: requestDeserialize, serve: (call, respond) => this.runCommand(call, respond) }
   }
 
-  private runCommand(arrival: UnaryArrival<CommandRequest>, answer: Respond): void {
+  private runCommand(arrival: UnaryArrival<CommandRequest>, reply: Respond): void {
     const { onUnexpected, isKeyed } = this.options
     const { memory } = arrival
     const { service, caller } = arrival.principal
     const { message, error } = arrival.request
     if (message === null) {
-      fail(answer, memory, error, onUnexpected)
+      fail(reply, memory, error, onUnexpected)
       return
     }
     const run = () => {
       let call: UnaryCall | null = null
-      respond(answer, memory, onUnexpected, () => {
+      respond(reply, memory, onUnexpected, () => {
         if (message.transfer !== undefined) throw misplacedTransfer()
         const requested = readRequest(message, isKeyed)
         requireForwarder(caller, requested)
@@ -139,7 +139,7 @@ export class ClusterNodeHandlers {
     if (isBlockingPop(name) || (name[0] === 'X' && isBlockingRead(name, argumentsOf(message)))) run()
     else
       memory.admit(this.timeoutMs(arrival.deadlineMs), run, rejection =>
-        fail(answer, memory, rejection, onUnexpected),
+        fail(reply, memory, rejection, onUnexpected),
       )
   }
 
@@ -284,10 +284,10 @@ function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
     principal,
     memory,
     deadlineMs,
-    get isCancelled() {
-      return call.isCancelled
+    get wasCanceled() {
+      return call.isCanceled
     },
-    onCancelled: run => void call.once('cancelled', run),
+    onCanceled: run => void call.once('cancelled', run),
   }
 }
 
@@ -345,8 +345,8 @@ class UnaryCall implements Call {
       // Each part of a call that is scattered over shards may listen.
       setMaxListeners(0, controller.signal)
       this.controller = controller
-      if (this.arrival.isCancelled) controller.abort()
-      else this.arrival.onCancelled(() => this.hasResponded || controller.abort())
+      if (this.arrival.wasCanceled) controller.abort()
+      else this.arrival.onCanceled(() => this.hasResponded || controller.abort())
     }
     return this.controller.signal
   }

@@ -40,19 +40,19 @@ export class Consumer {
   /** Resolves when the call is over, or rejects with the error that should end it. */
   async run(): Promise<void> {
     const { streams, stream, position, recordsMax, isLinearizable } = this.options
-    const place = await this.options.find()
+    const location = await this.options.find()
     // Everything that was acknowledged before the call lies below this offset.
-    const promisedEnd = isLinearizable ? (await streams.rangeOf(place)).end : 0
-    const offset = await startOf(streams, place, position)
+    const promisedEnd = isLinearizable ? (await streams.rangeOf(location)).end : 0
+    const offset = await startOf(streams, location, position)
     const signal = AbortSignal.any([this.options.signal, this.over.signal])
-    for await (const next of follow({ ...this.options, signal, promisedEnd }, place, offset)) {
+    for await (const next of follow({ ...this.options, signal, promisedEnd }, location, offset)) {
       if (next.kind === 'gap') {
         // Retention may have run since the start was looked up. Any other gap is the client's to handle.
         if (this.sent === 0 && (position.kind === 'earliest' || position.kind === 'committed')) continue
         throw next.error
       }
       const stored = next.found.stored.slice(0, recordsMax - this.sent)
-      await this.send(stored, next.offsetOf, { ...next.found, streamId: place.id })
+      await this.send(stored, next.offsetOf, { ...next.found, streamId: location.id })
       this.sent += stored.length
       if (this.sent >= recordsMax) break
     }
@@ -82,8 +82,8 @@ export class Consumer {
       return
     }
     for (let i = 0; i < stored.length && !this.hasEnded; i++) {
-      const room = this.writer.write(encodeRecordResponse(stored[i]!, offsetOf(i), partition))
-      if (room !== null) await room
+      const hasCapacity = this.writer.write(encodeRecordResponse(stored[i]!, offsetOf(i), partition))
+      if (hasCapacity !== null) await hasCapacity
     }
   }
 }

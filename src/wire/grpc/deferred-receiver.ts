@@ -50,9 +50,9 @@ export class DeferredReceiver implements StreamReceiver {
     this.receiver?.taken?.()
   }
 
-  closed(wasCut: boolean): void {
+  closed(wasAborted: boolean): void {
     this.isClosed = true
     if (this.receiver === null) this.onAbandoned()
-    else this.receiver.closed(wasCut)
+    else this.receiver.closed(wasAborted)
   }
 }

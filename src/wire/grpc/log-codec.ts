@@ -195,7 +195,7 @@ function encodeResponse(
   let bytes =
     varintField(136, start) + varintField(144, end) + varintField(152, lagMs) + varintField(160, streamId)
   for (let i = 0; i < stored.length; i++) {
-    const length = recordLength(places.of(stored[i]!), stored[i]!, offsetOf(i))
+    const length = recordLength(positions.of(stored[i]!), stored[i]!, offsetOf(i))
     lengths[i] = length
     bytes += varintBytes(recordTag) + varintBytes(length) + length
   }
@@ -203,7 +203,7 @@ function encodeResponse(
   for (let i = 0; i < stored.length; i++) {
     out.varint(recordTag)
     out.varint(lengths[i]!)
-    writeRecord(out, places.of(stored[i]!), stored[i]!, offsetOf(i))
+    writeRecord(out, positions.of(stored[i]!), stored[i]!, offsetOf(i))
   }
   out.field(136, start)
   out.field(144, end)
@@ -255,7 +255,7 @@ function writeRecord(out: Cursor, at: RecordPositions, stored: Bytes, offset: nu
 type VisitHeader = (name: Bytes, value: number, valueEnd: number, isNull: boolean) => void
 
 /** Reused, because records are read one at a time. */
-const places = new RecordPositions()
+const positions = new RecordPositions()
 
 function eachHeader(at: RecordPositions, stored: Bytes, visit: VisitHeader): void {
   if (at.headerCount === 0) return

@@ -112,7 +112,7 @@ export class LogHandlers {
   }
 
   private unary<Message>(
-    answer: (message: Message, call: Unary<Message>) => Promise<Buffer> | Buffer,
+    handle: (message: Message, call: Unary<Message>) => Promise<Buffer> | Buffer,
   ): Handler<Arrived<Message>> {
     const { onUnexpected } = this.options
     return (call, callback) => {
@@ -122,7 +122,7 @@ export class LogHandlers {
         fail(callback, memory, error, onUnexpected)
         return
       }
-      const run = () => respond(callback, memory, onUnexpected, () => answer(message, call))
+      const run = () => respond(callback, memory, onUnexpected, () => handle(message, call))
       memory.admit(this.timeoutMs(call), run, rejection => fail(callback, memory, rejection, onUnexpected))
     }
   }
@@ -146,22 +146,22 @@ export class LogHandlers {
     // Every batch in the window listens.
     setMaxListeners(0, abort.signal)
     const order = new CallOrder()
-    let begun = 0
+    let started = 0
     /**
      * The first batch that failed. Earlier batches continue. Later ones do not start, because they would be out of
      * order.
      */
     let failedAt = Number.POSITIVE_INFINITY
     let isGone = false
-    const refuse = (number: number, error: unknown): GrpcStatus => {
+    const reject = (number: number, error: unknown): GrpcStatus => {
       failedAt = Math.min(failedAt, number)
       if (!isExpected(error)) this.options.onUnexpected(error)
       return statusOf(error)
     }
     const memory = stream.memory
     const window = new OrderedWindow(stream, windowLimits, memory, ({ message, error }) => {
-      const number = begun++
-      if (message === null) return refuse(number, error)
+      const number = started++
+      if (message === null) return reject(number, error)
       // The call ends with the first error.
       if (failedAt < number) return noResponse
       const isCanceled = () => isGone || failedAt < number
@@ -172,10 +172,10 @@ export class LogHandlers {
           .then(encodeProduced)
           .catch(failure => {
             abort.abort()
-            return refuse(number, failure)
+            return reject(number, failure)
           })
       } catch (rejection) {
-        return refuse(number, rejection)
+        return reject(number, rejection)
       }
     })
     this.producers.add(window)
@@ -193,20 +193,20 @@ export class LogHandlers {
   private async consume(message: ConsumeRequest, call: Unary<ConsumeRequest>): Promise<Buffer> {
     const { service } = call.principal
     const { streams } = service
-    const place = await placeOf(service, message)
-    const from = await startOf(streams, place, this.positionOf(service, message))
+    const location = await locationOf(service, message)
+    const from = await startOf(streams, location, this.positionOf(service, message))
     const bytesMax = message.batches ? readBytesOf(message) : 1
     const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal: signalOf(call) }
     const { linearizable: isLinearizable } = message
-    let found = await streams.read(place, from, { ...options, isLinearizable })
+    let found = await streams.read(location, from, { ...options, isLinearizable })
     if (found.stored.length === 0 && !isLinearizable)
-      found = await streams.read(place, from, { ...options, isLinearizable: true })
+      found = await streams.read(location, from, { ...options, isLinearizable: true })
     const { stored, start, end } = found
     if (stored.length === 0) {
-      const what = `${place.stream}/${place.partition}`
+      const what = `${location.stream}/${location.partition}`
       throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset: from, start, end })
     }
-    const around = { ...found, streamId: place.id }
+    const around = { ...found, streamId: location.id }
     const offsetOf = (i: number) => offsetAt(found, from, i)
     if (!message.batches) return encodeRecordResponse(stored[0]!, offsetOf(0), around)
     const max = toSafeInteger(message.maxRecords, 'max_records')
@@ -229,7 +229,7 @@ export class LogHandlers {
       return
     }
     const memory = call.memory
-    memory.begun()
+    memory.markRunning()
     const abort = new AbortController()
     // This event also fires at the normal end of a call.
     call.once('cancelled', () => abort.abort())
@@ -238,11 +238,11 @@ export class LogHandlers {
       if (consumer !== null) this.consumers.delete(consumer)
     })
     try {
-      const made = new Consumer({
+      const created = new Consumer({
         stream: call,
         streams: call.principal.service.streams,
         signal: abort.signal,
-        find: () => placeOf(call.principal.service, message),
+        find: () => locationOf(call.principal.service, message),
         position: this.positionOf(call.principal.service, message),
         bytesMax: readBytesOf(message),
         recordsMax: toSafeInteger(message.maxRecords, 'max_records') || Number.POSITIVE_INFINITY,
@@ -251,9 +251,9 @@ export class LogHandlers {
         isBatched: message.batches,
         timeoutMs: this.options.messageTimeoutMs,
       })
-      consumer = made
-      this.consumers.add(made)
-      await made.run()
+      consumer = created
+      this.consumers.add(created)
+      await created.run()
     } catch (cause) {
       if (!abort.signal.aborted) end(cause)
     }
@@ -283,7 +283,7 @@ export class LogHandlers {
   }
 }
 
-function placeOf(
+function locationOf(
   { streams }: Service,
   { stream, partition, streamId }: ConsumeRequest,
 ): Promise<PartitionLocation> {
@@ -296,11 +296,11 @@ const noResponse = Buffer.alloc(0)
 function readSession({ session: id, sequence, ackedBelow }: ArrivedBatch): Session | null {
   if (id.length === 0) return null
   const { sessionBytes } = callLimits
-  const refuse = (what: string, accepted: string): never => {
+  const reject = (what: string, accepted: string): never => {
     throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
   }
-  if (id.length !== sessionBytes) refuse(`session of ${id.length} bytes`, `${sessionBytes} bytes`)
-  if (sequence === 0n) refuse('sequence 0', 'an integer of at least 1')
+  if (id.length !== sessionBytes) reject(`session of ${id.length} bytes`, `${sessionBytes} bytes`)
+  if (sequence === 0n) reject('sequence 0', 'an integer of at least 1')
   return {
     id,
     sequence: toSafeInteger(sequence, 'sequence'),
@@ -332,7 +332,7 @@ function readBytesOf({ maxBytes }: ConsumeRequest): number {
 
 function signalOf(call: Unary<unknown>): AbortSignal {
   const controller = new AbortController()
-  if (call.isCancelled) controller.abort()
+  if (call.isCanceled) controller.abort()
   else call.once('cancelled', () => controller.abort())
   return controller.signal
 }

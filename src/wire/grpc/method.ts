@@ -87,43 +87,43 @@ export function fail(
   callback(status)
 }
 
-/** Runs `answer` and sends its encoded result or its error. */
+/** Runs `handle` and sends its encoded result or its error. */
 export function respond(
   callback: Respond,
   memory: CallMemory,
   onUnexpected: OnUnexpected,
-  answer: () => Promise<Buffer> | Buffer,
+  handle: () => Promise<Buffer> | Buffer,
 ): void {
   const send = (bytes: Buffer) => {
     memory.ended()
     memory.responded(bytes.length)
     callback(null, bytes)
   }
-  const refuse = (error: unknown) => {
+  const reject = (error: unknown) => {
     memory.ended()
     fail(callback, memory, error, onUnexpected)
   }
-  memory.begun()
+  memory.markRunning()
   let responded: Promise<Buffer> | Buffer
   try {
-    responded = answer()
+    responded = handle()
   } catch (error) {
-    refuse(error)
+    reject(error)
     return
   }
-  if (responded instanceof Promise) responded.then(send, refuse)
+  if (responded instanceof Promise) responded.then(send, reject)
   else send(responded)
 }
 
 /** Creates handlers from functions that return the encoded response. `service` is the node as the caller may use it. */
 export function unaryOf(onUnexpected: OnUnexpected) {
   return <Message>(
-    answer: (message: Message, service: Service) => Promise<Buffer> | Buffer,
+    handle: (message: Message, service: Service) => Promise<Buffer> | Buffer,
   ): Handler<Arrived<Message>> =>
     ({ request, memory, principal }, callback) =>
       respond(callback, memory, onUnexpected, () => {
         if (request.message === null) throw request.error
-        return answer(request.message, principal.service)
+        return handle(request.message, principal.service)
       })
 }
 

@@ -43,7 +43,7 @@ export class OrderedWindow<Request extends Sized> {
   private readonly stream: ServerCall<Request>
   private readonly limits: WindowLimits
   private readonly memory: CallMemory
-  private readonly answer: (request: Request) => Promise<Response> | Response
+  private readonly handle: (request: Request) => Promise<Response> | Response
   /** Oldest first. The slots before `head` have been sent, and those before `next` have been written. */
   private slots: Slot[] = []
   private head = 0
@@ -55,17 +55,17 @@ export class OrderedWindow<Request extends Sized> {
   private isOver = false
   private endError: GrpcStatus | null = null
 
-  /** `answer` is called in request order and must not reject. It returns an error as a response. */
+  /** `handle` is called in request order and must not reject. It returns an error as a response. */
   constructor(
     stream: ServerCall<Request>,
     limits: WindowLimits,
     memory: CallMemory,
-    answer: (request: Request) => Promise<Response> | Response,
+    handle: (request: Request) => Promise<Response> | Response,
   ) {
     this.stream = stream
     this.limits = limits
     this.memory = memory
-    this.answer = answer
+    this.handle = handle
     this.expectedBytes = limits.responseBytes ?? firstResponseBytes
     stream.on('data', (request: Request) => this.accept(request))
     stream.once('end', () => this.finish())
@@ -98,8 +98,8 @@ export class OrderedWindow<Request extends Sized> {
     this.bytes += slot.bytes
     this.memory.handOver()
     this.memory.add(requestBytes)
-    this.memory.begun()
-    const responded = this.answer(request)
+    this.memory.markRunning()
+    const responded = this.handle(request)
     if (responded instanceof Promise) void responded.then(response => this.fill(slot, response))
     else this.fill(slot, responded)
     if (!this.isPaused && !this.hasCapacity()) {

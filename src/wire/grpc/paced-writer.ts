@@ -34,7 +34,7 @@ export class PacedWriter {
   }
 
   private async below(bytes: number): Promise<void> {
-    while (this.unsentBytes >= bytes && !this.call.isCancelled)
+    while (this.unsentBytes >= bytes && !this.call.isCanceled)
       await new Promise<void>(resolve => {
         this.wake = resolve
       })

@@ -25,8 +25,8 @@ export class PeerCalls {
   private readonly options: ProtocolOptions
   /** The accounts of the calls whose responses have not been sent. */
   private readonly held = new Set<CallMemory>()
-  private unanswered = 0
-  private answers: Response[] = []
+  private pending = 0
+  private responses: Response[] = []
   private isEnding = false
 
   constructor(stream: CallsStream, options: ProtocolOptions) {
@@ -52,50 +52,50 @@ export class PeerCalls {
     this.stream.memory.handOver()
     try {
       const calls = decodeCalls(message)
-      if (this.unanswered + calls.length > inFlightCallsMax)
+      if (this.pending + calls.length > inFlightCallsMax)
         throw new RoundhouseError('OVERLOADED', {
           what: 'calls in flight on one stream',
           max: inFlightCallsMax,
         })
-      for (const { id, call, bytes } of calls) this.begin(id, call, bytes)
+      for (const { id, call, bytes } of calls) this.start(id, call, bytes)
     } catch (error) {
       if (!isExpected(error)) this.options.onUnexpected(error)
       this.stream.fail(statusOf(error))
     }
   }
 
-  private begin(id: number, call: Call, bytes: number): void {
+  private start(id: number, call: Call, bytes: number): void {
     const { messageTimeoutMs, onUnexpected } = this.options
     const { service } = this.stream.principal
     const memory = this.stream.memory.sibling()
     memory.add(bytes)
     this.held.add(memory)
-    this.unanswered++
-    const answer = (outcome: Outcome) => {
+    this.pending++
+    const respond = (outcome: Outcome) => {
       // The responses of one turn leave together: a tick runs after all promises that are settled now.
-      if (this.answers.push({ id, outcome, memory }) === 1) process.nextTick(() => this.flush())
+      if (this.responses.push({ id, outcome, memory }) === 1) process.nextTick(() => this.flush())
     }
     const ended = (outcome: Outcome) => {
       memory.ended()
       if (outcome instanceof Error && !isExpected(outcome)) onUnexpected(outcome)
-      answer(outcome)
+      respond(outcome)
     }
     const run = () => {
-      memory.begun()
+      memory.markRunning()
       service.execute(call).then(ended, ended)
     }
-    memory.admit(Math.min(call.timeoutMs, messageTimeoutMs), run, answer)
+    memory.admit(Math.min(call.timeoutMs, messageTimeoutMs), run, respond)
   }
 
   private flush(): void {
-    const { answers, stream } = this
-    this.answers = []
-    this.unanswered -= answers.length
-    for (let next = 0; next < answers.length && !stream.isCancelled; ) {
+    const { responses, stream } = this
+    this.responses = []
+    this.pending -= responses.length
+    for (let next = 0; next < responses.length && !stream.isCanceled; ) {
       const message = new PackedWriter()
       const memories: CallMemory[] = []
-      while (next < answers.length && !message.isFull) {
-        const { id, outcome, memory } = answers[next++]!
+      while (next < responses.length && !message.isFull) {
+        const { id, outcome, memory } = responses[next++]!
         const before = message.bytes
         message.outcome(id, outcome)
         memory.responded(message.bytes - before)
@@ -105,6 +105,6 @@ export class PeerCalls {
         for (const memory of memories) if (this.held.delete(memory)) memory.close()
       })
     }
-    if (this.isEnding && this.unanswered === 0) stream.end()
+    if (this.isEnding && this.pending === 0) stream.end()
   }
 }

@@ -65,7 +65,7 @@ export class PubSubHandlers {
     const ended = new AbortController()
     call.once('cancelled', () => ended.abort())
     this.open.add(call)
-    call.memory.begun()
+    call.memory.markRunning()
     try {
       const { message, error } = call.request
       if (message === null) throw error

@@ -25,12 +25,12 @@ const services = [
 /** The library and the descriptors are loaded on the first request. */
 export function addReflection(calls: GrpcCalls): void {
   const add = () =>
-    makeReflection().addToServer(libraryServer(calls) as Parameters<ReflectionService['addToServer']>[0])
+    createReflection().addToServer(libraryServer(calls) as Parameters<ReflectionService['addToServer']>[0])
   for (const version of ['v1', 'v1alpha'])
     calls.addServiceLater(`grpc.reflection.${version}.ServerReflection`, ['ServerReflectionInfo'], add)
 }
 
-function makeReflection(): ReflectionService {
+function createReflection(): ReflectionService {
   const { ReflectionService } = createRequire(import.meta.url)('@grpc/reflection') as Library
   // The library expects a proto-loader package definition but reads only its file descriptors.
   const definition = {

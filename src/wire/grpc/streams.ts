@@ -15,10 +15,10 @@ import {
   DescribeStreamResponse,
   ListStreamsRequest,
   ListStreamsResponse,
+  type Stream as ProtoStream,
   StreamsService,
   TruncateStreamRequest,
   TruncateStreamResponse,
-  type Stream as WireStream,
 } from '../../gen/roundhouse/v1/streams.ts'
 import { checkedPartitioner } from '../../metadata/streams.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
@@ -101,17 +101,17 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
           what: `${offsets.length} offsets`,
           accepted: `one for each of ${records.length} records, or none`,
         })
-      const places = offsets.length === 0 ? null : offsets.map(each => toSafeInteger(each, 'offsets'))
-      const end = await streams.copy(name, partition, toSafeInteger(offset, 'offset'), copied, places)
+      const positions = offsets.length === 0 ? null : offsets.map(each => toSafeInteger(each, 'offsets'))
+      const end = await streams.copy(name, partition, toSafeInteger(offset, 'offset'), copied, positions)
       return encodeMessage(CopyStreamResponse, { endOffset: BigInt(end) })
     }),
   }
 }
 
 /** In a request, 0 means no limit. That becomes null. */
-function amountOf(value: bigint | undefined, what: string): number | null | undefined {
+function amountOf(value: bigint | undefined, description: string): number | null | undefined {
   if (value === undefined) return undefined
-  return value === 0n ? null : toSafeInteger(value, what)
+  return value === 0n ? null : toSafeInteger(value, description)
 }
 
 function writeStream({
@@ -122,7 +122,7 @@ function writeStream({
   slots = [],
   partitioner,
   ...retention
-}: StreamRecord): WireStream {
+}: StreamRecord): ProtoStream {
   const { retentionMs, retentionBytes, compactAfterMs } = retention
   return {
     name,

@@ -7,8 +7,8 @@ export function notOneMessage(): RoundhouseError {
   return new RoundhouseError('INVALID_ARGUMENT', { what: 'request', accepted })
 }
 
-export function unreadable(why: Unreadable): RoundhouseError {
-  return why === 'compressed'
+export function unreadable(reason: Unreadable): RoundhouseError {
+  return reason === 'compressed'
     ? notOneMessage()
-    : new RoundhouseError('TOO_LARGE', { what: 'request', ...why })
+    : new RoundhouseError('TOO_LARGE', { what: 'request', ...reason })
 }

@@ -27,7 +27,7 @@ import { PacedWriter } from './paced-writer.ts'
 
 export const watchMethods = { watch: rawMethod(WatchContract.watch, WatchRequest) }
 
-export const watchWireLimits = {
+export const watchStreamLimits = {
   /** The approximate size limit of a message. A longer entry is split over several. */
   messageBytes: 512 * 1024,
   progressMs: 10_000,
@@ -84,7 +84,7 @@ export class WatchHandlers {
     // This event also fires at the normal end of a call.
     stream.once('cancelled', over)
     const memory = stream.memory
-    memory.begun()
+    memory.markRunning()
     try {
       const { message, error } = stream.request
       if (message === null) throw error
@@ -109,7 +109,7 @@ class Watching {
   private readonly hasValues: boolean
   private readonly progressMs: number
   /** The cursor as the client knows it. */
-  private readonly told = new Map<number, number>()
+  private readonly sentCursor = new Map<number, number>()
 
   constructor(watch: OpenWatch, sending: Sending, hasValues: boolean, progressMs: number) {
     this.watch = watch
@@ -121,25 +121,28 @@ class Watching {
   /** Throws the error that ends the watch. */
   async run(): Promise<void> {
     const { watch, sending } = this
-    await sending.write({ $case: 'created', value: this.tell(watch.cursor) })
+    await sending.write({ $case: 'created', value: this.unsentPositions(watch.cursor) })
     let dueMs = performance.now() + this.progressMs
     try {
       while (!sending.isOver) {
-        const news = await watch.next(watchWireLimits.messageBytes, Math.max(0, dueMs - performance.now()))
+        const update = await watch.next(
+          watchStreamLimits.messageBytes,
+          Math.max(0, dueMs - performance.now()),
+        )
         if (sending.isOver) return
-        if (news.kind === 'changes') await this.send(news)
+        if (update.kind === 'changes') await this.send(update)
         if (performance.now() < dueMs) continue
         dueMs = performance.now() + this.progressMs
-        await sending.write({ $case: 'progress', value: this.tell(watch.cursor) })
+        await sending.write({ $case: 'progress', value: this.unsentPositions(watch.cursor) })
       }
     } catch (error) {
       if (isError(error, 'COMPACTED') && !sending.isOver)
-        await sending.last({ $case: 'compacted', value: this.tell(watch.cursor, true) })
+        await sending.last({ $case: 'compacted', value: this.unsentPositions(watch.cursor, true) })
       throw error
     }
   }
 
-  private async send({ shard, changes, place }: Changes): Promise<void> {
+  private async send({ shard, changes, position }: Changes): Promise<void> {
     let part: WatchChange[] = []
     let bytes = 0
     for (const [i, { index, number, kind, key, type, timeMs, value }] of changes.entries()) {
@@ -155,32 +158,32 @@ class Watching {
       })
       bytes += changeBytes + key.length + (isSent ? value.length : 0)
       const next = changes[i + 1]
-      if (next === undefined || bytes < watchWireLimits.messageBytes) continue
-      const isCut = next.index === index
+      if (next === undefined || bytes < watchStreamLimits.messageBytes) continue
+      const isPartial = next.index === index
       await this.sending.write({
         $case: 'changes',
-        value: { shard, changes: part, place: BigInt(isCut ? index - 1 : index), isCut },
+        value: { shard, changes: part, place: BigInt(isPartial ? index - 1 : index), isCut: isPartial },
       })
       if (this.sending.isOver) return
       part = []
       bytes = 0
     }
-    this.told.set(shard, place)
+    this.sentCursor.set(shard, position)
     await this.sending.write({
       $case: 'changes',
-      value: { shard, changes: part, place: BigInt(place), isCut: false },
+      value: { shard, changes: part, place: BigInt(position), isCut: false },
     })
   }
 
   /** Returns the positions that the client has not been sent yet, or all of them if `isWhole`. */
-  private tell(cursor: ReadonlyMap<number, number>, isWhole = false): WatchCursor {
-    const places = new Map<number, bigint>()
-    for (const [shard, place] of cursor) {
-      if (!isWhole && this.told.get(shard) === place) continue
-      this.told.set(shard, place)
-      places.set(shard, BigInt(place))
+  private unsentPositions(cursor: ReadonlyMap<number, number>, isWhole = false): WatchCursor {
+    const positions = new Map<number, bigint>()
+    for (const [shard, position] of cursor) {
+      if (!isWhole && this.sentCursor.get(shard) === position) continue
+      this.sentCursor.set(shard, position)
+      positions.set(shard, BigInt(position))
     }
-    return { places: Object.fromEntries(places) }
+    return { places: Object.fromEntries(positions) }
   }
 }
 
@@ -199,18 +202,18 @@ class Sending {
   }
 
   /** Resolves when the message has been sent, so that a status that follows cannot overtake it. */
-  async last(news: NonNullable<WatchResponse['news']>): Promise<void> {
-    await this.write(news)
+  async last(update: NonNullable<WatchResponse['news']>): Promise<void> {
+    await this.write(update)
     await this.writer.flushed()
   }
 
-  async write(news: NonNullable<WatchResponse['news']>): Promise<void> {
-    await this.writer.write(encodeMessage(WatchResponse, { news }))
+  async write(update: NonNullable<WatchResponse['news']>): Promise<void> {
+    await this.writer.write(encodeMessage(WatchResponse, { news: update }))
   }
 }
 
 function progressOf({ progressMs }: WatchRequest): number {
-  const { progressMs: byDefault, progressMsMin: min, progressMsMax: max } = watchWireLimits
+  const { progressMs: byDefault, progressMsMin: min, progressMsMax: max } = watchStreamLimits
   if (progressMs === 0) return byDefault
   if (progressMs >= min && progressMs <= max) return progressMs
   throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -223,26 +226,26 @@ const everywhere = ['BOX', '-90', '-180', '90', '180'].map(word => Buffer.from(w
 
 function open(service: Service, message: WatchRequest, signal: AbortSignal): Promise<OpenWatch> {
   const { target, area } = message
-  const asked = optionsOf(message)
+  const requested = optionsOf(message)
   if (target?.$case !== 'things')
-    return service.watches.open({ ...asked, database: message.database, signal })
-  if (typeof asked.from === 'number')
+    return service.watches.open({ ...requested, database: message.database, signal })
+  if (typeof requested.from === 'number')
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'geo watch', accepted: 'a cursor' })
   return service.geoWatches.open({
-    ...{ namespace: target.value, area: area.length === 0 ? everywhere : area, from: asked.from, signal },
+    ...{ namespace: target.value, area: area.length === 0 ? everywhere : area, from: requested.from, signal },
   })
 }
 
 function optionsOf({ target, cursor, revision }: WatchRequest): Omit<WatchOptions, 'signal'> {
-  const places = Object.entries(cursor)
-  if (revision !== undefined && places.length > 0)
+  const positions = Object.entries(cursor)
+  if (revision !== undefined && positions.length > 0)
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'watch', accepted: 'a cursor or a revision' })
   const from =
     revision !== undefined
       ? toSafeInteger(revision, 'revision')
-      : places.length === 0
+      : positions.length === 0
         ? null
-        : new Map(places.map(([shard, place]) => [Number(shard), toSafeInteger(place, 'cursor')]))
+        : new Map(positions.map(([shard, position]) => [Number(shard), toSafeInteger(position, 'cursor')]))
   if (target?.$case === 'key') return { key: target.value, prefix: null, from }
   return { key: null, prefix: target?.$case === 'prefix' ? target.value : null, from }
 }

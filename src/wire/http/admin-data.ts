@@ -46,7 +46,7 @@ export function adminDataRoute(service: Service): Route {
     method: 'GET',
     path: '/admin-data',
     summary: 'Lists the nodes in Loggerhead’s format',
-    gives: ['application/json'],
+    produces: ['application/json'],
     need: 'status',
     async serve() {
       const { nodes } = service.status()
@@ -62,6 +62,6 @@ export function adminDataRoute(service: Service): Route {
 async function statsOf(service: Service, node: string): Promise<Readonly<Record<string, number>>> {
   if (node === service.nodeId) return service.stats()
   const late = new Promise<null>(resolve => setTimeout(resolve, responseMsMax, null).unref())
-  const answer = service.metrics.of(node, Number.MAX_SAFE_INTEGER).catch(() => null)
-  return (await Promise.race([answer, late]))?.stats ?? {}
+  const response = service.metrics.of(node, Number.MAX_SAFE_INTEGER).catch(() => null)
+  return (await Promise.race([response, late]))?.stats ?? {}
 }

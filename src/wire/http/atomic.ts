@@ -28,7 +28,7 @@ export function atomicRoute(run: Run): Route {
     query: databaseQuery,
     headers: idempotency,
     takes: ['application/json'],
-    gives: ['application/json'],
+    produces: ['application/json'],
     need: 'client',
     async serve(request) {
       const operations: Operation[] = []
@@ -84,7 +84,7 @@ async function appendOf(given: object, where: string, streams: StreamService): P
     const chosen = (partition as number | undefined) ?? (await partitionOf(streams, stream, key, where))
     return await streams.operationOf(stream, chosen, [{ ...record, key }])
   } catch (error) {
-    throw error instanceof NoRecord ? invalid(`${where} (${error.why})`, recordForm) : error
+    throw error instanceof NoRecord ? invalid(`${where} (${error.reason})`, recordForm) : error
   }
 }
 

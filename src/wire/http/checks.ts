@@ -11,7 +11,7 @@ import type { Route } from './service.ts'
 interface Check {
   readonly name: string
   /** Null if the check passes. */
-  readonly why: string | null
+  readonly reason: string | null
 }
 
 export function checkRoutes(service: NodeView): readonly Route[] {
@@ -19,9 +19,9 @@ export function checkRoutes(service: NodeView): readonly Route[] {
     const { clusterId, nodes } = service.status()
     const own = nodes.find(({ nodeId }) => nodeId === service.nodeId)
     return [
-      { name: 'joined', why: clusterId === '' ? 'it has not joined a cluster yet' : null },
-      { name: 'serving', why: service.isHealthy() ? null : 'it is starting, stopping or busy' },
-      { name: 'member', why: own?.state === 'left' ? 'it has left the cluster' : null },
+      { name: 'joined', reason: clusterId === '' ? 'it has not joined a cluster yet' : null },
+      { name: 'serving', reason: service.isHealthy() ? null : 'it is starting, stopping or busy' },
+      { name: 'member', reason: own?.state === 'left' ? 'it has left the cluster' : null },
     ]
   }
   return [
@@ -29,7 +29,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
       method: 'GET',
       path: '/livez',
       summary: 'Liveness check: whether the process responds',
-      gives: ['text/plain'],
+      produces: ['text/plain'],
       need: 'anyone',
       serve: () => text('ok\n'),
     },
@@ -44,7 +44,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
         peers:
           'Also fail while another voter of one of the node’s shards is down, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”; the check then passes if all running nodes are being stopped',
       },
-      gives: ['text/plain'],
+      produces: ['text/plain'],
       need: 'anyone',
       async serve({ query, connection }) {
         // Only the node's own container can know that it is being stopped, and this route needs no credentials.
@@ -55,12 +55,12 @@ export function checkRoutes(service: NodeView): readonly Route[] {
         if (query.has('quorum'))
           found.push({
             name: 'quorum',
-            why: service.isServing() ? null : 'it reaches no quorum of any shard',
+            reason: service.isServing() ? null : 'it reaches no quorum of any shard',
           })
         if (query.has('peers') && !isClusterTerminating) found.push(peersCheck(service))
-        const isReady = found.every(({ why }) => why === null)
-        const lines = found.map(({ name, why }) =>
-          why === null ? `[+] ${name} ok\n` : `[-] ${name} failed: ${why}\n`,
+        const isReady = found.every(({ reason }) => reason === null)
+        const lines = found.map(({ name, reason }) =>
+          reason === null ? `[+] ${name} ok\n` : `[-] ${name} failed: ${reason}\n`,
         )
         const verdict = isReady ? 'ok\n' : 'not ready\n'
         return text(
@@ -83,5 +83,5 @@ function peersCheck(service: NodeView): Check {
     const down = voters.filter(isDown).length
     return voters.includes(service.nodeId) && down > 0 && down < voters.length / 2
   })
-  return { name: 'peers', why: isNeeded ? 'another voter of one of its shards is down' : null }
+  return { name: 'peers', reason: isNeeded ? 'another voter of one of its shards is down' : null }
 }

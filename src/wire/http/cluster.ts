@@ -11,7 +11,7 @@ export function clusterRoutes(): readonly Route[] {
     method: 'GET',
     path,
     summary,
-    gives: ['application/json'],
+    produces: ['application/json'],
     need: 'status',
     serve: ({ principal }) => json(show(statusMessage(principal.service.status()))),
   })
@@ -27,7 +27,7 @@ export function clusterRoutes(): readonly Route[] {
         method: 'POST',
         path: `/rebalance/${action}`,
         summary: action === 'pause' ? 'Pauses rebalancing' : 'Resumes rebalancing',
-        gives: ['application/json'],
+        produces: ['application/json'],
         need: 'admin',
         async serve({ principal: { service } }) {
           await service.rebalance(action)

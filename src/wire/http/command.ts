@@ -25,7 +25,7 @@ export function commandRoute(run: Run): Route {
     query: databaseQuery,
     headers: idempotency,
     takes: ['application/json'],
-    gives: ['application/json'],
+    produces: ['application/json'],
     need: 'client',
     async serve(request) {
       const { command, read } = parse(await request.body(commandBodyBytesMax))

@@ -32,7 +32,7 @@ const consumeLimits = {
 } as const
 
 interface Start {
-  readonly place: PartitionLocation
+  readonly location: PartitionLocation
   readonly offset: number
 }
 
@@ -47,13 +47,13 @@ export function consumeRoute(options: ProtocolOptions): Route {
       partition: 'Read only this partition',
     },
     headers: { 'Last-Event-ID': 'Position to resume from; overrides `from`' },
-    gives: ['application/x-ndjson', 'text/event-stream'],
+    produces: ['application/x-ndjson', 'text/event-stream'],
     need: 'client',
     async serve(request, [part]) {
       const { streams } = request.principal.service
       const starts = await startsOf(options, request, nameOf(part!))
       if (!wantsEvents(request)) return page(options, request, starts)
-      const cursor = new Map(starts.map(({ place, offset }) => [place.partition, offset]))
+      const cursor = new Map(starts.map(({ location, offset }) => [location.partition, offset]))
       const bytesMax = Math.min(
         consumeLimits.readBytes,
         Math.ceil(consumeLimits.followedBytes / starts.length),
@@ -81,21 +81,21 @@ async function page(
   const lines: string[] = []
   const next = new Map<number, number>()
   let bytesLeft: number = consumeLimits.pageBytes
-  for (const { place, offset } of starts) {
+  for (const { location, offset } of starts) {
     let at = offset
     while (lines.length < max && bytesLeft > 0) {
       const bytesMax = Math.min(consumeLimits.readBytes, bytesLeft)
-      const found = await streams.read(place, at, { bytesMax, isLinearizable: true, timeoutMs, signal })
+      const found = await streams.read(location, at, { bytesMax, isLinearizable: true, timeoutMs, signal })
       if (found.stored.length === 0) break
       const from = at
       for (const [i, each] of found.stored.slice(0, max - lines.length).entries()) {
         const offset = offsetAt(found, from, i)
-        lines.push(`${JSON.stringify(jsonOfStored(place, offset, each))}\n`)
+        lines.push(`${JSON.stringify(jsonOfStored(location, offset, each))}\n`)
         at = offset + 1
         bytesLeft -= each.length
       }
     }
-    next.set(place.partition, at)
+    next.set(location.partition, at)
   }
   query.set('from', cursorText(next))
   return {
@@ -108,19 +108,19 @@ async function page(
 /** Sends the records of one partition until the signal aborts. `cursor` has the next offset of each partition. */
 async function sendRecords(
   reading: FollowOptions,
-  { place, offset }: Start,
+  { location, offset }: Start,
   events: EventWriter,
   cursor: Map<number, number>,
 ): Promise<void> {
-  const { partition } = place
-  for await (const next of follow(reading, place, offset)) {
+  const { partition } = location
+  for await (const next of follow(reading, location, offset)) {
     if (next.kind === 'gap') {
       cursor.set(partition, next.start)
       await events.send([{ name: 'compacted', data: { partition, from: next.from, start: next.start } }])
     } else {
       const { found, offsetOf } = next
       cursor.set(partition, offsetOf(found.stored.length - 1) + 1)
-      await events.send(found.stored.map((each, i) => ({ data: jsonOfStored(place, offsetOf(i), each) })))
+      await events.send(found.stored.map((each, i) => ({ data: jsonOfStored(location, offsetOf(i), each) })))
     }
   }
 }
@@ -142,21 +142,22 @@ async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: 
   const position = cursor === null ? positionOf(text ?? 'earliest', clock.wall()) : null
   const first = await streams.find(name, only ?? 0)
   const count = only === null ? (streams.list().find(each => each.name === first.stream)?.partitions ?? 1) : 1
-  const places = [first]
+  const locations = [first]
   for (let partition = 1; partition < count; partition++)
-    places.push(await streams.find(name, partition, first.id))
+    locations.push(await streams.find(name, partition, first.id))
   return Promise.all(
-    places.map(async place => {
-      const asked = cursor === null ? await startOf(streams, place, position!) : cursor[place.partition]
-      if (asked === 0) return { place, offset: asked }
-      const { start, end } = await streams.rangeOf(place)
-      if (asked === undefined || asked <= end) return { place, offset: asked ?? start }
+    locations.map(async location => {
+      const requested =
+        cursor === null ? await startOf(streams, location, position!) : cursor[location.partition]
+      if (requested === 0) return { location, offset: requested }
+      const { start, end } = await streams.rangeOf(location)
+      if (requested === undefined || requested <= end) return { location, offset: requested ?? start }
       // A single offset applies to all partitions, and this one has not reached it yet.
-      if (position !== null && places.length > 1) return { place, offset: end }
+      if (position !== null && locations.length > 1) return { location, offset: end }
       // Fail before the event stream starts: browsers reconnect after an interrupted stream, but not after an error
       // status.
-      const what = `${place.stream}/${place.partition}`
-      throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset: asked, start, end })
+      const what = `${location.stream}/${location.partition}`
+      throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset: requested, start, end })
     }),
   )
 }

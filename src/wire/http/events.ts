@@ -5,7 +5,7 @@
 import { toUtf8 } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { factsOf } from '../../net/grpc/status.ts'
-import type { HttpRequest, HttpResponse, IncomingRequest, Outlet } from './exchange.ts'
+import type { HttpRequest, HttpResponse, IncomingRequest, ResponseSink } from './exchange.ts'
 
 const eventLimits = {
   /** Keep-alive interval. It stops proxies from closing an idle stream and detects disconnected clients. */
@@ -35,11 +35,11 @@ const temporaryStatuses: ReadonlySet<number> = new Set([429, 503, 504])
  */
 export function keepingEventSource(
   request: Pick<IncomingRequest, 'header' | 'method'>,
-  answer: HttpResponse,
+  response: HttpResponse,
 ): HttpResponse {
-  if (!temporaryStatuses.has(answer.status) || request.method !== 'GET' || !wantsEvents(request))
-    return answer
-  const { error } = JSON.parse(toUtf8(answer.body!)) as { readonly error: unknown }
+  if (!temporaryStatuses.has(response.status) || request.method !== 'GET' || !wantsEvents(request))
+    return response
+  const { error } = JSON.parse(toUtf8(response.body!)) as { readonly error: unknown }
   return {
     status: 200,
     headers: { 'content-type': 'text/event-stream', 'cache-control': 'no-store' },
@@ -83,7 +83,7 @@ export function eventStream(
 }
 
 export class EventWriter {
-  private readonly out: Outlet
+  private readonly out: ResponseSink
   private readonly clock: Clock
   private readonly cursor: () => string
   private readonly over = new AbortController()
@@ -91,7 +91,7 @@ export class EventWriter {
   private cursorSentMs = Number.NEGATIVE_INFINITY
   private isWriting = false
 
-  constructor(out: Outlet, clock: Clock, cursor: () => string) {
+  constructor(out: ResponseSink, clock: Clock, cursor: () => string) {
     this.out = out
     this.clock = clock
     this.cursor = cursor

@@ -28,10 +28,10 @@ export interface HttpResponse {
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Bytes
   /** A streaming body, which writes until it returns or `out.signal` aborts. It never rejects. */
-  readonly follow?: (out: Outlet) => Promise<void>
+  readonly follow?: (out: ResponseSink) => Promise<void>
 }
 
-export interface Outlet {
+export interface ResponseSink {
   /** Aborts when the client disconnects or the node stops. */
   readonly signal: AbortSignal
   /** Resolves when more can be written. */

@@ -3,12 +3,12 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { RoundhouseError } from '../../errors.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
-import type { Session, Wire } from '../shared/listener.ts'
+import type { Protocol, Session } from '../shared/listener.ts'
 import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
-import { outletOf } from './outlet.ts'
+import { sinkOf } from './outlet.ts'
 import type { Responder } from './service.ts'
 
 export const http1Limits = {
@@ -30,7 +30,7 @@ const shortBodyBytes = 4 * 1024
 /** The request line, which no other protocol starts with. */
 const firstLine = /^[A-Z]+ [^ ]+ HTTP\/1\.\d\r?$/
 
-export class Http1Wire implements Wire {
+export class Http1Protocol implements Protocol {
   readonly name = 'http'
   readonly alpn = ['http/1.1']
   readonly admitsPerRequest = true
@@ -86,7 +86,7 @@ export class Http1Wire implements Wire {
     const { memory } = exchange
     response.once('close', () => exchange.closed())
     const run = () => {
-      void this.service.answer(exchange).then(answer => exchange.respond(answer))
+      void this.service.respond(exchange).then(response => exchange.respond(response))
     }
     memory.admit(this.messageTimeoutMs, run, error =>
       exchange.respond(keepingEventSource(exchange, failure(error))),
@@ -113,7 +113,7 @@ class Http1Session implements Session {
     this.endWhenIdle()
   }
 
-  cut(): void {
+  forceClose(): void {
     this.connection.socket.destroy()
   }
 
@@ -152,7 +152,7 @@ class Http1Exchange implements IncomingRequest {
     this.response = response
     this.session = session
     this.connection = session.connection
-    this.memory = session.connection.begin()
+    this.memory = session.connection.startCall()
     session.exchanges.add(this)
   }
 
@@ -205,7 +205,7 @@ class Http1Exchange implements IncomingRequest {
       this.memory.responded(0)
       response.writeHead(status, headers)
       response.flushHeaders()
-      const out = outletOf(this.signal, this.memory, (bytes, onTaken) => response.write(bytes, onTaken))
+      const out = sinkOf(this.signal, this.memory, (bytes, onTaken) => response.write(bytes, onTaken))
       void follow(out).then(() => response.end())
       if (this.session.isDraining) this.drain()
       return

@@ -12,7 +12,7 @@ import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
-import { outletOf } from './outlet.ts'
+import { sinkOf } from './outlet.ts'
 import type { Responder } from './service.ts'
 
 const grpcPath = /^\/\w+(\.\w+)+\/\w+$/
@@ -34,10 +34,10 @@ export class Http2Requests implements RequestService {
     const exchange = new Http2Exchange(stream, headers, connection, this.followed)
     const { memory } = exchange
     const run = () => {
-      memory.begun()
-      void this.service.answer(exchange).then(answer => {
+      memory.markRunning()
+      void this.service.respond(exchange).then(response => {
         memory.ended()
-        exchange.respond(answer)
+        exchange.respond(response)
       })
     }
     memory.admit(this.messageTimeoutMs, run, error =>
@@ -74,7 +74,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     this.list = headers
     this.connection = connection
     this.followed = followed
-    this.memory = connection.begin()
+    this.memory = connection.startCall()
     const target = this.header(':path') ?? '/'
     const end = target.indexOf('?')
     this.method = this.header(':method')!
@@ -124,7 +124,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
       memory.responded(0)
       stream.respond(encodeHeaders(list))
       this.followed.add(this.abandonment)
-      const out = outletOf(this.signal, memory, (bytes, onTaken) => stream.write(bytes, onTaken))
+      const out = sinkOf(this.signal, memory, (bytes, onTaken) => stream.write(bytes, onTaken))
       void follow(out).then(() => stream.finish(null))
       return
     }

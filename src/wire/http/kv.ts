@@ -33,7 +33,7 @@ export function kvRoutes(run: Run): readonly Route[] {
         'If-Match': '412 unless the key has one of these ETags',
         'If-None-Match': '304 if the key has one of these ETags, or for *',
       },
-      gives: ['application/octet-stream'],
+      produces: ['application/octet-stream'],
       need: 'client',
       async serve(request, [part]) {
         const found = await read(run, request, bytesOfPart(part!))

@@ -8,7 +8,7 @@ export function openapiRoute(others: readonly Route[]): Route {
     path: '/openapi.json',
     summary: 'Returns the OpenAPI description of these routes',
     need: 'anyone',
-    gives: ['application/json'],
+    produces: ['application/json'],
     serve: () => json(openapiOf([...others, route])),
   }
   return route
@@ -48,7 +48,7 @@ export function openapiOf(routes: readonly Route[]): Record<string, unknown> {
   }
 }
 
-function operationOf({ method, summary, query, headers, takes, gives }: Route, path: string) {
+function operationOf({ method, summary, query, headers, takes, produces }: Route, path: string) {
   const text = { type: 'string' }
   const parameters = [
     ...[...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => ({
@@ -61,14 +61,14 @@ function operationOf({ method, summary, query, headers, takes, gives }: Route, p
       ...{ name, in: 'header', description, schema: text },
     })),
   ]
-  const done = gives === undefined ? '204' : '200'
+  const done = produces === undefined ? '204' : '200'
   return {
     operationId: `${method.toLowerCase()}${path.replace(/[^a-z]+([a-z]?)/g, (_, next: string) => next.toUpperCase()) || 'Root'}`,
     summary,
     ...(parameters.length === 0 ? {} : { parameters }),
     ...(takes === undefined ? {} : { requestBody: { required: true, content: contentOf(takes) } }),
     responses: {
-      [done]: { description: 'Success', ...(gives === undefined ? {} : { content: contentOf(gives) }) },
+      [done]: { description: 'Success', ...(produces === undefined ? {} : { content: contentOf(produces) }) },
       ...(headers?.['If-None-Match'] !== undefined && method === 'GET'
         ? { 304: { description: 'Not modified' } }
         : {}),

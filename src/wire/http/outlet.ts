@@ -2,14 +2,14 @@
  * Writes streaming responses for both HTTP versions. Bytes count toward the connection's memory until they are sent.
  */
 import type { CallMemory } from '../shared/connections.ts'
-import type { Outlet } from './exchange.ts'
+import type { ResponseSink } from './exchange.ts'
 
 /** `send` calls back once the kernel has accepted the bytes, which may never happen. */
-export function outletOf(
+export function sinkOf(
   signal: AbortSignal,
   memory: CallMemory,
   send: (bytes: Buffer, onTaken: () => void) => void,
-): Outlet {
+): ResponseSink {
   /** Pending writes, which are resolved if the client disconnects. */
   const untaken = new Set<() => void>()
   signal.addEventListener('abort', () => {

@@ -58,12 +58,12 @@ export function failedCondition(
 }
 
 /** Applies the conditions of a GET or HEAD to the response that it would get without them. */
-export function conditionalRead(conditions: Preconditions, answer: HttpResponse): HttpResponse {
+export function conditionalRead(conditions: Preconditions, response: HttpResponse): HttpResponse {
   // Errors and redirects take precedence (section 13.2.1).
-  if (answer.status >= 300) return answer
-  const { 'content-type': _type, 'content-encoding': _encoding, ...headers } = answer.headers ?? {}
+  if (response.status >= 300) return response
+  const { 'content-type': _type, 'content-encoding': _encoding, ...headers } = response.headers ?? {}
   const failed = failedCondition(conditions, { exists: true, etag: headers.etag })
-  if (failed === null) return answer
+  if (failed === null) return response
   return failed === 'If-Match' ? preconditionFailed() : { status: 304, headers }
 }
 

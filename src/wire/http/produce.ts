@@ -37,7 +37,7 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
     headers: idempotency,
     locate: locateStream,
     takes: ['application/x-ndjson', 'application/json', 'application/octet-stream'],
-    gives: ['application/json'],
+    produces: ['application/json'],
     need: 'client',
     async serve(request, [part]) {
       const { streams } = request.principal.service
@@ -59,14 +59,14 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
           }),
         ),
       )
-      return answerOf(stream, settled)
+      return responseOf(stream, settled)
     },
   }
 }
 
 const bodyOf = ({ key, ...record }: GivenRecord) => ({ ...record, key: key ?? null })
 
-function answerOf(stream: string, settled: readonly PromiseSettledResult<Produced>[]): HttpResponse {
+function responseOf(stream: string, settled: readonly PromiseSettledResult<Produced>[]): HttpResponse {
   const done = settled.flatMap(each => (each.status === 'fulfilled' ? [each.value] : []))
   const partitions = done
     .map(({ partition, offset, count }) => ({
@@ -122,7 +122,7 @@ function linesOf(body: Buffer): GivenRecord[] {
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `line ${number} (${error.why})`,
+        what: `line ${number} (${error.reason})`,
         accepted: recordForm,
       })
     }

@@ -10,7 +10,7 @@ import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
-import { pageResponse } from './page/files.ts'
+import { indexResponse } from './page/files.ts'
 import { idempotency, sessionOf } from './run.ts'
 import type { Route } from './service.ts'
 
@@ -31,7 +31,7 @@ export function proglogRoutes(
       summary: 'Appends a record to the stream `default`: `{"record": {"value": "<base64>"}}`',
       headers: idempotency,
       takes: ['application/json'],
-      gives: ['application/json'],
+      produces: ['application/json'],
       need: 'client',
       async serve(request) {
         const { streams } = request.principal.service
@@ -52,21 +52,21 @@ export function proglogRoutes(
       path: '/',
       summary:
         'Returns the web UI or this list of routes; with a body such as `{"offset": 0}`, that record of `default`',
-      gives: ['text/html', 'text/plain', 'application/json'],
+      produces: ['text/html', 'text/plain', 'application/json'],
       need: 'client',
       async serve(request) {
         const { streams } = request.principal.service
         const body = await request.body(bodyBytesMax)
         if (body.length === 0) {
           const isBrowser = /\btext\/html\b/i.test(request.header('accept') ?? '')
-          return isBrowser ? pageResponse(request) : text(help)
+          return isBrowser ? indexResponse(request) : text(help)
         }
         const { offset } = parse(body) as { readonly offset?: unknown }
         if (typeof offset !== 'number' || !Number.isSafeInteger(offset) || offset < 0)
           throw invalidArgument('offset', '{"offset": 0}')
-        const place = await streams.find(defaultStream, 0)
+        const location = await streams.find(defaultStream, 0)
         const { signal } = request
-        const found = await streams.read(place, offset, {
+        const found = await streams.read(location, offset, {
           bytesMax: 1,
           isLinearizable: true,
           timeoutMs,

@@ -12,7 +12,7 @@ import { consumeRoute } from './consume.ts'
 import { kvRoutes } from './kv.ts'
 import { metricsRoute } from './metrics/metrics.ts'
 import { openapiRoute } from './openapi.ts'
-import { pageRoutes } from './page/page.ts'
+import { webUiRoutes } from './page/page.ts'
 import { produceRoute } from './produce.ts'
 import { proglogRoutes } from './proglog.ts'
 import { runner } from './run.ts'
@@ -49,7 +49,7 @@ export function httpRoutes(
     metricsRoute(options, monitored, stats),
   ]
   const all = [...proglogRoutes(options, routes), ...routes]
-  return [...all, openapiRoute(all), ...pageRoutes(options, monitored)]
+  return [...all, openapiRoute(all), ...webUiRoutes(options, monitored)]
 }
 
 export function httpService(
@@ -59,11 +59,11 @@ export function httpService(
 ): HttpService {
   const { node, clock, allowedHosts = [] } = options
   let names: readonly string[] = []
-  let lookedMs = Number.NEGATIVE_INFINITY
+  let checkedMs = Number.NEGATIVE_INFINITY
   const advertised = () => {
-    if (clock.now() - lookedMs >= namesMsMax) {
+    if (clock.now() - checkedMs >= namesMsMax) {
       names = node.status().nodes.flatMap(({ address, clientAddress }) => [address, clientAddress])
-      lookedMs = clock.now()
+      checkedMs = clock.now()
     }
     return names
   }

@@ -5,7 +5,7 @@ import { isExpected } from '../../net/grpc/status.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, rejectionOf } from './browsers.ts'
 import { keepingEventSource } from './events.ts'
-import type { HttpRequest, HttpResponse, IncomingRequest, Outlet } from './exchange.ts'
+import type { HttpRequest, HttpResponse, IncomingRequest, ResponseSink } from './exchange.ts'
 import { errorResponse, failure } from './failure.ts'
 import {
   conditionalRead,
@@ -25,7 +25,7 @@ export interface Route {
   readonly headers?: Readonly<Record<string, string>>
   /** Content types of the request and response bodies. */
   readonly takes?: readonly string[]
-  readonly gives?: readonly string[]
+  readonly produces?: readonly string[]
   /** True if `serve` evaluates If-Match and If-None-Match itself, atomically with its write. Otherwise `serveIf` does. */
   readonly checksPreconditions?: true
   /** Rejects if the resource that the route changes does not exist. Absent: it exists if its path has a GET route. */
@@ -47,10 +47,10 @@ const always = {
 /** Makes a browser prompt for a user name and password. */
 const challenge = { 'www-authenticate': 'Basic realm="Roundhouse", charset="UTF-8"' }
 
-const closedOutlet: Outlet = { signal: AbortSignal.abort(), write: async () => {} }
+const closedSink: ResponseSink = { signal: AbortSignal.abort(), write: async () => {} }
 
 /** The interface that the HTTP/1.1 and HTTP/2 servers use. */
-export type Responder = Pick<HttpService, 'answer'>
+export type Responder = Pick<HttpService, 'respond'>
 
 export class HttpService {
   /** Keyed by the first path segment. */
@@ -67,7 +67,7 @@ export class HttpService {
     this.options = options
   }
 
-  private refuse(error: unknown, { connection }: IncomingRequest): HttpResponse {
+  private reject(error: unknown, { connection }: IncomingRequest): HttpResponse {
     if (!isExpected(error)) this.options.onUnexpected(error)
     const { headers, ...rest } = failure(error)
     const needsPassword = connection.credentials.hasUsers && isError(error, 'UNAUTHENTICATED')
@@ -75,33 +75,33 @@ export class HttpService {
   }
 
   /** Never rejects. */
-  async answer(request: IncomingRequest): Promise<HttpResponse> {
+  async respond(request: IncomingRequest): Promise<HttpResponse> {
     const { status, headers, follow, ...rest } = await this.find(request).catch((error: unknown) =>
-      keepingEventSource(request, this.refuse(error, request)),
+      keepingEventSource(request, this.reject(error, request)),
     )
-    const answer = { ...rest, status, headers: { ...always, ...headers } }
-    if (follow === undefined || request.method === 'HEAD') return answer
-    const settled = (out: Outlet) =>
+    const response = { ...rest, status, headers: { ...always, ...headers } }
+    if (follow === undefined || request.method === 'HEAD') return response
+    const settled = (out: ResponseSink) =>
       follow(out).catch((error: unknown) => {
         if (!out.signal.aborted && !isExpected(error)) this.options.onUnexpected(error)
       })
-    return { ...answer, follow: settled }
+    return { ...response, follow: settled }
   }
 
   private async find(request: IncomingRequest): Promise<HttpResponse> {
     const { path, connection } = request
     // HEAD runs as GET, and its body is not sent.
     const method = request.method === 'HEAD' ? 'GET' : request.method
-    const there = (this.routes.get(firstOf(path)) ?? []).flatMap(route => {
+    const existing = (this.routes.get(firstOf(path)) ?? []).flatMap(route => {
       const parts = partsOf(route.path, path)
       return parts === null ? [] : [{ route, parts }]
     })
-    const found = there.find(({ route }) => route.method === method)
+    const found = existing.find(({ route }) => route.method === method)
     if (found?.route.need !== 'anyone') {
-      const refused = rejectionOf(request, this.names)
-      if (refused !== null) {
-        connection.reportDenied(`${method} ${path}`, `HTTP ${refused.status}`)
-        return refused
+      const rejection = rejectionOf(request, this.names)
+      if (rejection !== null) {
+        connection.reportDenied(`${method} ${path}`, `HTTP ${rejection.status}`)
+        return rejection
       }
     }
     const { credentials } = connection
@@ -110,10 +110,10 @@ export class HttpService {
       need === 'anyone' ? undefined : request.header('authorization'),
     )
     connection.admit(principal, need, `${method} ${found?.route.path ?? path}`)
-    if (there.length === 0)
+    if (existing.length === 0)
       return errorResponse(404, 'NO_SUCH_PATH', `unknown path ${path}; GET / lists the routes`)
     if (found === undefined) {
-      const allow = there.map(({ route }) => route.method).join(', ')
+      const allow = existing.map(({ route }) => route.method).join(', ')
       return errorResponse(405, 'METHOD_NOT_ALLOWED', `${path} supports only ${allow}`, { allow })
     }
     // The connection may have closed while the password was checked.
@@ -128,7 +128,7 @@ export class HttpService {
     const authorized = Object.assign(request, { principal })
     const conditions = found.route.checksPreconditions ? null : preconditionsOf(request)
     if (conditions === null) return found.route.serve(authorized, found.parts)
-    const exists = there.some(({ route }) => route.method === 'GET')
+    const exists = existing.some(({ route }) => route.method === 'GET')
     return serveIf(conditions, found.route, authorized, found.parts, exists)
   }
 }
@@ -148,7 +148,7 @@ async function serveIf(
     const unconditional = await route.serve(request, parts)
     const response = conditionalRead(conditions, unconditional)
     // A streaming body releases its watch or subscription when it ends, so one that is not sent must still end.
-    if (response !== unconditional) await unconditional.follow?.(closedOutlet)
+    if (response !== unconditional) await unconditional.follow?.(closedSink)
     return response
   }
   if (failedCondition(conditions, { exists }) === null) return route.serve(request, parts)

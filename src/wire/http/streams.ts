@@ -17,7 +17,7 @@ export function streamRoutes(): readonly Route[] {
       method: 'GET',
       path: '/streams',
       summary: 'Lists all streams',
-      gives: ['application/json'],
+      produces: ['application/json'],
       need: 'client',
       serve: ({ principal }) => json(principal.service.streams.list().map(streamJson)),
     },
@@ -25,7 +25,7 @@ export function streamRoutes(): readonly Route[] {
       method: 'GET',
       path: '/streams/:name',
       summary: 'Describes a stream and the location and offsets of its partitions',
-      gives: ['application/json'],
+      produces: ['application/json'],
       need: 'client',
       async serve({ principal }, [part]) {
         const { stream, partitions } = await principal.service.streams.describe(nameOf(part!))
@@ -54,7 +54,7 @@ export function streamRoutes(): readonly Route[] {
         'If-None-Match': '*: 412 if the stream exists',
       },
       checksPreconditions: true,
-      gives: ['application/json'],
+      produces: ['application/json'],
       need: 'client',
       async serve(request, [part]) {
         const { query } = request
@@ -75,7 +75,7 @@ export function streamRoutes(): readonly Route[] {
       path: '/streams/:name',
       summary: 'Deletes a stream with all its records',
       locate: locateStream,
-      gives: ['application/json'],
+      produces: ['application/json'],
       need: 'client',
       async serve({ principal }, [part]) {
         const name = nameOf(part!)

@@ -13,10 +13,10 @@ export function subscribeRoute({ clock }: ProtocolOptions): Route {
     path: '/subscribe',
     summary: 'Streams the messages that are published to channels, as events',
     query: { channel: 'A channel; may be repeated', pattern: 'A glob pattern of channels; may be repeated' },
-    gives: ['text/event-stream'],
+    produces: ['text/event-stream'],
     need: 'client',
     async serve({ method, principal, connection, query, signal }) {
-      const memory = connection.begin()
+      const memory = connection.startCall()
       const ended = new AbortController()
       const end = () => {
         ended.abort()

@@ -26,7 +26,7 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       ...databaseQuery,
     },
     headers: { 'Last-Event-ID': 'Position to resume from; overrides `from`' },
-    gives: ['text/event-stream'],
+    produces: ['text/event-stream'],
     need: 'client',
     async serve(request) {
       const watch = await request.principal.service.watches.open(optionsOf(request))
@@ -36,9 +36,9 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       const run = async (events: EventWriter) => {
         try {
           while (!events.signal.aborted) {
-            const news = await watch.next(messageBytes, waitMsMax)
-            if (news.kind !== 'changes' || events.signal.aborted) continue
-            const { shard, changes } = news
+            const update = await watch.next(messageBytes, waitMsMax)
+            if (update.kind !== 'changes' || events.signal.aborted) continue
+            const { shard, changes } = update
             await events.send(
               changes.map(({ index, key, timeMs, ...change }) => ({
                 data: changeJson({
@@ -80,7 +80,7 @@ function optionsOf(request: HttpRequest): WatchOptions {
     from:
       cursor === undefined
         ? null
-        : new Map(Object.entries(cursor).map(([shard, place]) => [Number(shard), place])),
+        : new Map(Object.entries(cursor).map(([shard, position]) => [Number(shard), position])),
     signal,
   }
 }

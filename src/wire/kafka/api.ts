@@ -3,7 +3,7 @@ import type { Principal } from '../../auth/principal.ts'
 import type { Service } from '../../node/ports.ts'
 import type { CallOrder } from '../../node/routing/call-order.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import type { Lane } from '../shared/pipeline.ts'
+import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { BrokerView } from './brokers.ts'
 import type { ApiSchema, RequestOf, ResponseOf } from './codec/message.ts'
 import type { Failure, Resource } from './errors.ts'
@@ -20,8 +20,8 @@ export interface ClientConnection {
   readonly interruptSignal: AbortSignal
   /** Counts memory toward the connection's limit. A negative amount releases it. */
   charge(bytes: number): void
-  /** Responds to the requests that have started, and closes. `why` is logged. */
-  close(why: string): void
+  /** Responds to the requests that have started, and closes. `reason` is logged. */
+  close(reason: string): void
   /** Logs in with SASL/PLAIN. */
   readonly sasl: SaslExchange
 }
@@ -50,7 +50,7 @@ export interface RequestContext {
 export interface Handler<Schema extends ApiSchema> {
   readonly resource: Resource
   /** Requests of one lane overlap. By default a request runs alone on its connection, as in Kafka. */
-  readonly lane?: Lane
+  readonly concurrency?: ConcurrencyClass
   /** It is served before the client has logged in. */
   readonly isPublic?: true
   /** Returns null to send no response. Requests start in order, so code before the first `await` runs in order. */

@@ -7,7 +7,7 @@ import { CallOrder } from '../../node/routing/call-order.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { exclusiveLane, type Lane, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
+import { type ConcurrencyClass, exclusiveClass, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
 import type { Api, ClientConnection, RequestContext } from './api.ts'
 import { apis } from './apis.ts'
 import { BrokerView } from './brokers.ts'
@@ -78,9 +78,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     }
   }
 
-  laneOf(request: Request): Lane {
-    if (request instanceof Malformed || request.length < 2 || this.sasl.state !== 'idle') return exclusiveLane
-    return apis.get(request.readInt16BE())?.lane ?? exclusiveLane
+  concurrencyOf(request: Request): ConcurrencyClass {
+    if (request instanceof Malformed || request.length < 2 || this.sasl.state !== 'idle')
+      return exclusiveClass
+    return apis.get(request.readInt16BE())?.concurrency ?? exclusiveClass
   }
 
   start(request: Request, respond: (response: Buffer) => void): void {
@@ -96,8 +97,8 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     this.pipeline.charge(bytes)
   }
 
-  close(why: string): void {
-    this.connection.reportDenied('connection', why)
+  close(reason: string): void {
+    this.connection.reportDenied('connection', reason)
     this.pipeline.drain()
   }
 

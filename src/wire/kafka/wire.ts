@@ -1,10 +1,10 @@
 /** The Kafka protocol, served on the shared port. */
 import type { Connection } from '../shared/connections.ts'
-import type { Session, Wire } from '../shared/listener.ts'
+import type { Protocol, Session } from '../shared/listener.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { KafkaConnection, requestBytesMax } from './connection.ts'
 
-export class KafkaWire implements Wire {
+export class KafkaProtocol implements Protocol {
   readonly name = 'kafka'
   readonly alpn = []
   private readonly options: ProtocolOptions

@@ -5,7 +5,7 @@ import { plainCall, type Service } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { exclusiveLane, type Lane, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
+import { type ConcurrencyClass, exclusiveClass, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
 import { areaLines, errorLine, lineOf } from './answers.ts'
 import { LineSplitter, lineBytesMax } from './lines.ts'
 import { invalidQuery, type PortKind, type Query, readQuery } from './queries.ts'
@@ -15,13 +15,13 @@ import { Subscriptions } from './subscriptions.ts'
 const areaObjectsMax = 10_000
 /** The memory that a parsed query holds besides its line. */
 const queryOverheadBytes = 256
-const objectLane: Lane = { group: 'objects', returnsData: false }
+const objectClass: ConcurrencyClass = { group: 'objects', returnsData: false }
 
 /** `quit`: an empty line, which ends the connection. */
 type Request = Query | { readonly kind: 'quit' }
 
 /** One connection of a Loggerhead client. */
-export class Conversation implements PipelineProtocol<Request> {
+export class LoggerheadClient implements PipelineProtocol<Request> {
   readonly pipeline: Pipeline<Request>
   private readonly connection: Connection
   private readonly service: Service
@@ -73,15 +73,15 @@ export class Conversation implements PipelineProtocol<Request> {
     if (this.lines.pendingBytes > 0) this.pipeline.enqueue(invalidQuery, 0)
   }
 
-  laneOf({ kind }: Request): Lane {
-    return kind === 'area' || kind === 'subscription' ? exclusiveLane : objectLane
+  concurrencyOf({ kind }: Request): ConcurrencyClass {
+    return kind === 'area' || kind === 'subscription' ? exclusiveClass : objectClass
   }
 
   start(request: Request, respond: (response: Buffer) => void): void {
     if (request.kind === 'quit') {
       respond(Buffer.alloc(0))
       this.pipeline.drain()
-    } else if (request.kind === 'answer') respond(Buffer.from(request.lines))
+    } else if (request.kind === 'response') respond(Buffer.from(request.lines))
     else if (request.kind === 'area') this.stream(this.sendArea(request), respond)
     else if (request.kind === 'subscription') this.stream(this.subscribe(request), respond)
     else void this.inTurn(request).then(respond)
@@ -111,17 +111,17 @@ export class Conversation implements PipelineProtocol<Request> {
    * concurrently.
    */
   private async inTurn(query: Query & { readonly kind: 'save' | 'delete' | 'get' }): Promise<Buffer> {
-    if (query.kind === 'get') return this.answerTo(query)
-    const thing = `${query.args[0]!.toString('latin1')} ${query.args[1]!.toString('latin1')}`
-    const line = this.writes.get(thing) ?? { order: new CallOrder(), calls: 0 }
-    this.writes.set(thing, line)
-    line.calls++
-    const answer = await this.answerTo(query, line.order)
-    if (--line.calls === 0) this.writes.delete(thing)
-    return answer
+    if (query.kind === 'get') return this.respondTo(query)
+    const objectKey = `${query.args[0]!.toString('latin1')} ${query.args[1]!.toString('latin1')}`
+    const queue = this.writes.get(objectKey) ?? { order: new CallOrder(), calls: 0 }
+    this.writes.set(objectKey, queue)
+    queue.calls++
+    const response = await this.respondTo(query, queue.order)
+    if (--queue.calls === 0) this.writes.delete(objectKey)
+    return response
   }
 
-  private async answerTo(
+  private async respondTo(
     query: Query & { readonly kind: 'save' | 'delete' | 'get' },
     order?: CallOrder,
   ): Promise<Buffer> {

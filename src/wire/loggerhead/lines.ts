@@ -2,12 +2,12 @@
 export const lineBytesMax = 64 * 1024
 
 export class LineSplitter {
-  private begun: Buffer[] = []
-  private begunBytes = 0
+  private partial: Buffer[] = []
+  private partialBytes = 0
 
   /** The length of the unfinished line. */
   get pendingBytes(): number {
-    return this.begunBytes
+    return this.partialBytes
   }
 
   *push(chunk: Buffer): Generator<Buffer | null> {
@@ -20,19 +20,19 @@ export class LineSplitter {
   }
 
   private end(last: Buffer): Buffer | null {
-    const bytes = this.begunBytes + last.length
-    const line = this.begun.length === 0 ? last : Buffer.concat([...this.begun, last])
-    this.begun = []
-    this.begunBytes = 0
+    const bytes = this.partialBytes + last.length
+    const line = this.partial.length === 0 ? last : Buffer.concat([...this.partial, last])
+    this.partial = []
+    this.partialBytes = 0
     if (bytes > lineBytesMax + 1) return null
     const text = line.at(-1) === 13 ? line.subarray(0, -1) : line
     return text.length > lineBytesMax ? null : text
   }
 
   private keep(piece: Buffer): void {
-    this.begunBytes += piece.length
+    this.partialBytes += piece.length
     // Copied, because a view would keep the whole chunk alive.
-    if (this.begunBytes > lineBytesMax + 1) this.begun = []
-    else this.begun.push(Buffer.from(piece))
+    if (this.partialBytes > lineBytesMax + 1) this.partial = []
+    else this.partial.push(Buffer.from(piece))
   }
 }

@@ -20,25 +20,27 @@ export type Query =
       readonly box: readonly string[]
     }
   /** A response that needs no command, such as an error. */
-  | { readonly kind: 'answer'; readonly lines: string }
+  | { readonly kind: 'response'; readonly lines: string }
 
 export type PortKind = 'read' | 'write'
 
-const answer = (line: string): Query => ({ kind: 'answer', lines: `1.0,${line}\n` })
-const refuse = (words: string) => answer(`"${words}"`)
-export const invalidQuery = refuse('invalid query')
-const nothingThere = answer('done')
+const respondWith = (line: string): Query => ({ kind: 'response', lines: `1.0,${line}\n` })
+const reject = (words: string) => respondWith(`"${words}"`)
+export const invalidQuery = reject('invalid query')
+const notFound = respondWith('done')
 
 export function readQuery(line: Buffer, port: PortKind): Query {
   const words = wordsOf(line)
-  const verb = `${words[0]!.toString('latin1')}/${words.length}`
-  if (port === 'write' && verb === 'SAVE/5') return save(words)
-  if (port === 'write' && verb === 'DELETE/3')
-    return isName(words) ? { kind: 'delete', command: 'GEO.DELETE', args: words.slice(1) } : answer('deleted')
-  if (port === 'read' && verb === 'GET/3')
-    return isName(words) ? { kind: 'get', command: 'GEO.GET', args: words.slice(1) } : answer('done')
-  if (port === 'read' && verb === 'POLY/6') return poly(words)
-  if (port === 'read' && verb === 'SUBPOLY/8') return subscription(words)
+  const subcommand = `${words[0]!.toString('latin1')}/${words.length}`
+  if (port === 'write' && subcommand === 'SAVE/5') return save(words)
+  if (port === 'write' && subcommand === 'DELETE/3')
+    return isName(words)
+      ? { kind: 'delete', command: 'GEO.DELETE', args: words.slice(1) }
+      : respondWith('deleted')
+  if (port === 'read' && subcommand === 'GET/3')
+    return isName(words) ? { kind: 'get', command: 'GEO.GET', args: words.slice(1) } : respondWith('done')
+  if (port === 'read' && subcommand === 'POLY/6') return poly(words)
+  if (port === 'read' && subcommand === 'SUBPOLY/8') return subscription(words)
   return invalidQuery
 }
 
@@ -65,17 +67,17 @@ function save(words: readonly Buffer[]): Query {
   const degrees: number[] = []
   for (const [i, name] of ['latitude', 'longitude'].entries()) {
     const value = parseFloat64(texts[i]!.toString('latin1'))
-    if (value === undefined) return refuse(`Invalid float64 value for ${name}`)
+    if (value === undefined) return reject(`Invalid float64 value for ${name}`)
     degrees.push(value)
   }
   const [latitude, longitude] = degrees as [number, number]
-  if (Math.abs(latitude) > 90) return refuse('invalid latitude')
-  if (Math.abs(longitude) > 180) return refuse('invalid longitude')
-  if (id.length === 0) return refuse('location id is required')
-  if (namespace.length === 0) return refuse('namespace is required')
-  if (id.length > limits.keyBytesMax) return refuse(`location id is longer than ${limits.keyBytesMax} bytes`)
+  if (Math.abs(latitude) > 90) return reject('invalid latitude')
+  if (Math.abs(longitude) > 180) return reject('invalid longitude')
+  if (id.length === 0) return reject('location id is required')
+  if (namespace.length === 0) return reject('namespace is required')
+  if (id.length > limits.keyBytesMax) return reject(`location id is longer than ${limits.keyBytesMax} bytes`)
   if (namespace.length > limits.namespaceBytesMax)
-    return refuse(`namespace is longer than ${limits.namespaceBytesMax} bytes`)
+    return reject(`namespace is longer than ${limits.namespaceBytesMax} bytes`)
   return {
     kind: 'save',
     command: 'GEO.SAVE',
@@ -83,27 +85,27 @@ function save(words: readonly Buffer[]): Query {
   }
 }
 
-function subscription([verb, namespace, id, dump, ...numbers]: readonly Buffer[]): Query {
+function subscription([subcommand, namespace, id, dump, ...numbers]: readonly Buffer[]): Query {
   const hasDump = dump!.toString('latin1')
   if (id!.length === 0 || (hasDump !== 'true' && hasDump !== 'false')) return invalidQuery
-  const area = poly([verb!, namespace!, ...numbers])
+  const area = poly([subcommand!, namespace!, ...numbers])
   if (area.kind === 'area') return { ...area, kind: 'subscription', id: id!, hasDump: hasDump === 'true' }
   // No object can be in this area.
-  return area === nothingThere ? answer('subscribed') : area
+  return area === notFound ? respondWith('subscribed') : area
 }
 
 function poly(words: readonly Buffer[]): Query {
   const degrees: number[] = []
   for (const [i, name] of ['latitude1', 'longitude1', 'latitude2', 'longitude2'].entries()) {
     const value = parseFloat64(words[2 + i]!.toString('latin1'))
-    if (value === undefined) return refuse(`Invalid float64 value for ${name}`)
+    if (value === undefined) return reject(`Invalid float64 value for ${name}`)
     degrees.push(value)
   }
   const [latitude1, longitude1, latitude2, longitude2] = degrees as [number, number, number, number]
   const [south, north] = [Math.min(latitude1, latitude2), Math.max(latitude1, latitude2)]
   const namespace = words[1]!
   const isNowhere = south > 90 || north < -90
-  if (isNowhere || namespace.length === 0 || namespace.length > limits.namespaceBytesMax) return nothingThere
+  if (isNowhere || namespace.length === 0 || namespace.length > limits.namespaceBytesMax) return notFound
   const [west, east] = eastwards([longitude1, longitude2])
   const box = [Math.max(-90, south), west, Math.min(90, north), east]
   return { kind: 'area', namespace, box: ['BOX', ...box.map(degreesText)] }

@@ -81,9 +81,9 @@ export class Subscriptions {
     const isOpen = () => this.watches.get(name) === watch
     try {
       while (isOpen()) {
-        const news = await watch.next(changesBytesMax, pollMs)
-        if (news.kind === 'idle' || !isOpen()) continue
-        const saved = news.changes.filter(({ kind, type }) => kind === 'set' && type !== 'exit')
+        const update = await watch.next(changesBytesMax, pollMs)
+        if (update.kind === 'idle' || !isOpen()) continue
+        const saved = update.changes.filter(({ kind, type }) => kind === 'set' && type !== 'exit')
         const geoWatches = saved.map(({ key, value }) => ({ key: fromLatin1(key), value: value! }))
         if (geoWatches.length > 0) await this.listener.push(areaLines(namespace, geoWatches, id))
       }

@@ -2,16 +2,16 @@
 import { Sessions } from '../../api/sessions.ts'
 import type { RoundhouseError } from '../../errors.ts'
 import type { Connection } from '../shared/connections.ts'
-import { reject, type Session, type Wire } from '../shared/listener.ts'
+import { type Protocol, reject, type Session } from '../shared/listener.ts'
 import { type LoggerheadLimits, loggerheadLimits, type ProtocolOptions } from '../shared/options.ts'
 import { errorLine } from './answers.ts'
-import { Conversation } from './conversation.ts'
+import { LoggerheadClient } from './conversation.ts'
 import type { PortKind } from './queries.ts'
 
 /** Loggerhead's own text. */
 const tooMany = 'too many connections'
 
-export class LoggerheadWire implements Wire {
+export class LoggerheadProtocol implements Protocol {
   readonly name: string
   readonly alpn = []
   readonly isAlone = true as const
@@ -40,12 +40,12 @@ export class LoggerheadWire implements Wire {
     const { socket } = connection
     if (this.connections >= this.limits.connectionsMax) {
       reject(connection, errorLine(tooMany))
-      return { drain: () => {}, cut: () => socket.destroy() }
+      return { drain: () => {}, forceClose: () => socket.destroy() }
     }
     this.connections++
     socket.once('close', () => this.connections--)
     connection.spoke()
-    return new Conversation(connection, this.port, this.options, this.limits.eofWaitMs, this.sessions)
+    return new LoggerheadClient(connection, this.port, this.options, this.limits.eofWaitMs, this.sessions)
       .pipeline
   }
 }

@@ -12,7 +12,7 @@ import { array, RespError } from './values.ts'
 export interface PlainPop {
   readonly name: string
   readonly args: readonly Bytes[]
-  readonly answer: (value: RedisValue) => RedisValue
+  readonly toReply: (value: RedisValue) => RedisValue
 }
 
 /** These commands run as LMPOP or ZMPOP but reply with a flat array. */
@@ -33,29 +33,29 @@ export function plainPopOf(name: string, args: readonly Bytes[]): PlainPop | und
   const upper = name.toUpperCase()
   if (!isBlockingPop(upper)) return undefined
   const { plain } = splitPop(upper, args)
-  return { name: plain.command, args: plain.args, answer: replyOf(upper) }
+  return { name: plain.command, args: plain.args, toReply: replyOf(upper) }
 }
 
 const run =
   (name: string): Run =>
-  (conversation, args) => {
+  (client, args) => {
     const { type, keys, waitMs, plain } = splitPop(name, args)
-    const { dispatcher, database } = conversation
+    const { dispatcher, database } = client
     // Invalid arguments are reported now, not when an element arrives.
     dispatcher.find(plain.command, plain.args)
     parseSpanningCall(plain.command, plain.args, commands, false, database)
     checkMove(dispatcher.options.node, plain, database)
     const lengthOf = async (key: Bytes) => {
-      const length = await dispatcher.execute(conversation, lengthCommands[type], [key])
+      const length = await dispatcher.execute(client, lengthCommands[type], [key])
       return length.kind === 'integer' ? Number(length.value) : 0
     }
     const isReady = async () => (await firstReady(keys, lengthOf)) !== null
     const pop = async () => {
-      const value = await dispatcher.execute(conversation, plain.command, plain.args)
+      const value = await dispatcher.execute(client, plain.command, plain.args)
       return value.kind === 'null' || value.kind === 'null-array' ? null : replyOf(name)(value)
     }
-    return conversation.block(waitMs > 0, async signal => {
-      const taken = await conversation.principal.service.pops.take(
+    return client.block(waitMs > 0, async signal => {
+      const taken = await client.principal.service.pops.take(
         { type, keys, database, isReady, pop },
         waitMs,
         signal,

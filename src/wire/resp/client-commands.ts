@@ -2,7 +2,7 @@
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import {
   container,
   describe,
@@ -18,10 +18,10 @@ import { array, integer, ok, RespError, redisVersion, text } from './values.ts'
 const noPassword =
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?'
 
-const hello: Run<RedisValue> = (conversation, args) => {
+const hello: Run<RedisValue> = (client, args) => {
   let login: (() => Promise<void>) | null = null
   const [wanted] = args
-  const version = wanted === undefined ? conversation.version : Number(toLatin1(wanted))
+  const version = wanted === undefined ? client.version : Number(toLatin1(wanted))
   if (!Number.isInteger(version))
     throw new RespError('ERR Protocol version is not an integer or out of range')
   if (version !== 2 && version !== 3) throw new RespError('NOPROTO unsupported protocol version')
@@ -33,27 +33,27 @@ const hello: Run<RedisValue> = (conversation, args) => {
       i += 2
     } else if (option === 'AUTH' && i + 2 < args.length) {
       const [user, password] = args.slice(i + 1) as [Buffer, Buffer]
-      login = () => logIn(conversation, user, password)
+      login = () => logIn(client, user, password)
       i += 3
     } else throw new RespError(`ERR Syntax error in HELLO option '${toLatin1(args[i]!)}'`)
   }
-  const begin = () => begun(conversation, version, name)
+  const start = () => switchProtocol(client, version, name)
   if (login === null) {
-    conversation.principal.authorize('client', 'run commands')
-    return begin()
+    client.principal.authorize('client', 'run commands')
+    return start()
   }
-  return login().then(begin)
+  return login().then(start)
 }
 
-function begun(conversation: Conversation, version: 2 | 3, name: string | null): RedisValue {
-  if (name !== null) conversation.clientName = name
-  conversation.version = version
+function switchProtocol(client: RespClient, version: 2 | 3, name: string | null): RedisValue {
+  if (name !== null) client.clientName = name
+  client.version = version
   const facts: readonly (readonly [string, RedisValue])[] = [
     ['server', text('redis')],
     ['version', text(redisVersion)],
     ['proto', integer(version)],
-    ['id', integer(conversation.id)],
-    ['mode', text(conversation.mode)],
+    ['id', integer(client.id)],
+    ['mode', text(client.mode)],
     ['role', text('master')],
     ['modules', array([])],
   ]
@@ -63,8 +63,8 @@ function begun(conversation: Conversation, version: 2 | 3, name: string | null):
 const wrongPassword = 'WRONGPASS invalid username-password pair or user is disabled.'
 
 /** Without users, only `default` exists and it accepts any password, as with Redis's `nopass`. */
-async function logIn(conversation: Conversation, user: Buffer, password: Buffer): Promise<void> {
-  const { credentials } = conversation.connection
+async function logIn(client: RespClient, user: Buffer, password: Buffer): Promise<void> {
+  const { credentials } = client.connection
   if (!credentials.hasUsers) {
     if (toLatin1(user) !== 'default') throw new RespError(wrongPassword)
     return
@@ -72,10 +72,10 @@ async function logIn(conversation: Conversation, user: Buffer, password: Buffer)
   try {
     const principal = await credentials.login(toUtf8(user), toUtf8(password))
     // The subscriptions were authorized for the previous user.
-    conversation.subscriptions.clear()
-    const isOtherUser = principal.key !== conversation.principal.key
-    conversation.principal = principal
-    if (isOtherUser) conversation.tracking?.changeUser()
+    client.subscriptions.clear()
+    const isOtherUser = principal.key !== client.principal.key
+    client.principal = principal
+    if (isOtherUser) client.tracking?.changeUser()
   } catch (error) {
     throw isError(error, 'UNAUTHENTICATED') ? new RespError(wrongPassword) : error
   }
@@ -88,17 +88,17 @@ function nameOf(bytes: Buffer): string {
   return name
 }
 
-const client: Run<RedisValue> = (conversation, [first, ...args]) => {
-  const { principal, library } = conversation
+const client: Run<RedisValue> = (client, [first, ...args]) => {
+  const { principal, library } = client
   const subcommand = toLatin1(first!).toUpperCase()
   switch (subcommand) {
     case 'ID':
-      return integer(conversation.id)
+      return integer(client.id)
     case 'GETNAME':
-      return conversation.clientName === '' ? { kind: 'null' } : text(conversation.clientName)
+      return client.clientName === '' ? { kind: 'null' } : text(client.clientName)
     case 'SETNAME':
       if (args.length !== 1) wrongArity('client|setname')
-      conversation.clientName = nameOf(args[0]!)
+      client.clientName = nameOf(args[0]!)
       return ok
     case 'SETINFO': {
       const [option, value] = args
@@ -110,45 +110,45 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
       return ok
     }
     case 'INFO':
-      return text(`${lineOf(conversation)}\n`)
+      return text(`${lineOf(client)}\n`)
     case 'LIST':
       principal.authorize('monitor', 'list clients')
       return text(
-        listed(conversation, args.map(toLatin1))
+        listed(client, args.map(toLatin1))
           .map(each => `${lineOf(each)}\n`)
           .join(''),
       )
     case 'KILL':
       principal.authorize('operate', 'end connections')
-      return kill(conversation, args.map(toLatin1))
+      return kill(client, args.map(toLatin1))
     case 'REPLY': {
       const wanted = toLatin1(args[0] ?? Buffer.alloc(0)).toLowerCase()
       if (wanted !== 'on' && wanted !== 'off' && wanted !== 'skip') throw new RespError('ERR syntax error')
-      if (wanted !== 'skip' || conversation.replies !== 'off') conversation.replies = wanted
+      if (wanted !== 'skip' || client.replies !== 'off') client.replies = wanted
       return ok
     }
     case 'UNBLOCK':
       principal.authorize('operate', 'unblock clients')
-      return unblock(conversation, args.map(toLatin1))
+      return unblock(client, args.map(toLatin1))
     case 'NO-EVICT':
     case 'NO-TOUCH':
       return ok
   }
-  return trackingSubcommands.get(subcommand)?.(conversation, args) ?? unknownSubcommand('CLIENT', first)
+  return trackingSubcommands.get(subcommand)?.(client, args) ?? unknownSubcommand('CLIENT', first)
 }
 
 /** A connection that was killed is gone for other clients at once, even while it still sends its last replies. */
-const openConnections = ({ dispatcher }: Conversation): Conversation[] =>
-  [...dispatcher.conversations.values()].filter(({ isEnding }) => !isEnding)
+const openConnections = ({ dispatcher }: RespClient): RespClient[] =>
+  [...dispatcher.clients.values()].filter(({ isEnding }) => !isEnding)
 
-const typeOf = ({ subscriptions }: Conversation): string => (subscriptions.isEmpty ? 'normal' : 'pubsub')
+const typeOf = ({ subscriptions }: RespClient): string => (subscriptions.isEmpty ? 'normal' : 'pubsub')
 
-const secondsSince = ({ dispatcher }: Conversation, ms: number): number =>
+const secondsSince = ({ dispatcher }: RespClient, ms: number): number =>
   Math.floor((dispatcher.options.clock.now() - ms) / 1_000)
 
 /** `[TYPE type | ID id [id …]]` */
-function listed(conversation: Conversation, [filter, ...values]: readonly string[]): Conversation[] {
-  const all = openConnections(conversation)
+function listed(client: RespClient, [filter, ...values]: readonly string[]): RespClient[] {
+  const all = openConnections(client)
   if (filter === undefined) return all
   if (filter.toUpperCase() === 'TYPE' && values.length === 1) {
     const type = values[0]!.toLowerCase()
@@ -162,7 +162,7 @@ function listed(conversation: Conversation, [filter, ...values]: readonly string
 }
 
 function unblock(
-  { dispatcher }: Conversation,
+  { dispatcher }: RespClient,
   [id, reason = 'TIMEOUT', ...more]: readonly string[],
 ): RedisValue {
   if (id === undefined || more.length > 0) wrongArity('client|unblock')
@@ -173,42 +173,42 @@ function unblock(
     reason.toUpperCase() === 'ERROR'
       ? new RespError('UNBLOCKED client unblocked via CLIENT UNBLOCK')
       : undefined
-  return integer(dispatcher.conversations.get(Number(id))?.unblock(error) === true ? 1 : 0)
+  return integer(dispatcher.clients.get(Number(id))?.unblock(error) === true ? 1 : 0)
 }
 
-function lineOf(conversation: Conversation): string {
-  const { connection, id, clientName, library, version, subscriptions, transaction } = conversation
+function lineOf(client: RespClient): string {
+  const { connection, id, clientName, library, version, subscriptions, transaction } = client
   const flags = [
     subscriptions.isEmpty ? '' : 'P',
     transaction === null ? '' : 'x',
-    conversation.isBlocked ? 'b' : '',
-    conversation.tracking === null ? '' : 't',
+    client.isBlocked ? 'b' : '',
+    client.tracking === null ? '' : 't',
   ]
   const facts = {
     id,
     addr: connection.from,
     laddr: `${connection.socket.localAddress}:${connection.socket.localPort}`,
     name: clientName,
-    age: secondsSince(conversation, conversation.sinceMs),
-    idle: secondsSince(conversation, conversation.lastCommandMs),
+    age: secondsSince(client, client.sinceMs),
+    idle: secondsSince(client, client.lastCommandMs),
     flags: flags.join('') || 'N',
-    db: conversation.database,
+    db: client.database,
     sub: subscriptions.names('channel').length,
     psub: subscriptions.names('pattern').length,
     ssub: subscriptions.count('sharded'),
     multi: transaction?.length ?? -1,
-    watch: conversation.watched.size,
-    qbuf: conversation.pipeline.inputBytes,
+    watch: client.watched.size,
+    qbuf: client.pipeline.inputBytes,
     // Clients require these fields. No space is reserved for input, and all output is counted in `omem`.
     'qbuf-free': 0,
     'argv-mem': 0,
     obl: 0,
     oll: 0,
-    omem: conversation.pipeline.bufferedBytes,
+    omem: client.pipeline.bufferedBytes,
     'tot-mem': connection.bytes,
-    cmd: conversation.lastCommand.toLowerCase(),
-    user: conversation.user,
-    redir: redirectId(conversation),
+    cmd: client.lastCommand.toLowerCase(),
+    user: client.user,
+    redir: redirectId(client),
     resp: version,
     'lib-name': library.name,
     'lib-ver': library.version,
@@ -222,8 +222,8 @@ const killFilters = ['ID', 'ADDR', 'LADDR', 'SKIPME', 'TYPE', 'USER', 'MAXAGE']
 const clientTypes = ['normal', 'pubsub', 'master', 'replica', 'slave']
 
 /** `KILL address`, or a list of filters that must all match. */
-function kill(conversation: Conversation, args: readonly string[]): RedisValue {
-  const others = openConnections(conversation)
+function kill(client: RespClient, args: readonly string[]): RedisValue {
+  const others = openConnections(client)
   if (args.length === 0) wrongArity('client|kill')
   if (args.length === 1) {
     const found = others.find(({ connection }) => connection.from === args[0])
@@ -249,7 +249,7 @@ function kill(conversation: Conversation, args: readonly string[]): RedisValue {
   const fits = (name: string, value: string) => (filters.get(name) ?? value) === value
   const found = others.filter(each => {
     const { socket, from } = each.connection
-    const isSpared = each === conversation && filters.get('SKIPME') !== 'no'
+    const isSpared = each === client && filters.get('SKIPME') !== 'no'
     const isLocal = fits('LADDR', `${socket.localAddress}:${socket.localPort}`)
     const isOfType = fits('TYPE', typeOf(each))
     const isOld = secondsSince(each, each.sinceMs) >= Number(filters.get('MAXAGE') ?? 0)
@@ -265,25 +265,25 @@ const of = (line: string, summary: string) => describe(line, 'connection', summa
 
 export const clientCommands: readonly OwnCommand[] = [
   { info: of(`hello -1 0 0 0 ${flags}`, 'Selects RESP2 or RESP3'), run: hello },
-  plain(of(`auth -2 0 0 0 ${flags}`, 'Authenticates the connection'), (conversation, args) => {
+  plain(of(`auth -2 0 0 0 ${flags}`, 'Authenticates the connection'), (client, args) => {
     if (args.length > 2) throw new RespError('ERR syntax error')
-    if (args.length === 1 && !conversation.connection.credentials.hasUsers) throw new RespError(noPassword)
+    if (args.length === 1 && !client.connection.credentials.hasUsers) throw new RespError(noPassword)
     // A password without a user name is for the user `default`.
     const [user, password] =
       args.length === 1 ? [Buffer.from('default'), args[0]!] : (args as [Buffer, Buffer])
-    return logIn(conversation, user, password).then(() => ok)
+    return logIn(client, user, password).then(() => ok)
   }),
   {
     info: of(`quit -1 0 0 0 ${flags}`, 'Closes the connection'),
-    run: conversation => {
-      conversation.end()
+    run: client => {
+      client.end()
       return ok
     },
   },
   {
     info: of(`reset 1 0 0 0 ${flags}`, 'Resets the connection'),
-    run: conversation => {
-      conversation.reset()
+    run: client => {
+      client.reset()
       return { kind: 'status', text: 'RESET' }
     },
   },

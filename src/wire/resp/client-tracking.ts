@@ -17,7 +17,7 @@ import type { Change } from '../../keyspace/watch/changes.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Tracker, TrackingListener } from '../../node/tracking/ports.ts'
 import type { CallMemory } from '../shared/connections.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import type { RedisRequest, TrackingSettings } from './ports.ts'
 import { array, bulk, integer, text } from './values.ts'
 import { RespWriter } from './writer.ts'
@@ -45,11 +45,11 @@ const heldChangeBytes = 128
 const invalidationChannel = text('__redis__:invalidate')
 
 export class ClientTracking implements TrackingListener {
-  settings: TrackingSettings<Conversation>
+  settings: TrackingSettings<RespClient>
   /** CLIENT CACHING has made the next command or transaction an exception to the mode. */
   isException = false
   isRedirectBroken = false
-  private readonly conversation: Conversation
+  private readonly client: RespClient
   private readonly memory: CallMemory
   private readonly tracked = new Map<string, TrackedKey>()
   /** `database revision key` of each write of this connection, oldest first. */
@@ -64,15 +64,15 @@ export class ClientTracking implements TrackingListener {
   private isClosed = false
 
   /** Call `configure` next. */
-  constructor(conversation: Conversation, settings: TrackingSettings<Conversation>) {
-    this.conversation = conversation
+  constructor(client: RespClient, settings: TrackingSettings<RespClient>) {
+    this.client = client
     this.settings = settings
-    this.tracker = conversation.principal.service.tracking.open(this)
-    this.memory = conversation.connection.begin()
+    this.tracker = client.principal.service.tracking.open(this)
+    this.memory = client.connection.startCall()
   }
 
   /** Resolves when the reads that follow are covered. */
-  configure(settings: TrackingSettings<Conversation>): Promise<void> {
+  configure(settings: TrackingSettings<RespClient>): Promise<void> {
     this.settings.redirect?.signal.removeEventListener('abort', this.redirectBroken)
     this.settings = settings
     this.isRedirectBroken = false
@@ -87,7 +87,7 @@ export class ClientTracking implements TrackingListener {
   /** Continues with the rights of the connection's new user, who may not read what the previous one cached. */
   changeUser(): void {
     const previous = this.tracker
-    this.tracker = this.conversation.principal.service.tracking.open(this)
+    this.tracker = this.client.principal.service.tracking.open(this)
     previous.close()
     for (const prefix of this.settings.prefixes) this.tracker.trackPrefix(prefix)
     this.lost()
@@ -98,14 +98,14 @@ export class ClientTracking implements TrackingListener {
     this.settings.redirect?.signal.removeEventListener('abort', this.redirectBroken)
     this.tracker.close()
     this.memory.close()
-    this.conversation.tracking = null
+    this.client.tracking = null
   }
 
   // --- Commands ------------------------------------------------------------------------------------------------------
 
   /** Called before each command runs, once its reply has a place in the pipeline. */
   starting({ name, args }: RedisRequest): void {
-    const isQueuing = this.conversation.transaction !== null
+    const isQueuing = this.client.transaction !== null
     if (!isQueuing) this.queued = nothingTouched()
     const touched = this.queued
     touch(touched, name, args)
@@ -115,7 +115,7 @@ export class ClientTracking implements TrackingListener {
     this.isException = false
     this.queued = nothingTouched()
     if (name === 'DISCARD') return
-    if (name === 'EXEC' && this.conversation.watched.size > 0) touched.mayLeaveShard = true
+    if (name === 'EXEC' && this.client.watched.size > 0) touched.mayLeaveShard = true
     const { read, written, isFlush } = touched
     this.lastRead = isCached ? read : []
     const added = this.lastRead.flatMap(key => this.track(key))
@@ -130,7 +130,7 @@ export class ClientTracking implements TrackingListener {
       !isOneSlot([...read, ...written])
     )
       return
-    const { database } = this.conversation
+    const { database } = this.client
     this.expected = {
       command: name === 'EXEC' ? exec.name : name,
       note: revision => {
@@ -160,7 +160,7 @@ export class ClientTracking implements TrackingListener {
   /** Returns the key's entry if it is new. A later read must not raise `seen`, because the first may still be cached. */
   private track(key: string): TrackedKey[] {
     if (this.tracked.has(key)) return []
-    const entry: TrackedKey = { seen: 0, database: this.conversation.database }
+    const entry: TrackedKey = { seen: 0, database: this.client.database }
     this.tracked.set(key, entry)
     this.tracker.track(key)
     return [entry]
@@ -190,15 +190,15 @@ export class ClientTracking implements TrackingListener {
     const held = changes.map(({ key, index, kind, database = 0 }) => ({ key, index, kind, database }))
     const bytes = held.reduce((sum, { key }) => sum + heldChangeBytes + key.length, 0)
     this.memory.add(bytes)
-    this.conversation.pipeline.afterResponses(() => {
+    this.client.pipeline.afterResponses(() => {
       this.memory.add(-bytes)
-      const news = held.filter(({ key, index, kind, database }) => {
+      const update = held.filter(({ key, index, kind, database }) => {
         // The connection's own write was reported when it started, unless NOLOOP suppressed it.
         if (this.takeOwnWrite(`${database} ${index} ${key}`) && kind !== 'expire') return false
         const entry = this.tracked.get(key)
         return entry?.database === database ? index > entry.seen : this.isTracked(key)
       })
-      this.invalidate(news.map(({ key }) => key))
+      this.invalidate(update.map(({ key }) => key))
     })
   }
 
@@ -222,21 +222,21 @@ export class ClientTracking implements TrackingListener {
   }
 
   private send(keys: RedisValue): void {
-    const { conversation } = this
+    const { client } = this
     const { redirect } = this.settings
     if (this.isClosed) return
     if (redirect === null) {
       // RESP2 has no form for a message among replies.
-      if (conversation.version === 2) return
+      if (client.version === 2) return
       const message = [text('invalidate'), keys]
       // Without BCAST there is at most one message per read, so large unread replies are no reason to disconnect.
-      if (this.settings.mode === 'bcast') conversation.push(message)
-      else conversation.pipeline.push(new RespWriter(3).push(message).finish())
+      if (this.settings.mode === 'bcast') client.push(message)
+      else client.pipeline.push(new RespWriter(3).push(message).finish())
       return
     }
-    conversation.pipeline.afterResponses(() => {
+    client.pipeline.afterResponses(() => {
       const canReceive = redirect.version === 3 || !redirect.subscriptions.isEmpty
-      if (redirect.signal.aborted || !canReceive || redirect.principal.key !== conversation.principal.key)
+      if (redirect.signal.aborted || !canReceive || redirect.principal.key !== client.principal.key)
         this.redirectBroken()
       else if (redirect.version === 3) redirect.push([text('invalidate'), keys])
       else redirect.push([text('message'), invalidationChannel, keys])
@@ -245,12 +245,12 @@ export class ClientTracking implements TrackingListener {
 
   /** A RESP2 client cannot be told, so it is disconnected, which makes it drop its cache. */
   private readonly redirectBroken = (): void => {
-    const { conversation } = this
+    const { client } = this
     const { redirect } = this.settings
     if (this.isClosed || this.isRedirectBroken || redirect === null) return
     this.isRedirectBroken = true
-    if (conversation.version === 2) conversation.end()
-    else conversation.push([text('tracking-redir-broken'), integer(redirect.id)])
+    if (client.version === 2) client.end()
+    else client.push([text('tracking-redir-broken'), integer(redirect.id)])
   }
 }
 

@@ -7,7 +7,7 @@ import { splitAddress } from '../../net/address.ts'
 import type { ClusterStatus } from '../../node/ports.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import {
   container,
   describe,
@@ -19,20 +19,19 @@ import {
 } from './own-command.ts'
 import { array, integer, ok, RespError, text } from './values.ts'
 
-const cluster: Run<RedisValue> = (conversation, [first, ...args]) => {
-  const { map } = conversation.dispatcher
-  if (conversation.mode === 'standalone')
-    throw new RespError('ERR This instance has cluster support disabled')
+const cluster: Run<RedisValue> = (client, [first, ...args]) => {
+  const { map } = client.dispatcher
+  if (client.mode === 'standalone') throw new RespError('ERR This instance has cluster support disabled')
   const nodes = map.all()
   switch (toLatin1(first!).toUpperCase()) {
     case 'SLOTS':
-      return slots(nodes, conversation)
+      return slots(nodes, client)
     case 'SHARDS':
-      return array(nodes.filter(({ isUp }) => isUp).map(node => shard(node, conversation)))
+      return array(nodes.filter(({ isUp }) => isUp).map(node => shard(node, client)))
     case 'NODES':
-      return text(nodes.map((node, i) => `${line(node, i === 0, map, conversation)}\n`).join(''))
+      return text(nodes.map((node, i) => `${line(node, i === 0, map, client)}\n`).join(''))
     case 'INFO':
-      return text(info(nodes, map, conversation.dispatcher.options.node.status()))
+      return text(info(nodes, map, client.dispatcher.options.node.status()))
     case 'MYID':
       return text(nodes[0]?.redisId ?? '')
     case 'KEYSLOT':
@@ -42,25 +41,25 @@ const cluster: Run<RedisValue> = (conversation, [first, ...args]) => {
   return unknownSubcommand('CLUSTER', first)
 }
 
-function slots(nodes: readonly MapNode[], conversation: Conversation): RedisValue {
+function slots(nodes: readonly MapNode[], client: RespClient): RedisValue {
   const all = nodes.flatMap(node => node.ranges.map(([from, to]) => ({ node, from, to })))
   return array(
     all
       .sort((a, b) => a.from - b.from)
       .map(({ node, from, to }) => {
-        const place = array([
-          text(hostFor(conversation, node)),
+        const endpoint = array([
+          text(hostFor(client, node)),
           integer(node.port),
           text(node.redisId),
           array([]),
         ])
-        return array([integer(from), integer(to - 1), place])
+        return array([integer(from), integer(to - 1), endpoint])
       }),
   )
 }
 
-function shard(node: MapNode, conversation: Conversation): RedisValue {
-  const host = hostFor(conversation, node)
+function shard(node: MapNode, client: RespClient): RedisValue {
+  const host = hostFor(client, node)
   const facts: readonly (readonly [string, RedisValue])[] = [
     ['id', text(node.redisId)],
     ['port', integer(node.port)],
@@ -76,8 +75,8 @@ function shard(node: MapNode, conversation: Conversation): RedisValue {
 }
 
 /** `<id> <ip:port@busport> <flags> <master> <ping-sent> <pong-recv> <epoch> <link> <slots> …`. There is no bus, so its port is 0. */
-function line(node: MapNode, isMyself: boolean, { epoch }: ClusterMap, conversation: Conversation): string {
-  const address = `${hostFor(conversation, node)}:${node.port}@0`
+function line(node: MapNode, isMyself: boolean, { epoch }: ClusterMap, client: RespClient): string {
+  const address = `${hostFor(client, node)}:${node.port}@0`
   const flags = `${isMyself ? 'myself,' : ''}master${node.isUp ? '' : ',fail'}`
   const link = node.isUp ? 'connected' : 'disconnected'
   const ranges = node.ranges.map(([from, to]) => (to - from === 1 ? `${from}` : `${from}-${to - 1}`))
@@ -108,7 +107,7 @@ function info(nodes: readonly MapNode[], { epoch }: ClusterMap, { shards }: Clus
 }
 
 /** The host at which this client can reach the node. */
-export function hostFor({ connection }: Conversation, node: MapNode): string {
+export function hostFor({ connection }: RespClient, node: MapNode): string {
   return splitAddress(advertisedAddress(node, connection.addressKind)).host
 }
 

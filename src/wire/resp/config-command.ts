@@ -7,7 +7,7 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'
 import { slowLogLimits } from './slow-log.ts'
 import { ok, RespError, text } from './values.ts'
@@ -41,7 +41,7 @@ const fixedSettings: Readonly<Record<string, string>> = {
   'notify-keyspace-events': 'AKE',
 }
 
-function settingsOf({ connections, slowLog }: Conversation['dispatcher']): Readonly<Record<string, string>> {
+function settingsOf({ connections, slowLog }: RespClient['dispatcher']): Readonly<Record<string, string>> {
   return {
     ...fixedSettings,
     maxclients: String(connections.limits.connectionsMax),
@@ -63,8 +63,8 @@ const enablesNotifications = (name: string, value: string) =>
 /** The empty value is what a program writes back after it has saved the result of GET. */
 const isLayout = (name: string, value: string) => layouts.has(name) && /^(-?\d+)?$/.test(value)
 
-export const config: Run<RedisValue> = (conversation, [first, ...words]) => {
-  const { dispatcher, principal } = conversation
+export const config: Run<RedisValue> = (client, [first, ...words]) => {
+  const { dispatcher, principal } = client
   switch (toLatin1(first!).toUpperCase()) {
     case 'RESETSTAT':
       if (principal.may('monitor')) dispatcher.resetStats(principal.service.stats().keys_expired ?? 0)
@@ -77,13 +77,13 @@ export const config: Run<RedisValue> = (conversation, [first, ...words]) => {
       return { kind: 'map', items: found.flatMap(([name, value]) => [text(name), text(value)]) }
     }
     case 'SET':
-      return set(conversation, words.map(toLatin1))
+      return set(client, words.map(toLatin1))
   }
   return unknownSubcommand('CONFIG', first)
 }
 
 /** Changes all of the settings or none. */
-function set({ dispatcher, principal }: Conversation, words: readonly string[]): RedisValue {
+function set({ dispatcher, principal }: RespClient, words: readonly string[]): RedisValue {
   const settings = settingsOf(dispatcher)
   const changes: Partial<Record<'thresholdUs' | 'entriesMax', number>> = {}
   if (words.length < 2) wrongArity('config|set')

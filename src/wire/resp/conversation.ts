@@ -7,15 +7,15 @@ import { toName } from '../../lib/bytes.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import {
-  exclusiveLane,
-  type Lane,
+  type ConcurrencyClass,
+  exclusiveClass,
   Pipeline,
   type PipelineProtocol,
   pipelineLimits,
 } from '../shared/pipeline.ts'
 import { failedBeforeExecution } from './command-stats.ts'
 import { KeyCall } from './key-call.ts'
-import { laneOf } from './lanes.ts'
+import { concurrencyOf } from './lanes.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
 import type {
   DispatcherPort,
@@ -32,11 +32,11 @@ import { type RespVersion, RespWriter } from './writer.ts'
 type Request =
   | RedisRequest
   | { readonly kind: 'too-large' }
-  | { readonly kind: 'malformed'; readonly why: string }
+  | { readonly kind: 'malformed'; readonly reason: string }
 
 const noResponse = Buffer.alloc(0)
 
-export class Conversation implements PipelineProtocol<Request> {
+export class RespClient implements PipelineProtocol<Request> {
   readonly connection: Connection
   readonly pipeline: Pipeline<Request>
   readonly id: number
@@ -45,7 +45,7 @@ export class Conversation implements PipelineProtocol<Request> {
   readonly signal: AbortSignal
   readonly library = { name: '', version: '' }
   readonly mode: RedisMode
-  readonly dispatcher: DispatcherPort<Conversation>
+  readonly dispatcher: DispatcherPort<RespClient>
   readonly sinceMs: number
   readonly subscriptions: Subscriptions
   principal: Principal
@@ -56,11 +56,11 @@ export class Conversation implements PipelineProtocol<Request> {
   /** CLIENT REPLY. `skip`: the next command gets no reply. `skipped`: the current one gets none. */
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'
   /** Null unless CLIENT TRACKING is on. */
-  tracking: TrackingPort<Conversation> | null = null
+  tracking: TrackingPort<RespClient> | null = null
   /** The latest known command that has started, from `fullNameOf`, and when the latest command started. */
   lastCommand = 'NULL'
   lastCommandMs: number
-  transaction: TransactionPort<Conversation> | null = null
+  transaction: TransactionPort<RespClient> | null = null
   watched: ReadonlyMap<string, number> = new Map()
   /** Whether the latest blocking command had a timeout. */
   hasTimeout = false
@@ -78,7 +78,7 @@ export class Conversation implements PipelineProtocol<Request> {
   private unshownCommand: string | null = null
   private isMalformed = false
 
-  constructor(connection: Connection, dispatcher: DispatcherPort<Conversation>, mode: RedisMode) {
+  constructor(connection: Connection, dispatcher: DispatcherPort<RespClient>, mode: RedisMode) {
     this.connection = connection
     this.dispatcher = dispatcher
     this.mode = mode
@@ -88,7 +88,7 @@ export class Conversation implements PipelineProtocol<Request> {
     dispatcher.stats.connections++
     this.principal = connection.credentials.connected()
     this.subscriptions = new Subscriptions(this)
-    dispatcher.conversations.set(this.id, this)
+    dispatcher.clients.set(this.id, this)
     this.signal = this.abort.signal
     // Every command in flight may listen.
     setMaxListeners(0, this.signal)
@@ -165,25 +165,25 @@ export class Conversation implements PipelineProtocol<Request> {
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
       this.isMalformed = true
-      this.pipeline.enqueue({ kind: 'malformed', why: error.message }, 0)
+      this.pipeline.enqueue({ kind: 'malformed', reason: error.message }, 0)
     }
     return this.parser.incompleteBytes
   }
 
-  laneOf(request: Request): Lane {
-    if (request.kind !== 'command') return exclusiveLane
-    return laneOf(request.name, request.args, this.dispatcher.own.has(request.name), this.transaction)
+  concurrencyOf(request: Request): ConcurrencyClass {
+    if (request.kind !== 'command') return exclusiveClass
+    return concurrencyOf(request.name, request.args, this.dispatcher.own.has(request.name), this.transaction)
   }
 
   start(request: Request, respond: (response: Buffer) => void): void {
     if (request.kind === 'malformed') {
-      respond(new RespWriter(this.version).error(`ERR Protocol error: ${request.why}`).finish())
+      respond(new RespWriter(this.version).error(`ERR Protocol error: ${request.reason}`).finish())
       this.end()
       return
     }
     if (request.kind === 'command' && isHttp(request)) {
       this.connection.reportDenied('connection', 'it sent an HTTP request to a Redis port')
-      this.pipeline.cut()
+      this.pipeline.forceClose()
       respond(noResponse)
       return
     }
@@ -227,7 +227,7 @@ export class Conversation implements PipelineProtocol<Request> {
     this.abort.abort()
     this.subscriptions.clear()
     this.queued?.close()
-    this.dispatcher.conversations.delete(this.id)
+    this.dispatcher.clients.delete(this.id)
   }
 
   private showCommand(): void {
@@ -299,7 +299,7 @@ export class Conversation implements PipelineProtocol<Request> {
       this.queued = null
       return
     }
-    this.queued ??= this.connection.begin()
+    this.queued ??= this.connection.startCall()
     this.queued.add(bytes)
   }
 

@@ -6,7 +6,7 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../../commands/shared/cursor.ts'
 import { type Bytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Scan } from '../../node/ports.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { array, text } from './values.ts'
 
 /** Names are in upper case throughout this file. */
@@ -20,7 +20,7 @@ function scanOf(command: Scan['command'], args: readonly Bytes[], database: numb
 
 /** Returns the arguments with the position in place of the cursor. The caller must have checked the argument count. */
 export async function withPosition(
-  { principal, signal, database }: Conversation,
+  { principal, signal, database }: RespClient,
   name: Scan['command'],
   args: readonly Bytes[],
 ): Promise<readonly Bytes[]> {
@@ -38,7 +38,7 @@ export async function withPosition(
 
 /** Returns the page with a cursor in place of its position. */
 export function withCursor(
-  conversation: Conversation,
+  client: RespClient,
   name: Scan['command'],
   args: readonly Bytes[],
   page: RedisValue,
@@ -46,12 +46,9 @@ export function withCursor(
   if (page.kind !== 'array') return page
   const [next, items] = page.items
   if (next?.kind !== 'bulk') return page
-  const isOfOwnShards = name === 'SCAN' && conversation.mode === 'cluster'
-  const position = isOfOwnShards ? skipOtherShards(conversation, next.value) : next.value
-  const cursor = conversation.principal.service.scanCursors.encode(
-    scanOf(name, args, conversation.database),
-    position,
-  )
+  const isOfOwnShards = name === 'SCAN' && client.mode === 'cluster'
+  const position = isOfOwnShards ? skipOtherShards(client, next.value) : next.value
+  const cursor = client.principal.service.scanCursors.encode(scanOf(name, args, client.database), position)
   return array([text(String(cursor)), items!])
 }
 
@@ -60,7 +57,7 @@ export function withCursor(
  * combine the replies. FLUSHALL stays cluster-wide, so that a leader change cannot make it miss a shard.
  */
 export function shardsCovered(
-  { mode, dispatcher }: Conversation,
+  { mode, dispatcher }: RespClient,
   name: string,
   args: readonly Bytes[],
 ): ReadonlySet<number> | undefined {
@@ -77,7 +74,7 @@ export function shardsCovered(
  * Advances a position that is at the start of a shard to this node's next shard, because `shardsCovered` always
  * includes the position's shard.
  */
-function skipOtherShards({ dispatcher }: Conversation, position: Bytes): Bytes {
+function skipOtherShards({ dispatcher }: RespClient, position: Bytes): Bytes {
   if (equalBytes(position, scanEnd)) return position
   const { shard, after } = readKeyCursor(position)
   if (after !== null) return position

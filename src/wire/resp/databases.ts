@@ -7,7 +7,7 @@ import { hasCode } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { plainCall, type Service } from '../../node/ports.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { describe, type OwnCommand, plain } from './own-command.ts'
 import { ok, RespError } from './values.ts'
 
@@ -22,8 +22,8 @@ export const databaseCommands: readonly OwnCommand[] = [
   ),
   plain(
     describe('select 2 0 0 0 loading stale fast', 'connection', 'Selects a database from 0 to 15'),
-    (conversation, [index]) => {
-      conversation.database = selectable(conversation, index!)
+    (client, [index]) => {
+      client.database = selectable(client, index!)
       return ok
     },
   ),
@@ -38,7 +38,7 @@ export const databaseCommands: readonly OwnCommand[] = [
 ]
 
 /** Returns the database that SELECT would switch to. Throws Redis's errors. */
-export function selectable({ mode, dispatcher }: Conversation, index: Bytes): number {
+export function selectable({ mode, dispatcher }: RespClient, index: Bytes): number {
   const database = parseSafeInteger(index)
   if (database === undefined) throw new RespError('ERR value is not an integer or out of range')
   if (database === 0) return 0

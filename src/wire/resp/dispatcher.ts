@@ -24,7 +24,7 @@ import { clientCommands } from './client-commands.ts'
 import { clusterCommands, hostFor } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
 import { CommandStats } from './command-stats.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
 import { databaseCommands } from './databases.ts'
 import { helpFor } from './help.ts'
@@ -50,12 +50,12 @@ export class Dispatcher {
   readonly options: ProtocolOptions
   readonly map: ClusterMap
   /** Keyed by client ID. */
-  readonly conversations = new Map<number, Conversation>()
+  readonly clients = new Map<number, RespClient>()
   readonly own: ReadonlyMap<string, OwnCommand>
   /** Commands received since the start or CONFIG RESETSTAT. */
   commandCount = 0
   stats = new CommandStats()
-  readonly traffic = new Traffic(this.conversations)
+  readonly traffic = new Traffic(this.clients)
   /** The resident size of the process before it served a client. */
   readonly startupBytes = process.memoryUsage.rss()
   readonly slowLog: SlowLog
@@ -105,12 +105,9 @@ export class Dispatcher {
   }
 
   /** Pass any error or rejection to `errorText`. */
-  run(
-    conversation: Conversation,
-    { name, written, args }: RedisRequest,
-  ): RespReply | Promise<RespReply> | KeyCall {
+  run(client: RespClient, { name, written, args }: RedisRequest): RespReply | Promise<RespReply> | KeyCall {
     this.commandCount++
-    const { transaction, version, subscriptions, principal } = conversation
+    const { transaction, version, subscriptions, principal } = client
     if (!beforeLogin.includes(name)) {
       if (transaction === null) principal.authorize('client', 'run commands')
       else transaction.checked(() => principal.authorize('client', 'run commands'))
@@ -125,58 +122,55 @@ export class Dispatcher {
     if (own !== undefined) {
       if (transaction === null) checkArity(own.info, args)
       else transaction.checked(() => checkArity(own.info, args))
-      this.checkPlace(conversation, ownKeysOf(own.info, args))
-      return own.run(conversation, args)
+      this.checkRedirect(client, ownKeysOf(own.info, args))
+      return own.run(client, args)
     }
     if (isListening && name === 'PING') return pongOf(args)
-    if (isScan(name)) return this.execute(conversation, written, args)
-    if (isBlockingRead(name, args)) return blockingRead(conversation, name, args)
-    return helpFor(name, args) ?? this.start(conversation, written, args)
+    if (isScan(name)) return this.execute(client, written, args)
+    if (isBlockingRead(name, args)) return blockingRead(client, name, args)
+    return helpFor(name, args) ?? this.start(client, written, args)
   }
 
   /** Like `execute`, for a command without a cursor. */
-  private start(conversation: Conversation, name: string, args: readonly Bytes[]): KeyCall {
-    const command = this.findHere(conversation, name, args)
-    const shards = shardsCovered(conversation, command.name, args)
+  private start(client: RespClient, name: string, args: readonly Bytes[]): KeyCall {
+    const command = this.findLocal(client, name, args)
+    const shards = shardsCovered(client, command.name, args)
     const sequence = command.access === 'read' ? null : this.takeSequence()
-    const started = new KeyCall(command, args, sequence, conversation.tracking?.calling(command.name))
-    return started.start(
-      conversation.principal.service,
-      this.callOf(conversation, command.name, args, sequence, shards),
-    )
+    const started = new KeyCall(command, args, sequence, client.tracking?.calling(command.name))
+    return started.start(client.principal.service, this.callOf(client, command.name, args, sequence, shards))
   }
 
   /** Like `find`, but also throws the redirect of a command that belongs to another node. */
-  private findHere(conversation: Conversation, name: string, args: readonly Bytes[]): Command {
+  private findLocal(client: RespClient, name: string, args: readonly Bytes[]): Command {
     const command = this.find(name, args)
     // Cluster clients cannot locate the keys of a non-Redis command, so it is forwarded instead of redirected.
-    if (conversation.mode === 'cluster' && command.redis !== undefined)
-      this.checkPlace(conversation, keysOf(command, args))
+    if (client.mode === 'cluster' && command.redis !== undefined)
+      this.checkRedirect(client, keysOf(command, args))
     return command
   }
 
   /** `name` is the command as the client wrote it. */
-  async execute(conversation: Conversation, name: string, given: readonly Bytes[]): Promise<RedisValue> {
+  async execute(client: RespClient, name: string, given: readonly Bytes[]): Promise<RedisValue> {
     const upper = name.toUpperCase()
-    const command = this.findHere(conversation, name, given)
-    const args = isScan(upper) ? await withPosition(conversation, upper, given) : given
-    const reply = await this.call(conversation, command, args, shardsCovered(conversation, upper, args))
+    const command = this.findLocal(client, name, given)
+    const args = isScan(upper) ? await withPosition(client, upper, given) : given
+    const reply = await this.call(client, command, args, shardsCovered(client, upper, args))
     const value = redisValue(command, args, reply)
-    return isScan(upper) ? withCursor(conversation, upper, args, value) : value
+    return isScan(upper) ? withCursor(client, upper, args, value) : value
   }
 
   async call(
-    conversation: Conversation,
+    client: RespClient,
     { name, access }: Pick<Command, 'name' | 'access'>,
     args: readonly Bytes[],
     shards?: ReadonlySet<number>,
   ): Promise<Reply> {
-    if (conversation.mode === 'cluster' && name === exec.name) checkTransactionSlots(args)
+    if (client.mode === 'cluster' && name === exec.name) checkTransactionSlots(args)
     const sequence = access === 'read' ? null : this.takeSequence()
-    const noteRevision = conversation.tracking?.calling(name)
+    const noteRevision = client.tracking?.calling(name)
     try {
-      const call = this.callOf(conversation, name, args, sequence, shards)
-      const { reply, revision } = await conversation.principal.service.execute(call)
+      const call = this.callOf(client, name, args, sequence, shards)
+      const { reply, revision } = await client.principal.service.execute(call)
       noteRevision?.(revision)
       return reply
     } finally {
@@ -189,7 +183,7 @@ export class Dispatcher {
    * session of this node, which lets the router retry them without applying them twice.
    */
   private callOf(
-    conversation: Conversation,
+    client: RespClient,
     name: string,
     args: readonly Bytes[],
     sequence: SequenceNumber | null,
@@ -198,7 +192,7 @@ export class Dispatcher {
     return {
       command: name,
       args,
-      database: conversation.database,
+      database: client.database,
       session: sequence && {
         id: sequence.id,
         sequence: sequence.sequence,
@@ -210,9 +204,9 @@ export class Dispatcher {
       hops: 0,
       shard: null,
       shards,
-      order: conversation.order,
+      order: client.order,
       timeoutMs: this.options.messageTimeoutMs,
-      signal: conversation.signal,
+      signal: client.signal,
     }
   }
 
@@ -224,13 +218,13 @@ export class Dispatcher {
   }
 
   /** On the cluster port, throws CROSSSLOT, or MOVED if the keys belong to another node. */
-  checkPlace(conversation: Conversation, keys: readonly Bytes[]): void {
-    if (conversation.mode === 'standalone' || keys.length === 0) return
+  checkRedirect(client: RespClient, keys: readonly Bytes[]): void {
+    if (client.mode === 'standalone' || keys.length === 0) return
     const slot = slotOf(keys[0]!)
     if (keys.some((key, i) => i > 0 && slotOf(key) !== slot))
       throw new RespError("CROSSSLOT Keys in request don't hash to the same slot")
     const node = this.map.elsewhere(slot)
-    if (node !== null) throw new RespError(`MOVED ${slot} ${hostFor(conversation, node)}:${node.port}`)
+    if (node !== null) throw new RespError(`MOVED ${slot} ${hostFor(client, node)}:${node.port}`)
   }
 
   /** Throws if the command is unknown or its arguments are invalid. */

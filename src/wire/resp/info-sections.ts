@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import { arch, platform, release, totalmem, type } from 'node:os'
 import { engineUsage } from '../../commands/scripts/engine.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { cpuTimes } from './cpu-times.ts'
 import { redisVersion } from './values.ts'
 
@@ -11,9 +11,9 @@ export type Facts = Readonly<Record<string, string | number | undefined>>
 export interface Section {
   readonly name: string
   /** What every client may see. Libraries check these fields when they connect. */
-  readonly common?: (conversation: Conversation) => Facts
+  readonly common?: (client: RespClient) => Facts
   /** What only a client that may monitor the cluster sees. */
-  readonly measured?: (conversation: Conversation) => Facts
+  readonly measured?: (client: RespClient) => Facts
   /** Returned only by name, or for `all` and `everything`. */
   readonly isExtra?: true
 }
@@ -34,7 +34,7 @@ const sizes = (all: Readonly<Record<string, number>>): Facts =>
     ]),
   )
 
-function server({ mode, connection, dispatcher }: Conversation): Facts {
+function server({ mode, connection, dispatcher }: RespClient): Facts {
   return {
     redis_version: redisVersion,
     // Redis reports these two values for a build that has no Git information.
@@ -60,10 +60,10 @@ function server({ mode, connection, dispatcher }: Conversation): Facts {
   }
 }
 
-function clients({ dispatcher }: Conversation): Facts {
-  const all = [...dispatcher.conversations.values()]
-  const count = (isCounted: (client: Conversation) => boolean) => all.filter(isCounted).length
-  const largest = (bytesOf: (client: Conversation) => number) =>
+function clients({ dispatcher }: RespClient): Facts {
+  const all = [...dispatcher.clients.values()]
+  const count = (isCounted: (client: RespClient) => boolean) => all.filter(isCounted).length
+  const largest = (bytesOf: (client: RespClient) => number) =>
     all.reduce((max, client) => Math.max(max, bytesOf(client)), 0)
   return {
     connected_clients: all.length,
@@ -78,7 +78,7 @@ function clients({ dispatcher }: Conversation): Facts {
   }
 }
 
-function memory({ dispatcher }: Conversation): Facts {
+function memory({ dispatcher }: RespClient): Facts {
   const rss = process.memoryUsage.rss()
   const scripts = engineUsage()
   return {
@@ -94,14 +94,14 @@ function memory({ dispatcher }: Conversation): Facts {
     used_memory_vm_eval: scripts.vmBytes,
     used_memory_scripts_eval: scripts.programBytes,
     number_of_cached_scripts: scripts.programs,
-    mem_clients_normal: sum([...dispatcher.conversations.values()].map(({ connection }) => connection.bytes)),
+    mem_clients_normal: sum([...dispatcher.clients.values()].map(({ connection }) => connection.bytes)),
   }
 }
 
-function traffic({ dispatcher, principal }: Conversation): Facts {
+function traffic({ dispatcher, principal }: RespClient): Facts {
   const { stats, connections } = dispatcher
   const node = principal.service.stats()
-  const all = [...dispatcher.conversations.values()]
+  const all = [...dispatcher.clients.values()]
   const distinct = (kind: 'channel' | 'pattern' | 'sharded') =>
     new Set(all.flatMap(({ subscriptions }) => subscriptions.names(kind))).size
   const { inputBytes, outputBytes, reads, writes } = dispatcher.traffic.totals()
@@ -112,7 +112,7 @@ function traffic({ dispatcher, principal }: Conversation): Facts {
     total_net_output_bytes: outputBytes,
     total_reads_processed: reads,
     total_writes_processed: writes,
-    rejected_connections: connections.table.refused,
+    rejected_connections: connections.table.rejected,
     expired_keys: (node.keys_expired ?? 0) - stats.expiredBefore,
     // Keys are never evicted.
     evicted_keys: 0,
@@ -129,7 +129,7 @@ function traffic({ dispatcher, principal }: Conversation): Facts {
   }
 }
 
-function commandStats({ dispatcher }: Conversation): Facts {
+function commandStats({ dispatcher }: RespClient): Facts {
   const lines = [...dispatcher.stats.commands].map(([name, { calls, totalUs, rejections, failures }]) => [
     `cmdstat_${name.toLowerCase()}`,
     `calls=${calls},usec=${Math.round(totalUs)},usec_per_call=${(totalUs / Math.max(1, calls)).toFixed(2)},rejected_calls=${rejections},failed_calls=${failures}`,
@@ -137,13 +137,13 @@ function commandStats({ dispatcher }: Conversation): Facts {
   return Object.fromEntries(lines)
 }
 
-function errorStats({ dispatcher }: Conversation): Facts {
+function errorStats({ dispatcher }: RespClient): Facts {
   return Object.fromEntries(
     [...dispatcher.stats.errors].map(([code, count]) => [`errorstat_${code}`, `count=${count}`]),
   )
 }
 
-function latencyStats({ dispatcher }: Conversation): Facts {
+function latencyStats({ dispatcher }: RespClient): Facts {
   const lines = [...dispatcher.stats.commands]
     .filter(([, { timedCalls }]) => timedCalls > 0)
     .map(([name, stat]) => [

@@ -3,7 +3,7 @@ import { expiring } from '../../commands/server/server.ts'
 import { integerBytes } from '../../commands/shared/integer.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { plainCall } from '../../node/ports.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { shardsCovered } from './cursors.ts'
 import { keyCountsByDatabase } from './databases.ts'
 import { type Facts, sections } from './info-sections.ts'
@@ -13,20 +13,20 @@ const keyspaceMsMax = 200
 /** Expiring keys are counted one by one. In a large database, only this many rows per shard are read. */
 const expiryRowsOfLargeMax = 100
 
-export async function infoText(conversation: Conversation, wanted: readonly string[]): Promise<string> {
-  const { dispatcher, principal } = conversation
+export async function infoText(client: RespClient, wanted: readonly string[]): Promise<string> {
+  const { dispatcher, principal } = client
   const names = wanted.map(name => name.toLowerCase())
   const isAll = names.includes('all') || names.includes('everything')
   const isDefault = isAll || names.length === 0 || names.includes('default')
   const isWanted = (name: string, isExtra = false) =>
     (isExtra ? isAll : isDefault) || names.includes(name.toLowerCase())
   const timeoutMs = isDefault ? keyspaceMsMax : dispatcher.options.messageTimeoutMs
-  const keyspace = isWanted('Keyspace') ? await keyspaceFacts(conversation, timeoutMs) : null
+  const keyspace = isWanted('Keyspace') ? await keyspaceFacts(client, timeoutMs) : null
   const mayMonitor = principal.may('monitor')
   const texts = sections
     .filter(({ name, isExtra, common }) => isWanted(name, isExtra) && (mayMonitor || common !== undefined))
     .map(({ name, common, measured }) =>
-      sectionText(name, { ...common?.(conversation), ...(mayMonitor ? measured?.(conversation) : {}) }),
+      sectionText(name, { ...common?.(client), ...(mayMonitor ? measured?.(client) : {}) }),
     )
   return [...texts, ...(keyspace === null ? [] : [sectionText('Keyspace', keyspace)])].join('\r\n')
 }
@@ -39,9 +39,9 @@ function sectionText(name: string, facts: Facts): string {
 }
 
 /** Returns null if the keys cannot be counted, because an empty section would mean an empty database. */
-async function keyspaceFacts(conversation: Conversation, timeoutMs: number): Promise<Facts | null> {
-  const { dispatcher, principal, mode } = conversation
-  const shards = shardsCovered(conversation, 'DBSIZE', [])
+async function keyspaceFacts(client: RespClient, timeoutMs: number): Promise<Facts | null> {
+  const { dispatcher, principal, mode } = client
+  const shards = shardsCovered(client, 'DBSIZE', [])
   const inTime = <Result>(running: Promise<Result>) =>
     new Promise<Result | null>(resolve => {
       const cancel = dispatcher.options.clock.after(timeoutMs, () => resolve(null))

@@ -9,14 +9,14 @@ import type { Command } from '../../commands/command.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { exclusiveLane, type Lane, localLane } from '../shared/pipeline.ts'
+import { type ConcurrencyClass, exclusiveClass, localClass } from '../shared/pipeline.ts'
 
-const readLane: Lane = { group: 'keys', returnsData: true }
-const writeLane: Lane = { group: 'keys', returnsData: false }
+const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }
+const writeClass: ConcurrencyClass = { group: 'keys', returnsData: false }
 /** A script may need a second attempt (node/scripts/scripts.ts), which other commands must not overtake. */
-const scriptLane: Lane = { group: 'scripts', returnsData: true }
+const scriptClass: ConcurrencyClass = { group: 'scripts', returnsData: true }
 /** A node delivers the messages of one publisher in order. */
-const publishLane: Lane = { group: 'publish', returnsData: false }
+const publishClass: ConcurrencyClass = { group: 'publish', returnsData: false }
 
 /** Inside MULTI these run at once instead of being queued. */
 export const neverQueued: ReadonlySet<string> = new Set([
@@ -28,35 +28,35 @@ export const neverQueued: ReadonlySet<string> = new Set([
   'RESET',
 ])
 
-const fixedLanes: ReadonlyMap<string, Lane> = new Map([
-  ...['MULTI', 'DISCARD', 'UNWATCH'].map(name => [name, localLane] as const),
-  ...['PUBLISH', 'SPUBLISH'].map(name => [name, publishLane] as const),
+const fixedClasses: ReadonlyMap<string, ConcurrencyClass> = new Map([
+  ...['MULTI', 'DISCARD', 'UNWATCH'].map(name => [name, localClass] as const),
+  ...['PUBLISH', 'SPUBLISH'].map(name => [name, publishClass] as const),
   // Their cursor may have to be looked up at another node before they reach their shard.
-  ...['HSCAN', 'SSCAN', 'ZSCAN'].map(name => [name, exclusiveLane] as const),
+  ...['HSCAN', 'SSCAN', 'ZSCAN'].map(name => [name, exclusiveClass] as const),
 ])
 
 /** `name` is in upper case. `isOwn` is true if this protocol layer implements the command instead of a shard. */
-export function laneOf(
+export function concurrencyOf(
   name: string,
   args: readonly Bytes[],
   isOwn: boolean,
   transaction: { readonly isOneEntry: boolean } | null,
-): Lane {
+): ConcurrencyClass {
   if (transaction !== null) {
-    if (!neverQueued.has(name)) return localLane
-    if (name === 'EXEC' && transaction.isOneEntry) return readLane
+    if (!neverQueued.has(name)) return localClass
+    if (name === 'EXEC' && transaction.isOneEntry) return readClass
   }
-  const fixed = fixedLanes.get(name)
+  const fixed = fixedClasses.get(name)
   if (fixed !== undefined) return fixed
-  if (isOwn || isBlockingRead(name, args)) return exclusiveLane
+  if (isOwn || isBlockingRead(name, args)) return exclusiveClass
   const command = commands.get(name)
-  if (command === undefined || command.keys === 'none') return localLane
+  if (command === undefined || command.keys === 'none') return localClass
   // A script without keys finds its shard only by running.
-  if (command.keys === 'script') return keysOf(command, args).length > 0 ? scriptLane : exclusiveLane
-  if (!reachesShardsAtOnce(command, args)) return exclusiveLane
+  if (command.keys === 'script') return keysOf(command, args).length > 0 ? scriptClass : exclusiveClass
+  if (!reachesShardsAtOnce(command, args)) return exclusiveClass
   return command.access === 'read' || command.takes === true || command.isReplyLong === true
-    ? readLane
-    : writeLane
+    ? readClass
+    : writeClass
 }
 
 function reachesShardsAtOnce(command: Command, args: readonly Bytes[]): boolean {

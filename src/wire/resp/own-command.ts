@@ -5,13 +5,13 @@ import type { RedisCommandInfo } from '../../commands/redis/facts.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import type { Handler, LocalCommand, RespReply } from './ports.ts'
 import { RespError } from './values.ts'
 
-export type Run<Result = RespReply> = Handler<Conversation, Result>
+export type Run<Result = RespReply> = Handler<RespClient, Result>
 
-export type OwnCommand = LocalCommand<Conversation>
+export type OwnCommand = LocalCommand<RespClient>
 
 /**
  * `line` lists the fields of COMMAND INFO: name, arity, first key, last key, key step and flags. For example: `blpop -3
@@ -34,8 +34,8 @@ export function plain(info: RedisCommandInfo, run: Run<RedisValue>): OwnCommand 
 export function container(info: RedisCommandInfo, names: string, run: Run<RedisValue>): OwnCommand {
   const subcommands = names.split(' ')
   const help = helpOf(info.name.toUpperCase(), subcommands)
-  const runOrHelp: Run<RedisValue> = (conversation, args) =>
-    args[0]?.toString('latin1').toUpperCase() === 'HELP' ? help : run(conversation, args)
+  const runOrHelp: Run<RedisValue> = (client, args) =>
+    args[0]?.toString('latin1').toUpperCase() === 'HELP' ? help : run(client, args)
   return { ...plain(info, runOrHelp), subcommands }
 }
 

@@ -86,10 +86,10 @@ export class RespParser extends PieceReader {
   }
 
   private skip(bytes: Buffer, at: number): number {
-    const there = Math.min(this.skippedBytes, bytes.length - at)
-    this.skippedBytes -= there
+    const available = Math.min(this.skippedBytes, bytes.length - at)
+    this.skippedBytes -= available
     if (this.skippedBytes === 0) this.add(noBytes)
-    return at + there
+    return at + available
   }
 
   private add(word: Buffer): void {

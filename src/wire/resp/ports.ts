@@ -59,7 +59,7 @@ export interface LocalCommand<Client> {
 export interface DispatcherPort<Client> {
   readonly options: ProtocolOptions
   readonly map: ClusterMap
-  readonly conversations: Map<number, Client>
+  readonly clients: Map<number, Client>
   readonly connections: Connections
   readonly own: ReadonlyMap<string, LocalCommand<Client>>
   readonly commandCount: number
@@ -80,7 +80,7 @@ export interface DispatcherPort<Client> {
     args: readonly Bytes[],
     shards?: ReadonlySet<number>,
   ): Promise<Reply>
-  checkPlace(client: Client, keys: readonly Bytes[]): void
+  checkRedirect(client: Client, keys: readonly Bytes[]): void
   find(name: string, args: readonly Bytes[]): ReturnType<typeof redisCommand>
   errorText(error: Error): string
 }

@@ -25,16 +25,16 @@ const unsubscribed = (kind: ChannelKind) => kinds[kind].replace('sub', 'unsub')
 
 const subscribe =
   (kind: ChannelKind): Run =>
-  (conversation, names) => {
+  (client, names) => {
     const add = (): RespReply => ({
       kind: 'pushes',
       items: names.map(name => {
-        const count = conversation.subscriptions.add(kind, toLatin1(name))
+        const count = client.subscriptions.add(kind, toLatin1(name))
         return [text(kinds[kind]), bulk(name), integer(count)]
       }),
     })
     if (kind === 'sharded' || !names.some(name => isKeyspaceChannel(toLatin1(name)))) return add()
-    const { principal, signal } = conversation
+    const { principal, signal } = client
     // A connection that closed in the meantime would never unsubscribe.
     const join = () => (signal.aborted ? { kind: 'pushes' as const, items: [] } : add())
     return principal.service.keyNotifications.join(join)

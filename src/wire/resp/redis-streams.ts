@@ -5,25 +5,25 @@ import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { startRead } from '../../node/redis-streams/blocking-read.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { RespError } from './values.ts'
 
 export async function blockingRead(
-  conversation: Conversation,
+  client: RespClient,
   name: string,
   args: readonly Bytes[],
 ): Promise<RedisValue> {
-  const { dispatcher } = conversation
+  const { dispatcher } = client
   const command = dispatcher.find(name, args)
-  dispatcher.checkPlace(conversation, keysOf(command, args))
+  dispatcher.checkRedirect(client, keysOf(command, args))
   const started = await startRead(name, args, async (step, stepArgs) => ({
-    reply: await dispatcher.call(conversation, commands.get(step)!, stepArgs),
+    reply: await dispatcher.call(client, commands.get(step)!, stepArgs),
   }))
   if (started.kind === 'done') return redisValue(command, args, started.result.reply)
   // The client counts as blocked only from here on, when it can no longer miss an entry.
-  return conversation.block(started.waitMs > 0, async signal => {
-    const pop = { ...started.pop, database: conversation.database }
-    const found = await conversation.principal.service.pops.take(pop, started.waitMs, signal)
+  return client.block(started.waitMs > 0, async signal => {
+    const pop = { ...started.pop, database: client.database }
+    const found = await client.principal.service.pops.take(pop, started.waitMs, signal)
     if (found === null && signal.reason instanceof RespError) throw signal.reason
     return redisValue(command, args, found?.reply ?? { kind: 'nil' })
   })

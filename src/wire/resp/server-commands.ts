@@ -137,8 +137,8 @@ export const serverCommands: readonly OwnCommand[] = [
     command,
   ),
   container(of('config -2 0 0 0', 'Returns the settings that clients check'), 'GET RESETSTAT SET', config),
-  plain(of('info -1 0 0 0 loading stale', 'Describes the server'), async (conversation, sections) =>
-    text(await infoText(conversation, sections.map(toLatin1))),
+  plain(of('info -1 0 0 0 loading stale', 'Describes the server'), async (client, sections) =>
+    text(await infoText(client, sections.map(toLatin1))),
   ),
   plain(of('time 1 0 0 0 loading stale fast', 'Returns the server time'), ({ dispatcher }) => {
     const nowMs = dispatcher.options.clock.wall()

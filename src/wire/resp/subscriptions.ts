@@ -19,19 +19,19 @@ interface SubscribedClient {
 }
 
 export class Subscriptions {
-  private readonly conversation: SubscribedClient
+  private readonly client: SubscribedClient
   private readonly own: Readonly<Record<ChannelKind, Set<string>>> = {
     channel: new Set(),
     pattern: new Set(),
     sharded: new Set(),
   }
 
-  constructor(conversation: SubscribedClient) {
-    this.conversation = conversation
+  constructor(client: SubscribedClient) {
+    this.client = client
   }
 
   private get channels(): ChannelService {
-    return this.conversation.principal.service.channels
+    return this.client.principal.service.channels
   }
 
   get isEmpty(): boolean {
@@ -67,18 +67,18 @@ export class Subscriptions {
   }
 
   private readonly receive: Subscriber = (channel, message, pattern) => {
-    if (!this.isHere(notifiedKey(channel, message))) return
+    if (!this.isLocal(notifiedKey(channel, message))) return
     const by = pattern === null ? [text('message')] : [text('pmessage'), bulk(fromLatin1(pattern))]
-    this.conversation.push([...by, bulk(fromLatin1(channel)), bulk(message)])
+    this.client.push([...by, bulk(fromLatin1(channel)), bulk(message)])
   }
 
   /** A cluster client subscribes on every node, so each node reports only the keys that it leads. */
-  private isHere(about: ReturnType<typeof notifiedKey>): boolean {
-    const { mode, dispatcher } = this.conversation
+  private isLocal(about: ReturnType<typeof notifiedKey>): boolean {
+    const { mode, dispatcher } = this.client
     if (about === null || mode === 'standalone') return true
     return about.database === 0 && dispatcher.map.isOwn(slotOf(fromLatin1(about.key)))
   }
 
   private readonly receiveSharded = (channel: string, message: Bytes) =>
-    this.conversation.push([text('smessage'), bulk(fromLatin1(channel)), bulk(message)])
+    this.client.push([text('smessage'), bulk(fromLatin1(channel)), bulk(message)])
 }

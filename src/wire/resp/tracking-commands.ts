@@ -4,7 +4,7 @@ import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { ClientTracking } from './client-tracking.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import type { Run } from './own-command.ts'
 import type { TrackingMode, TrackingSettings } from './ports.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
@@ -18,35 +18,35 @@ function reject(message: string): never {
 
 const wordOf = (arg: Buffer | undefined): string => (arg === undefined ? '' : toLatin1(arg).toUpperCase())
 
-const tracking: Run<RedisValue> = (conversation, [state, ...args]) => {
+const tracking: Run<RedisValue> = (client, [state, ...args]) => {
   if (state === undefined) reject("wrong number of arguments for 'client|tracking' command")
-  const settings = parseSettings(conversation, args)
+  const settings = parseSettings(client, args)
   if (wordOf(state) === 'OFF') {
-    conversation.tracking?.close()
+    client.tracking?.close()
     return ok
   }
   if (wordOf(state) !== 'ON') reject('syntax error')
-  const { mode = settings.mode, prefixes = [] } = conversation.tracking?.settings ?? {}
+  const { mode = settings.mode, prefixes = [] } = client.tracking?.settings ?? {}
   if (mode !== settings.mode)
     reject(
       `You can't switch ${[mode, settings.mode].includes('bcast') ? 'BCAST mode on/off' : 'OPTIN/OPTOUT mode'} before disabling tracking for this client, and then re-enabling it with a different mode.`,
     )
   const merged = { ...settings, prefixes: mergePrefixes(prefixes, settings.prefixes) }
-  conversation.tracking ??= new ClientTracking(conversation, merged)
-  return conversation.tracking.configure(merged).then(() => ok)
+  client.tracking ??= new ClientTracking(client, merged)
+  return client.tracking.configure(merged).then(() => ok)
 }
 
-function parseSettings(conversation: Conversation, args: readonly Buffer[]): TrackingSettings<Conversation> {
+function parseSettings(client: RespClient, args: readonly Buffer[]): TrackingSettings<RespClient> {
   const flags = new Set<string>()
   const prefixes: string[] = []
-  let redirect: Conversation | null = null
+  let redirect: RespClient | null = null
   for (let i = 0; i < args.length; i++) {
     const word = wordOf(args[i])
     const hasValue = i + 1 < args.length
     if (word === 'PREFIX' && hasValue) prefixes.push(toLatin1(args[++i]!))
     else if (word === 'REDIRECT' && hasValue) {
       if (redirect !== null) reject('A client can only redirect to a single other client')
-      redirect = redirectTarget(conversation, args[++i]!)
+      redirect = redirectTarget(client, args[++i]!)
     } else if (['BCAST', 'OPTIN', 'OPTOUT', 'NOLOOP'].includes(word)) flags.add(word.toLowerCase())
     else reject('syntax error')
   }
@@ -63,8 +63,8 @@ function parseSettings(conversation: Conversation, args: readonly Buffer[]): Tra
 }
 
 /** Another user's connection looks as if it did not exist, because a client may not send it messages. */
-function redirectTarget({ dispatcher, principal }: Conversation, id: Buffer): Conversation {
-  const target = dispatcher.conversations.get(
+function redirectTarget({ dispatcher, principal }: RespClient, id: Buffer): RespClient {
+  const target = dispatcher.clients.get(
     parseSafeInteger(id) ?? reject('value is not an integer or out of range'),
   )
   if (target?.principal.key !== principal.key) reject('The client ID you want redirect to does not exist')
@@ -76,14 +76,14 @@ function mergePrefixes(existing: readonly string[], given: readonly string[]): s
   if (existing.length + added.length > prefixesMax || added.some(({ length }) => length > limits.keyBytesMax))
     reject(`a client can track at most ${prefixesMax} prefixes of at most ${limits.keyBytesMax} bytes each`)
   for (const [i, prefix] of added.entries())
-    for (const [what, others] of [
+    for (const [description, others] of [
       ['an existing', existing],
       ['another provided', added.slice(i + 1)],
     ] as const) {
       const other = others.find(each => each.startsWith(prefix) || prefix.startsWith(each))
       if (other !== undefined)
         reject(
-          `Prefix '${prefix}' overlaps with ${what} prefix '${other}'. Prefixes for a single client must not overlap.`,
+          `Prefix '${prefix}' overlaps with ${description} prefix '${other}'. Prefixes for a single client must not overlap.`,
         )
     }
   return [...existing, ...added]
@@ -106,11 +106,11 @@ const caching: Run<RedisValue> = ({ tracking }, args) => {
 }
 
 /** -1 without tracking, and 0 without redirection. */
-export function redirectId({ tracking }: Conversation): number {
+export function redirectId({ tracking }: RespClient): number {
   return tracking === null ? -1 : (tracking.settings.redirect?.id ?? 0)
 }
 
-function flagsOf(tracking: Conversation['tracking']): string[] {
+function flagsOf(tracking: RespClient['tracking']): string[] {
   if (tracking === null) return ['off']
   const { mode, isNoLoop } = tracking.settings
   return [
@@ -122,8 +122,8 @@ function flagsOf(tracking: Conversation['tracking']): string[] {
   ]
 }
 
-const trackingInfo: Run<RedisValue> = conversation => {
-  const { tracking } = conversation
+const trackingInfo: Run<RedisValue> = client => {
+  const { tracking } = client
   const prefixes = (tracking?.settings.prefixes ?? []).map(prefix => bulk(fromLatin1(prefix)))
   return {
     kind: 'map',
@@ -131,7 +131,7 @@ const trackingInfo: Run<RedisValue> = conversation => {
       text('flags'),
       { kind: 'set', items: flagsOf(tracking).map(text) },
       text('redirect'),
-      integer(redirectId(conversation)),
+      integer(redirectId(client)),
       text('prefixes'),
       array(prefixes),
     ],
@@ -142,6 +142,6 @@ const trackingInfo: Run<RedisValue> = conversation => {
 export const trackingSubcommands: ReadonlyMap<string, Run<RedisValue>> = new Map([
   ['TRACKING', tracking],
   ['CACHING', caching],
-  ['GETREDIR', conversation => integer(redirectId(conversation))],
+  ['GETREDIR', client => integer(redirectId(client))],
   ['TRACKINGINFO', trackingInfo],
 ])

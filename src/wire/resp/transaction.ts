@@ -17,7 +17,7 @@ import { parseSpanningCall, commands as table } from '../../commands/table.ts'
 import { hasCode } from '../../errors.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { plainPopOf } from './blocking-commands.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { isScan, withCursor, withPosition } from './cursors.ts'
 import { selectable } from './databases.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
@@ -28,7 +28,7 @@ interface Keyed {
   readonly kind: 'keyed'
   readonly name: string
   readonly args: readonly Bytes[]
-  readonly answer: (value: RedisValue) => RedisValue
+  readonly toReply: (value: RedisValue) => RedisValue
 }
 
 /** A command that runs outside the entry. */
@@ -45,22 +45,22 @@ const queued: RedisValue = { kind: 'status', text: 'QUEUED' }
 const changed: RedisValue = { kind: 'null-array' }
 
 export class Transaction {
-  private readonly conversation: Conversation
+  private readonly client: RespClient
   private readonly commands: Queued[] = []
   private isBroken = false
   /** The database that the queued commands leave selected. */
   private database: number
 
-  constructor(conversation: Conversation) {
-    this.conversation = conversation
-    this.database = conversation.database
+  constructor(client: RespClient) {
+    this.client = client
+    this.database = client.database
   }
 
   /** Throws if the command is invalid, which also makes EXEC fail. */
   queue(name: string, args: readonly Buffer[], own: OwnCommand | undefined): RedisValue {
     this.checked(() => this.commands.push({ ...this.queuedOf(name, args, own), database: this.database }))
     try {
-      if (name === 'SELECT') this.database = selectable(this.conversation, args[0]!)
+      if (name === 'SELECT') this.database = selectable(this.client, args[0]!)
     } catch {
       // The command reports its error when it runs, and selects nothing.
     }
@@ -98,33 +98,33 @@ export class Transaction {
   }
 
   private queuedOf(name: string, args: readonly Buffer[], own: OwnCommand | undefined): Keyed | Single {
-    const { conversation } = this
-    const { dispatcher } = conversation
+    const { client } = this
+    const { dispatcher } = client
     const pop = plainPopOf(name.toLowerCase(), args)
     if (pop !== undefined) {
-      dispatcher.checkPlace(conversation, keysOf(dispatcher.find(pop.name, pop.args), pop.args))
+      dispatcher.checkRedirect(client, keysOf(dispatcher.find(pop.name, pop.args), pop.args))
       return { kind: 'keyed', ...pop }
     }
     if (own !== undefined) {
       checkArity(own.info, args)
       const run = own.runQueued
       if (run === undefined) throw new RespError('ERR Command not allowed inside a transaction')
-      return { kind: 'single', isFlush: false, run: () => run(conversation, args) }
+      return { kind: 'single', isFlush: false, run: () => run(client, args) }
     }
     const command = dispatcher.find(name, args)
     const keys = keysOf(command, args)
-    dispatcher.checkPlace(conversation, keys)
+    dispatcher.checkRedirect(client, keys)
     if (keys.length > 0 || command.keys === 'script')
-      return { kind: 'keyed', name, args, answer: value => value }
+      return { kind: 'keyed', name, args, toReply: value => value }
     const isFlush = name === 'FLUSHALL' || name === 'FLUSHDB'
-    return { kind: 'single', isFlush, run: () => dispatcher.execute(conversation, name, args) }
+    return { kind: 'single', isFlush, run: () => dispatcher.execute(client, name, args) }
   }
 
   /** `watched` is a result of `revisionsOf`. */
   async exec(watched: ReadonlyMap<string, number>): Promise<RedisValue> {
     if (this.isBroken) throw new RespError('EXECABORT Transaction discarded because of previous errors.')
-    const { conversation } = this
-    const selected = conversation.database
+    const { client } = this
+    const selected = client.database
     const [database = selected, other] = new Set([
       ...this.commands.filter(({ kind }) => kind === 'keyed').map(each => each.database),
       ...[...watched.keys()].map(name => name.charCodeAt(0)),
@@ -143,19 +143,19 @@ export class Transaction {
     // This changes the connection's database while it runs, so it has the connection to itself (`isOneEntry`).
     try {
       const reply = await this.execIn(database, tokens)
-      conversation.database = reply === changed ? selected : this.database
+      client.database = reply === changed ? selected : this.database
       return reply
     } catch (error) {
-      conversation.database = selected
+      client.database = selected
       throw error
     }
   }
 
   /** `database` is that of the keyed commands and the watched keys. */
   private async execIn(database: number, watched: ReadonlyMap<string, number>): Promise<RedisValue> {
-    const { commands, conversation } = this
-    conversation.database = database
-    const answers = new Map<Queued, RedisValue>()
+    const { commands, client } = this
+    client.database = database
+    const responses = new Map<Queued, RedisValue>()
     const firstKeyed = commands.findIndex(({ kind }) => kind === 'keyed')
     const isAhead = (command: Queued, i: number) =>
       command.kind === 'single' && command.isFlush && i < firstKeyed
@@ -165,26 +165,26 @@ export class Transaction {
 
     const run = async (command: Queued) => {
       if (command.kind !== 'single') return
-      conversation.database = command.database
-      answers.set(command, await this.orError(async () => command.run()))
-      conversation.database = database
+      client.database = command.database
+      responses.set(command, await this.orError(async () => command.run()))
+      client.database = database
     }
     const flushes = commands.filter(isAhead)
     // A leading FLUSHALL must not run in an aborted transaction, and must not abort its own transaction.
     if (flushes.length > 0 && !(await this.areUnchanged(watched))) return changed
     for (const command of flushes) await run(command)
-    if (!(await this.runKeyed(flushes.length > 0 ? new Map() : watched, answers))) return changed
+    if (!(await this.runKeyed(flushes.length > 0 ? new Map() : watched, responses))) return changed
     for (const command of commands.filter((each, i) => !isAhead(each, i))) await run(command)
-    return { kind: 'array', items: commands.map(command => answers.get(command)!) }
+    return { kind: 'array', items: commands.map(command => responses.get(command)!) }
   }
 
   /** Runs the keyed commands as one entry. Returns false, with nothing applied, if a watched key has changed. */
   private async runKeyed(
     watched: ReadonlyMap<string, number>,
-    answers: Map<Queued, RedisValue>,
+    responses: Map<Queued, RedisValue>,
   ): Promise<boolean> {
-    const { conversation } = this
-    const { dispatcher } = conversation
+    const { client } = this
+    const { dispatcher } = client
     const sound: (Keyed & Queued)[] = []
     const scans = new Map<Keyed, Keyed>()
     for (const command of this.commands) {
@@ -194,8 +194,8 @@ export class Transaction {
         if (isScan(name))
           scans.set(command, {
             ...command,
-            args: await withPosition(conversation, name, args),
-            answer: page => withCursor(conversation, name, args, page),
+            args: await withPosition(client, name, args),
+            toReply: page => withCursor(client, name, args, page),
           })
         const checked = withoutLongKeys(name, (scans.get(command) ?? command).args, table)
         parseSpanningCall(name, checked, table, false, command.database)
@@ -203,7 +203,7 @@ export class Transaction {
       } catch (error) {
         if (isLimitError(error)) throw error
         // As in Redis, the error affects only this command.
-        answers.set(command, { kind: 'error', text: dispatcher.errorText(error as Error) })
+        responses.set(command, { kind: 'error', text: dispatcher.errorText(error as Error) })
       }
     }
     const guards = [...watched].map(([key, token]) => ({ command: guard.name, args: guardArgs(key, token) }))
@@ -216,15 +216,15 @@ export class Transaction {
     // The node chooses the shard itself if there is a script, which may have no keys.
     const [key = emptyBytes] = keysOf(found[0]!.command, found[0]!.args)
     try {
-      const reply = await dispatcher.call(conversation, exec, atomicArgs(key, [...guards, ...operations]))
+      const reply = await dispatcher.call(client, exec, atomicArgs(key, [...guards, ...operations]))
       const replies = repliesOf(reply).slice(guards.length)
-      for (const [i, { command, args, answer }] of found.entries()) {
+      for (const [i, { command, args, toReply }] of found.entries()) {
         const rejection = rejectionIn(replies[i]!)
         const value: RedisValue =
           rejection === undefined
-            ? answer(redisValue(command, args, replies[i]!))
+            ? toReply(redisValue(command, args, replies[i]!))
             : { kind: 'error', text: dispatcher.errorText(rejection) }
-        answers.set(sound[i]!, value)
+        responses.set(sound[i]!, value)
       }
       return true
     } catch (error) {
@@ -234,11 +234,11 @@ export class Transaction {
   }
 
   private async areUnchanged(watched: ReadonlyMap<string, number>): Promise<boolean> {
-    const { conversation } = this
+    const { client } = this
     const isUnchanged = async ([key, token]: readonly [string, number]) => {
-      if (token >= 0) return (await countOf(conversation, revision, fromLatin1(key))) === token
+      if (token >= 0) return (await countOf(client, revision, fromLatin1(key))) === token
       try {
-        await conversation.dispatcher.call(conversation, guard, guardArgs(key, token))
+        await client.dispatcher.call(client, guard, guardArgs(key, token))
         return true
       } catch (error) {
         if (hasCode(error, 'CONDITION_NOT_MET')) return false
@@ -252,7 +252,7 @@ export class Transaction {
     try {
       return await run()
     } catch (error) {
-      return { kind: 'error', text: this.conversation.dispatcher.errorText(error as Error) }
+      return { kind: 'error', text: this.client.dispatcher.errorText(error as Error) }
     }
   }
 }
@@ -262,28 +262,25 @@ export class Transaction {
  * its database.
  */
 export async function revisionsOf(
-  conversation: Conversation,
+  client: RespClient,
   keys: readonly Bytes[],
 ): Promise<ReadonlyMap<string, number>> {
   return new Map(
     await Promise.all(
       keys.map(
         async key =>
-          [
-            String.fromCharCode(conversation.database) + toLatin1(key),
-            await tokenOf(conversation, key),
-          ] as const,
+          [String.fromCharCode(client.database) + toLatin1(key), await tokenOf(client, key)] as const,
       ),
     ),
   )
 }
 
 /** Watching an existing key is a read. Only a missing key costs a write. */
-async function tokenOf(conversation: Conversation, key: Bytes): Promise<number> {
-  const current = await countOf(conversation, revision, key)
+async function tokenOf(client: RespClient, key: Bytes): Promise<number> {
+  const current = await countOf(client, revision, key)
   if (current !== 0) return current
   try {
-    return await countOf(conversation, watch, key)
+    return await countOf(client, watch, key)
   } catch (error) {
     // Below feature level 4, EXEC can only check that the key is still missing.
     if (hasCode(error, 'LEVEL_TOO_LOW') || hasCode(error, 'UNKNOWN_COMMAND')) return 0
@@ -291,8 +288,8 @@ async function tokenOf(conversation: Conversation, key: Bytes): Promise<number> 
   }
 }
 
-async function countOf(conversation: Conversation, command: Command, key: Bytes): Promise<number> {
-  const reply = await conversation.dispatcher.call(conversation, command, [key])
+async function countOf(client: RespClient, command: Command, key: Bytes): Promise<number> {
+  const reply = await client.dispatcher.call(client, command, [key])
   return reply.kind === 'count' ? Number(reply.count) : 0
 }
 

@@ -2,7 +2,7 @@
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseInt64 } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Conversation } from './conversation.ts'
+import type { RespClient } from './conversation.ts'
 import { describe, type OwnCommand } from './own-command.ts'
 import { array, integer, RespError } from './values.ts'
 
@@ -12,9 +12,9 @@ interface Wait {
   readonly reply: (replicas: number) => RedisValue
 }
 
-function numberOf(word: Bytes, what: 'value' | 'timeout'): number {
+function numberOf(word: Bytes, description: 'value' | 'timeout'): number {
   const value = parseInt64(word)
-  if (value === undefined) throw new RespError(`ERR ${what} is not an integer or out of range`)
+  if (value === undefined) throw new RespError(`ERR ${description} is not an integer or out of range`)
   return Number(value)
 }
 
@@ -26,7 +26,7 @@ function timeoutOf(word: Bytes): number {
 
 function waitCommand(line: string, summary: string, parse: (args: readonly Bytes[]) => Wait): OwnCommand {
   const count = async (
-    { principal }: Conversation,
+    { principal }: RespClient,
     { replicas, timeoutMs, reply }: Wait,
     signal: AbortSignal,
   ) => {
@@ -36,13 +36,12 @@ function waitCommand(line: string, summary: string, parse: (args: readonly Bytes
   }
   return {
     info: describe(line, 'generic', summary),
-    run(conversation, args) {
+    run(client, args) {
       const wait = parse(args)
-      return conversation.block(Number.isFinite(wait.timeoutMs), signal => count(conversation, wait, signal))
+      return client.block(Number.isFinite(wait.timeoutMs), signal => count(client, wait, signal))
     },
     // As in Redis, it does not block inside a transaction.
-    runQueued: (conversation, args) =>
-      count(conversation, { ...parse(args), timeoutMs: 0 }, conversation.signal),
+    runQueued: (client, args) => count(client, { ...parse(args), timeoutMs: 0 }, client.signal),
   }
 }
 

@@ -2,13 +2,13 @@
 import { redisError } from '../../commands/redis/error.ts'
 import type { RoundhouseError } from '../../errors.ts'
 import type { Connection } from '../shared/connections.ts'
-import type { Session, Wire } from '../shared/listener.ts'
-import { Conversation } from './conversation.ts'
+import type { Protocol, Session } from '../shared/listener.ts'
+import { RespClient } from './conversation.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import type { RedisMode } from './ports.ts'
 import { RespWriter } from './writer.ts'
 
-export class RespWire implements Wire {
+export class RespProtocol implements Protocol {
   readonly name: string
   readonly alpn = []
   /** Connection pools open connections long before they use them. */
@@ -32,7 +32,7 @@ export class RespWire implements Wire {
   }
 
   accept(connection: Connection): Session {
-    return new Conversation(connection, this.dispatcher, this.mode).pipeline
+    return new RespClient(connection, this.dispatcher, this.mode).pipeline
   }
 }
 

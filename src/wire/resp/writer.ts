@@ -104,7 +104,7 @@ export class RespWriter {
 
   private bulk(value: Bytes): void {
     const digits = String(value.length)
-    const bytes = this.room(digits.length + value.length + 5)
+    const bytes = this.reserve(digits.length + value.length + 5)
     bytes[this.length] = dollar
     const from = endLine(bytes, writeLatin1(digits, bytes, this.length + 1))
     bytes.set(value, from)
@@ -113,10 +113,10 @@ export class RespWriter {
 
   /** Writes a latin1 string. */
   private text(text: string): void {
-    this.length = writeLatin1(text, this.room(text.length), this.length)
+    this.length = writeLatin1(text, this.reserve(text.length), this.length)
   }
 
-  private room(more: number): Buffer {
+  private reserve(more: number): Buffer {
     const { bytes, length } = this
     if (length + more <= bytes.length) return bytes
     this.bytes = Buffer.allocUnsafe(Math.max(2 * length, length + more))

@@ -38,7 +38,7 @@ export class AcceptedSocket {
 
 export class ConnectionTable {
   /** Connections that were rejected or evicted because of the limit. */
-  refused = 0
+  rejected = 0
   /** Connections that were closed because their first request took too long. */
   tooSlow = 0
   private readonly limits: ConnectionLimits
@@ -106,7 +106,7 @@ export class ConnectionTable {
   private accept(socket: Socket): void {
     const accepted = new AcceptedSocket(socket)
     if (this.clients >= this.limits.connectionsMax) {
-      if (!this.makeSpaceInReserve()) {
+      if (!this.freeSpaceInReserve()) {
         this.reportFull(accepted.from)
         // The server's own listeners run next and expect an open socket.
         setImmediate(() => socket.destroy())
@@ -120,7 +120,7 @@ export class ConnectionTable {
     socket.once('close', () => this.remove(accepted))
   }
 
-  private makeSpaceInReserve(): boolean {
+  private freeSpaceInReserve(): boolean {
     if (this.reserve.size < reservedConnections(this.limits.connectionsMax)) return true
     for (const oldest of this.reserve) {
       if (oldest.isNode) continue
@@ -139,7 +139,7 @@ export class ConnectionTable {
   }
 
   private reportFull(from: string): void {
-    this.refused++
+    this.rejected++
     this.rejections.report(
       'connection',
       from,

@@ -33,7 +33,7 @@ const throttledRetryMs = 10
 
 /** A call that waits until there is space for its response. */
 interface Waiting {
-  readonly begin: () => void
+  readonly start: () => void
   readonly cancelTimer: () => void
 }
 
@@ -58,7 +58,7 @@ export class Connection {
   readonly waiting = new Set<Waiting>()
   isServing = false
   isRetryDue = false
-  isCut = false
+  isForceClosed = false
   readonly credentials: Credentials
   readonly accepted: AcceptedSocket
   private readonly connections: Connections
@@ -79,8 +79,8 @@ export class Connection {
   }
 
   /** Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. */
-  admit(principal: Principal, need: Need, what: string): void {
-    principal.authorize(need, what)
+  admit(principal: Principal, need: Need, description: string): void {
+    principal.authorize(need, description)
     if (need === 'node') this.accepted.isNode = true
     const error = need === 'client' ? this.capacityError() : null
     if (error !== null) throw error
@@ -98,15 +98,15 @@ export class Connection {
     return new RoundhouseError('OVERLOADED', { what: 'client connections', max: limits.connectionsMax })
   }
 
-  reportDenied(method: string, why: string): void {
-    this.connections.rejections.report(method, this.from, why)
+  reportDenied(method: string, reason: string): void {
+    this.connections.rejections.report(method, this.from, reason)
   }
 
   /** Closes the connection of a subscriber that has more than `bytesMax` of unread messages. */
   dropSlowSubscriber(bytesMax: number): void {
-    if (this.isCut) return
+    if (this.isForceClosed) return
     this.connections.slowSubscribers++
-    this.connections.cut(
+    this.connections.forceClose(
       this,
       `a slow subscriber was disconnected with more than ${bytesMax} bytes of unread messages`,
     )
@@ -123,7 +123,7 @@ export class Connection {
   }
 
   /** Opens the account of a new call. */
-  begin(): CallMemory {
+  startCall(): CallMemory {
     return new CallMemory(this.connections, this)
   }
 }
@@ -186,29 +186,29 @@ export class CallMemory {
   }
 
   /**
-   * Runs `begin` once there is space for the response, or `refuse` if there is none within `timeoutMs`. Neither runs if
-   * the caller leaves first. After `begin`, the handler must call `responded`.
+   * Runs `start` once there is space for the response, or `reject` if there is none within `timeoutMs`. Neither runs if
+   * the caller leaves first. After `start`, the handler must call `responded`.
    */
-  admit(timeoutMs: number, begin: () => void, refuse: (error: RoundhouseError) => void): void {
+  admit(timeoutMs: number, start: () => void, reject: (error: RoundhouseError) => void): void {
     const { connection } = this
     if (connection === null) {
-      begin()
+      start()
       return
     }
     const run = () => {
       this.waiting = null
       this.expectedBytes = connection.responseBytes
       connection.expectedBytes += this.expectedBytes
-      begin()
+      start()
     }
-    this.waiting = this.connections.admit(connection, timeoutMs, run, refuse)
+    this.waiting = this.connections.admit(connection, timeoutMs, run, reject)
   }
 
   /**
    * Marks a request as running. If its call is canceled, it counts against the connection until `ended`. A client
    * therefore gains no extra concurrency by canceling calls as fast as it makes them.
    */
-  begun(): void {
+  markRunning(): void {
     this.running++
   }
 
@@ -262,7 +262,7 @@ export class Connections {
   /** The connections that a protocol serves, each with the function that closes it. */
   private readonly open = new Map<Connection, () => void>()
   private bytes = 0
-  private cuts = 0
+  private forcedCloses = 0
   private waits = 0
 
   constructor(
@@ -285,19 +285,19 @@ export class Connections {
     return {
       connections: this.table.size,
       connections_max: this.limits.connectionsMax,
-      connections_refused: this.table.refused,
+      connections_refused: this.table.rejected,
       connections_too_slow: this.table.tooSlow,
-      connections_overflowed: this.cuts,
-      connections_cut: this.cuts,
+      connections_overflowed: this.forcedCloses,
+      connections_cut: this.forcedCloses,
       slow_subscribers: this.slowSubscribers,
       calls_waited: this.waits,
       calls_bytes: this.bytes,
     }
   }
 
-  /** A protocol now serves the connection. `cut` closes it. */
-  opened(connection: Connection, cut: () => void): void {
-    this.open.set(connection, cut)
+  /** A protocol now serves the connection. `forceClose` closes it. */
+  opened(connection: Connection, forceClose: () => void): void {
+    this.open.set(connection, forceClose)
   }
 
   closed(connection: Connection): void {
@@ -310,20 +310,23 @@ export class Connections {
     if (bytes <= 0) return
     const { connectionBytesMax, allBytesMax } = this.limits
     if (connection.bytes > connectionBytesMax)
-      this.cut(connection, `its calls hold more than ${connectionBytesMax} bytes`)
+      this.forceClose(connection, `its calls hold more than ${connectionBytesMax} bytes`)
     else if (this.bytes > allBytesMax)
-      this.cut(this.largest(), `connections hold more than ${allBytesMax} bytes, and it holds the most`)
+      this.forceClose(
+        this.largest(),
+        `connections hold more than ${allBytesMax} bytes, and it holds the most`,
+      )
   }
 
   /** Returns null if the call started at once. */
   admit(
     connection: Connection,
     timeoutMs: number,
-    begin: () => void,
-    refuse: (error: RoundhouseError) => void,
+    start: () => void,
+    reject: (error: RoundhouseError) => void,
   ): Waiting | null {
     if (connection.waiting.size === 0 && this.hasCapacity(connection)) {
-      begin()
+      start()
       return null
     }
     this.waits++
@@ -331,9 +334,9 @@ export class Connections {
     const cancelTimer = this.clock.after(timeoutMs, () => {
       connection.waiting.delete(waiting)
       const what = 'bytes of unread responses on this connection'
-      refuse(new RoundhouseError('OVERLOADED', { what, max }))
+      reject(new RoundhouseError('OVERLOADED', { what, max }))
     })
-    const waiting = { begin, cancelTimer }
+    const waiting = { start, cancelTimer }
     connection.waiting.add(waiting)
     this.retryLater(connection)
     return waiting
@@ -372,7 +375,7 @@ export class Connections {
       ignoresThrottle = false
       connection.waiting.delete(waiting)
       waiting.cancelTimer()
-      waiting.begin()
+      waiting.start()
     }
   }
 
@@ -385,16 +388,16 @@ export class Connections {
   }
 
   private largest(): Connection {
-    let most: Connection | null = null
-    for (const each of this.open.keys()) if (most === null || each.bytes > most.bytes) most = each
-    return most!
+    let max: Connection | null = null
+    for (const each of this.open.keys()) if (max === null || each.bytes > max.bytes) max = each
+    return max!
   }
 
-  cut(connection: Connection, why: string): void {
-    if (connection.isCut) return
-    connection.isCut = true
-    this.cuts++
-    this.rejections.report('connection', connection.from, why)
+  forceClose(connection: Connection, reason: string): void {
+    if (connection.isForceClosed) return
+    connection.isForceClosed = true
+    this.forcedCloses++
+    this.rejections.report('connection', connection.from, reason)
     // Deferred, because this can be called from inside one of the connection's handlers.
     setImmediate(() => {
       this.open.get(connection)?.()

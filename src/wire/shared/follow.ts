@@ -9,25 +9,25 @@ export type Position =
   | { readonly kind: 'latest' }
   | { readonly kind: 'time'; readonly timestampMs: number }
   /** A consumer group's committed offset, or the start of the partition if it has none. */
-  | { readonly kind: 'committed'; readonly offsetOf: (place: PartitionLocation) => Promise<number | null> }
+  | { readonly kind: 'committed'; readonly offsetOf: (location: PartitionLocation) => Promise<number | null> }
 
 export async function startOf(
   streams: StreamService,
-  place: PartitionLocation,
+  location: PartitionLocation,
   position: Position,
 ): Promise<number> {
   switch (position.kind) {
     case 'offset':
       return position.offset
     case 'earliest':
-      return (await streams.rangeOf(place)).start
+      return (await streams.rangeOf(location)).start
     case 'latest':
-      return (await streams.rangeOf(place)).end
+      return (await streams.rangeOf(location)).end
     case 'time':
-      return streams.seek(place, position.timestampMs)
+      return streams.seek(location, position.timestampMs)
     case 'committed': {
-      const { start } = await streams.rangeOf(place)
-      return Math.max(start, (await position.offsetOf(place)) ?? start)
+      const { start } = await streams.rangeOf(location)
+      return Math.max(start, (await position.offsetOf(location)) ?? start)
     }
   }
 }
@@ -57,7 +57,7 @@ const failingMsMax = 30_000
 /** Reads only when the caller asks for more, so a client that stops reading costs the memory of one read and no CPU time. */
 export async function* follow(
   options: FollowOptions,
-  place: PartitionLocation,
+  location: PartitionLocation,
   offset: number,
 ): AsyncGenerator<Followed> {
   const { streams, signal, bytesMax, timeoutMs, idleMs = null, promisedEnd = 0 } = options
@@ -68,7 +68,7 @@ export async function* follow(
     const from = next
     let found: ReadRecords
     try {
-      found = await streams.read(place, from, { bytesMax, isLinearizable, timeoutMs, signal })
+      found = await streams.read(location, from, { bytesMax, isLinearizable, timeoutMs, signal })
       failingMs = 0
     } catch (error) {
       if (signal.aborted) return
@@ -87,7 +87,7 @@ export async function* follow(
       next = offsetAt(found, from, found.stored.length - 1) + 1
       yield { kind: 'records', found, offsetOf: i => offsetAt(found, from, i) }
     } else if (!isLinearizable) {
-      const hasMore = idleMs !== 0 && (await streams.wait(place, from, idleMs ?? waitMsMax, signal))
+      const hasMore = idleMs !== 0 && (await streams.wait(location, from, idleMs ?? waitMsMax, signal))
       if (!hasMore && idleMs !== null) return
     }
   }

@@ -9,7 +9,7 @@ import { ServerConnection } from '../../net/http2/server-connection.ts'
 import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import { grpcLimits } from '../grpc/limits.ts'
 import type { Connection } from './connections.ts'
-import type { Session, Wire } from './listener.ts'
+import type { Protocol, Session } from './listener.ts'
 
 export interface RequestService {
   /** Returns the receiver of the request, or null without touching `stream` if it is for another service. */
@@ -19,7 +19,7 @@ export interface RequestService {
 const firstLine = Buffer.from('PRI * HTTP/2.0\r\n')
 const unsupported = encodeHeaders([':status', '415'])
 
-export class Http2Wire implements Wire {
+export class Http2Protocol implements Protocol {
   readonly name = 'http2'
   readonly alpn = ['h2']
   readonly admitsPerRequest = true
@@ -44,7 +44,7 @@ export class Http2Wire implements Wire {
           const receiver = service.take(stream, headers, held)
           if (receiver !== null) return receiver
         }
-        const memory = held.begin()
+        const memory = held.startCall()
         stream.respond(unsupported, true)
         const close = () => memory.close()
         return { data: () => {}, complete: () => {}, closed: close }
@@ -58,7 +58,8 @@ export class Http2Wire implements Wire {
     return {
       drain: () => connection.drain(),
       tick: () => connection.tick(),
-      cut: why => connection.destroy(why === 'overload' ? errorCodes.enhanceYourCalm : errorCodes.cancel),
+      forceClose: reason =>
+        connection.destroy(reason === 'overload' ? errorCodes.enhanceYourCalm : errorCodes.cancel),
     }
   }
 }

@@ -3,7 +3,7 @@
  * recognizes its protocol by the first bytes, and only then hands it over. It sends nothing before that, because in all of
  * these protocols the client speaks first.
  *
- * To add a protocol, implement `Wire`, list it in server.ts, and add it to the conformance suite in test/wire/conformance.
+ * To add a protocol, implement `Protocol`, list it in server.ts, and add it to the conformance suite in test/wire/conformance.
  */
 
 import { lookup } from 'node:dns/promises'
@@ -17,7 +17,7 @@ import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import { Connection, type Connections } from './connections.ts'
 
 /** A protocol. */
-export interface Wire {
+export interface Protocol {
   readonly name: string
   /** Its ALPN names. A TLS client that offers none is recognized by its first bytes alone. */
   readonly alpn: readonly string[]
@@ -49,7 +49,7 @@ export interface Session {
   /** Responds to the requests in flight, tells the client to go elsewhere if the protocol can, and closes. */
   drain(): void
   /** Closes it now: it holds too much memory, or its time to drain is over. */
-  cut(why: 'overload' | 'stopping'): void
+  forceClose(reason: 'overload' | 'stopping'): void
   /** Called every `aliveMs`, for protocols that ping idle clients. */
   tick?(): void
 }
@@ -93,21 +93,22 @@ export class Listener {
    * Serves these protocols on every address of `host`, and returns the port. Port 0 selects a free one. Rejects with
    * PORT_IN_USE, or with CONFIG if no address belongs to this machine or the port needs privileges.
    */
-  async listen(host: string, port: number, wires: readonly Wire[]): Promise<number> {
-    const asked = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
+  async listen(host: string, port: number, protocols: readonly Protocol[]): Promise<number> {
+    const requested = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
     const addresses = isIP(host) !== 0 ? [host] : await addressesOf(host)
     let bound = 0
-    let why = 'the name has no address'
+    let reason = 'the name has no address'
     for (const address of addresses) {
       try {
-        bound = await this.bind(address, bound || port, wires)
+        bound = await this.bind(address, bound || port, protocols)
       } catch (error) {
         const { code, message } = error as NodeJS.ErrnoException
-        if (code === 'EADDRINUSE') throw new RoundhouseError('PORT_IN_USE', { address: asked })
-        why = message
+        if (code === 'EADDRINUSE') throw new RoundhouseError('PORT_IN_USE', { address: requested })
+        reason = message
       }
     }
-    if (bound === 0) throw new RoundhouseError('CONFIG', { mistakes: [`can't listen on ${asked}: ${why}`] })
+    if (bound === 0)
+      throw new RoundhouseError('CONFIG', { mistakes: [`can't listen on ${requested}: ${reason}`] })
     return bound
   }
 
@@ -127,7 +128,7 @@ export class Listener {
   close(): void {
     this.cancelTick()
     this.stopListening()
-    for (const session of [...this.sessions.keys()]) session.cut('stopping')
+    for (const session of [...this.sessions.keys()]) session.forceClose('stopping')
     this.connections.table.close()
   }
 
@@ -136,8 +137,8 @@ export class Listener {
     this.servers.clear()
   }
 
-  private bind(address: string, port: number, wires: readonly Wire[]): Promise<number> {
-    const server = this.makeServer(wires)
+  private bind(address: string, port: number, protocols: readonly Protocol[]): Promise<number> {
+    const server = this.createServer(protocols)
     return new Promise((resolve, reject) => {
       server.once('error', reject)
       server.listen(port, address, () => {
@@ -150,16 +151,16 @@ export class Listener {
     })
   }
 
-  private makeServer(wires: readonly Wire[]): Server {
+  private createServer(protocols: readonly Protocol[]): Server {
     const { certificates } = this
     if (certificates === null) {
       const server = createTcpServer({ allowHalfOpen: true, noDelay: true })
       this.connections.table.guard(server)
-      return server.on('connection', socket => this.connected(socket, wires))
+      return server.on('connection', socket => this.connected(socket, protocols))
     }
     const server = createTlsServer({
       ...contextOf(certificates.current),
-      ALPNProtocols: wires.flatMap(({ alpn }) => alpn),
+      ALPNProtocols: protocols.flatMap(({ alpn }) => alpn),
       allowHalfOpen: true,
       noDelay: true,
       // The handshake succeeds without a valid certificate, so that the protocol can tell the client why it is
@@ -171,13 +172,13 @@ export class Listener {
     this.connections.table.guard(server)
     return server.on('secureConnection', (socket: TLSSocket) => {
       const { alpnProtocol } = socket
-      const named = wires.filter(({ alpn }) => alpn.includes(alpnProtocol || ''))
-      this.connected(socket, alpnProtocol ? named : wires)
+      const named = protocols.filter(({ alpn }) => alpn.includes(alpnProtocol || ''))
+      this.connected(socket, alpnProtocol ? named : protocols)
     })
   }
 
   /** Authenticates the connection and reads until a protocol recognizes it. */
-  private connected(socket: Socket, wires: readonly Wire[]): void {
+  private connected(socket: Socket, protocols: readonly Protocol[]): void {
     socket.on('error', () => {})
     const { table } = this.connections
     const accepted = table.find(socket)
@@ -188,23 +189,23 @@ export class Listener {
       this.authenticate(socket, accepted.from),
       this.connections,
     )
-    const [only] = wires
-    if (wires.length === 1 && only!.isAlone === true) {
+    const [only] = protocols
+    if (protocols.length === 1 && only!.isAlone === true) {
       this.serve(connection, only!)
       return
     }
-    if (wires.some(wire => wire.allowsSilence)) accepted.stopDeadline()
+    if (protocols.some(protocol => protocol.allowsSilence)) accepted.stopDeadline()
     let head: Buffer = noBytes
     const end = () => socket.destroy()
     const take = (chunk: Buffer) => {
       accepted.hasSentBytes = true
       table.startDeadline(accepted)
       head = head.length === 0 ? chunk : Buffer.concat([head, chunk])
-      const wire = wireOf(head, wires)
-      if (wire === null && head.length < listenerLimits.headBytesMax) return
+      const protocol = protocolOf(head, protocols)
+      if (protocol === null && head.length < listenerLimits.headBytesMax) return
       socket.removeListener('data', take)
       socket.removeListener('end', end)
-      if (wire === null || wire === undefined) {
+      if (protocol === null || protocol === undefined) {
         // Nodes and clients probe for TLS, so a handshake on a plaintext port is not worth a log line.
         if (head[0] !== tlsHandshake)
           connection.reportDenied('connection', 'its protocol is not served on this port')
@@ -213,25 +214,25 @@ export class Listener {
       }
       socket.pause()
       socket.unshift(head)
-      this.serve(connection, wire)
+      this.serve(connection, protocol)
       socket.resume()
     }
     socket.on('end', end)
     socket.on('data', take)
   }
 
-  private serve(connection: Connection, wire: Wire): void {
+  private serve(connection: Connection, protocol: Protocol): void {
     const { rejection } = connection.credentials
-    const error = wire.admitsPerRequest ? null : (rejection ?? connection.capacityError())
+    const error = protocol.admitsPerRequest ? null : (rejection ?? connection.capacityError())
     if (error !== null) {
       if (error === rejection) connection.reportDenied('connection', error.message)
-      reject(connection, wire.rejection?.(error) ?? noBytes)
+      reject(connection, protocol.rejection?.(error) ?? noBytes)
       return
     }
-    const session = wire.accept(connection)
+    const session = protocol.accept(connection)
     this.sessions.set(session, connection)
     if (this.isDraining) session.drain()
-    this.connections.opened(connection, () => session.cut('overload'))
+    this.connections.opened(connection, () => session.forceClose('overload'))
     connection.socket.once('close', () => {
       this.connections.closed(connection)
       this.sessions.delete(session)
@@ -264,10 +265,10 @@ export function reject({ socket, accepted }: Connection, message: Buffer): void 
 }
 
 /** Returns the protocol of these first bytes, null if more bytes are needed, or undefined if none matches. */
-function wireOf(head: Buffer, wires: readonly Wire[]): Wire | null | undefined {
-  for (const wire of wires) {
-    const isIts = wire.recognizes(head)
-    if (isIts !== false) return isIts ? wire : null
+function protocolOf(head: Buffer, protocols: readonly Protocol[]): Protocol | null | undefined {
+  for (const protocol of protocols) {
+    const isIts = protocol.recognizes(head)
+    if (isIts !== false) return isIts ? protocol : null
   }
   return undefined
 }

@@ -31,7 +31,7 @@ const noBytes = Buffer.alloc(0)
 const fading = 7 / 8
 
 /** Which requests may run at the same time. */
-export interface Lane {
+export interface ConcurrencyClass {
   /**
    * Requests of one group overlap. Any other request waits until they have finished. An `exclusive` request overlaps with
    * nothing. A `local` one touches only its connection, so it waits only for an exclusive one.
@@ -41,8 +41,8 @@ export interface Lane {
   readonly returnsData: boolean
 }
 
-export const exclusiveLane: Lane = { group: 'exclusive', returnsData: false }
-export const localLane: Lane = { group: 'local', returnsData: false }
+export const exclusiveClass: ConcurrencyClass = { group: 'exclusive', returnsData: false }
+export const localClass: ConcurrencyClass = { group: 'local', returnsData: false }
 
 export interface PipelineProtocol<Request> {
   /** Passes each complete request to `Pipeline.enqueue`. Returns the bytes that it holds of an incomplete one. */
@@ -50,7 +50,7 @@ export interface PipelineProtocol<Request> {
   /** Called after the last chunk of a client that has ended its input. */
   parseEnd?(): void
   /** Called when the request is next in line, possibly more than once. */
-  laneOf(request: Request): Lane
+  concurrencyOf(request: Request): ConcurrencyClass
   /** Calls `respond` exactly once, at once or later. Never throws. */
   start(request: Request, respond: (response: Buffer) => void): void
   /** The client has ended its input, or the connection is ending: a request that waits without limit must return. */
@@ -118,7 +118,7 @@ export class Pipeline<Request> implements Session {
     this.protocol = protocol
     this.clock = clock
     this.lingerMs = lingerMs
-    this.memory = connection.begin()
+    this.memory = connection.startCall()
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
     socket.on('end', () => {
@@ -198,14 +198,14 @@ export class Pipeline<Request> implements Session {
     this.flushSoon()
   }
 
-  cut(): void {
+  forceClose(): void {
     this.connection.socket.destroy()
     // The socket reports its close a turn later. No request may start until then.
     this.closed()
   }
 
   private get isOpen(): boolean {
-    return this.state === 'open' && !this.connection.isCut && !this.connection.socket.destroyed
+    return this.state === 'open' && !this.connection.isForceClosed && !this.connection.socket.destroyed
   }
 
   private received(chunk: Buffer): void {
@@ -246,9 +246,9 @@ export class Pipeline<Request> implements Session {
 
   private startNext(): boolean {
     const { request, bytes } = this.backlog.first!
-    const { group, returnsData } = this.protocol.laneOf(request)
-    const isLocal = group === localLane.group
-    if (this.running > 0 && (this.group === exclusiveLane.group || (!isLocal && group !== this.group)))
+    const { group, returnsData } = this.protocol.concurrencyOf(request)
+    const isLocal = group === localClass.group
+    if (this.running > 0 && (this.group === exclusiveClass.group || (!isLocal && group !== this.group)))
       return false
     if (this.bufferedBytes + this.runningReads * this.expectedBytes >= pipelineLimits.responseBytesMax)
       return false
@@ -317,7 +317,7 @@ export class Pipeline<Request> implements Session {
    * alone, so every other slot is complete. Returns false if there is nothing to pass it.
    */
   private passBlocked(): boolean {
-    if (!this.isBlocked || this.slots.length < 2 || this.group !== exclusiveLane.group) return false
+    if (!this.isBlocked || this.slots.length < 2 || this.group !== exclusiveClass.group) return false
     this.slots.push(this.slots.shift()!)
     return true
   }
@@ -369,7 +369,7 @@ export class Pipeline<Request> implements Session {
     if (hasStartedAll && this.slots.length === 0 && !isListening && socket.writable) socket.end()
     // The client neither reads what is left nor closes its side.
     if (this.unsentBytes > 0 || !socket.writable)
-      this.cancelLinger ??= this.clock.after(this.lingerMs, () => this.cut())
+      this.cancelLinger ??= this.clock.after(this.lingerMs, () => this.forceClose())
   }
 
   private interrupt(): void {

@@ -18,13 +18,13 @@ import { isGrpc } from '../grpc/calls.ts'
 import { keepingEventSource } from '../http/events.ts'
 import { text } from '../http/exchange.ts'
 import { failure } from '../http/failure.ts'
-import { Http1Wire } from '../http/http1.ts'
+import { Http1Protocol } from '../http/http1.ts'
 import { Http2Requests } from '../http/http2.ts'
 import type { Responder } from '../http/service.ts'
 import { recognizesResp } from '../resp/wire.ts'
 import { Connections } from './connections.ts'
-import { Http2Wire, type RequestService } from './http2.ts'
-import { Listener, type Wire } from './listener.ts'
+import { Http2Protocol, type RequestService } from './http2.ts'
+import { Listener, type Protocol } from './listener.ts'
 import { connectionLimits } from './options.ts'
 
 /** Delay between the start of the process and opening the port. */
@@ -44,12 +44,16 @@ export function openStartupPort(options: StartupPortOptions): () => Promise<void
   const { host, port, clock, certificates, afterMs = quietMs } = options
   const connections = new Connections(connectionLimits, clock, new RejectionReporter(clock, () => {}))
   const listener = new Listener(connections, () => noCredentials, clock, certificates)
-  const http1 = new Http1Wire(answers, responseMsMax)
-  const wires = [new Http2Wire([grpc, new Http2Requests(answers, responseMsMax)]), http1, loadingRedis]
+  const http1 = new Http1Protocol(responder, responseMsMax)
+  const protocols = [
+    new Http2Protocol([grpc, new Http2Requests(responder, responseMsMax)]),
+    http1,
+    loadingRedis,
+  ]
   let listening: Promise<unknown> = Promise.resolve()
   const cancel = clock.after(afterMs, () => {
     // A port that is in use is reported when the node itself opens it.
-    listening = listener.listen(host, port, wires).catch(() => {})
+    listening = listener.listen(host, port, protocols).catch(() => {})
   })
   return async () => {
     cancel()
@@ -74,8 +78,8 @@ const noCredentials: Credentials = {
   login: rejectCaller,
 }
 
-const answers: Responder = {
-  async answer(request) {
+const responder: Responder = {
+  async respond(request) {
     const { path } = request
     if (path === '/livez') return text('ok\n')
     if (path === '/readyz') return text('[-] opened failed: it is opening its data\nnot ready\n', 503)
@@ -92,7 +96,7 @@ const grpc: RequestService = {
 }
 
 /** Redis clients know this error and retry. */
-const loadingRedis: Wire = {
+const loadingRedis: Protocol = {
   name: 'redis',
   alpn: [],
   recognizes: recognizesResp,

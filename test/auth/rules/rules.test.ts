@@ -137,7 +137,7 @@ describe('the rights that a command needs', () => {
 
 describe('the files', () => {
   it('are rejected with the invalid line', () => {
-    for (const [text, why] of [
+    for (const [text, reason] of [
       ['', /no rules/],
       ['p, a, key:x, raed', /line 1: invalid action/],
       ['p, a, kye:x, read', /line 1: invalid object/],
@@ -146,7 +146,7 @@ describe('the files', () => {
     ] as const) {
       const read = readPolicy(text, null)
       assert.ok(!read.ok)
-      assert.match(read.problems.join(), why)
+      assert.match(read.problems.join(), reason)
     }
     const users = readUsers('alice:secret')
     assert.ok(!users.ok && !users.problems.join().includes('secret'))

@@ -25,16 +25,16 @@ const subcommands = [
 describe('a backup', () => {
   let cluster: Cluster
   let client: Client
-  let home: string
+  let baseDir: string
   before(async () => {
-    home = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+    baseDir = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
     cluster = await startCluster({ nodes: 1, shardCount: 4 })
     client = await connect(cluster.addresses)
   })
   after(async () => {
     await client?.close()
     await cluster?.stop()
-    await rm(home, { recursive: true, force: true })
+    await rm(baseDir, { recursive: true, force: true })
   })
 
   const run = async (...args: string[]) => {
@@ -51,7 +51,7 @@ describe('a backup', () => {
   }
 
   it('contains every write acknowledged before it started, and passes verification', async () => {
-    const directory = join(home, 'first')
+    const directory = join(baseDir, 'first')
     for (let i = 0; i < 200; i++) await client.set(`key:${i}`, `value ${i}`)
     await client.run('HSET', 'hash', 'a\u2028b', '1')
     await client.run('ZADD', 'scores', 'inf', 'top', '0.1', 'tenth')
@@ -84,7 +84,7 @@ describe('a backup', () => {
   })
 
   it('captures each shard at a single point in time under concurrent writes', async () => {
-    const directory = join(home, 'busy')
+    const directory = join(baseDir, 'busy')
     let isWriting = true
     let written = 0
     const writing = (async () => {
@@ -110,13 +110,13 @@ describe('a backup', () => {
   it('runs to completion in a process that nothing else keeps alive', {
     skip: compiledMain === null,
   }, async () => {
-    const args = [compiledMain!, 'backup', join(home, 'process'), '--node', cluster.addresses[0]!]
+    const args = [compiledMain!, 'backup', join(baseDir, 'process'), '--node', cluster.addresses[0]!]
     const child = spawn(process.execPath, args, { stdio: 'ignore' })
     assert.deepEqual(await once(child, 'exit'), [0, null])
   })
 
   it('captures all shards at one point in time on request, and reports how long writes were paused', async () => {
-    const directory = join(home, 'cut')
+    const directory = join(baseDir, 'cut')
     let isWriting = true
     // Each write starts after the previous one is acknowledged, so a consistent backup contains a prefix of them.
     const writing = (async () => {
@@ -135,7 +135,7 @@ describe('a backup', () => {
   })
 
   it('reuses unchanged data from an earlier backup', async () => {
-    const [old, directory] = [join(home, 'monday'), join(home, 'tuesday')]
+    const [old, directory] = [join(baseDir, 'monday'), join(baseDir, 'tuesday')]
     assert.equal((await run('backup', old)).exit, 0)
     await client.set('changed', '1')
     assert.equal((await run('backup', directory, '--since', old)).exit, 0)
@@ -180,7 +180,7 @@ describe('a backup', () => {
   })
 
   it('is rejected with the name of the file that has a flipped bit', async () => {
-    const directory = join(home, 'flipped')
+    const directory = join(baseDir, 'flipped')
     assert.equal((await run('backup', directory)).exit, 0)
     for (const name of await readdir(directory)) {
       const path = join(directory, name)
@@ -197,7 +197,7 @@ describe('a backup', () => {
   })
 
   it('is invalid when interrupted, and resumes with the missing shards', async () => {
-    const directory = join(home, 'interrupted')
+    const directory = join(baseDir, 'interrupted')
     assert.equal((await run('backup', directory)).exit, 0)
     const manifest = (await readManifest(directory, 'manifest.json'))!
     await writeManifest(directory, 'unfinished.json', {
@@ -220,7 +220,7 @@ describe('a backup', () => {
 
   it('is rejected as an archive that is truncated at any point', async () => {
     const pieces: Uint8Array[] = []
-    const directory = join(home, 'first')
+    const directory = join(baseDir, 'first')
     const writer = await openArchive(async piece => void pieces.push(piece))
     for (const name of await readdir(directory)) await writer.add(directory, name)
     await writer.finish()
@@ -228,16 +228,16 @@ describe('a backup', () => {
     async function* upTo(length: number) {
       yield archive.subarray(0, length)
     }
-    await unpack(upTo(archive.length), home, () => false)
+    await unpack(upTo(archive.length), baseDir, () => false)
     for (let length = 0; length < archive.length; length += 64)
       await assert.rejects(
-        unpack(upTo(length), home, () => false),
+        unpack(upTo(length), baseDir, () => false),
         { code: 'CORRUPT' },
       )
   })
 
   it('is rejected after an interruption at any file, and can then be completed', async () => {
-    const directory = join(home, 'cut-off')
+    const directory = join(baseDir, 'cut-off')
     assert.equal((await run('backup', directory)).exit, 0)
     const whole = await linesOf(directory)
     for (let done = 0; done <= 4; done++) {
@@ -263,7 +263,7 @@ describe('a backup', () => {
     await client.streams.create('long', { partitions: 1 })
     const produce = (count: number) => client.produce('long', Array(count).fill('x'.repeat(10_000)))
     let day = 0
-    const dayOf = (number: number) => join(home, `day-${number}`)
+    const dayOf = (number: number) => join(baseDir, `day-${number}`)
     /** Returns the record files of the next backup, and whether each is shared with the previous day's. */
     const next = async (start: number, end: number) => {
       const since = day === 0 ? [] : ['--since', dayOf(day)]
@@ -298,8 +298,8 @@ describe('a backup', () => {
   })
 
   it('does not touch a directory that holds a complete backup or unrelated files', async () => {
-    const other = join(home, 'other')
-    assert.match((await run('backup', join(home, 'first'))).err, /already contains a complete backup/)
+    const other = join(baseDir, 'other')
+    assert.match((await run('backup', join(baseDir, 'first'))).err, /already contains a complete backup/)
     assert.equal((await run('backup', other)).exit, 0)
     await rm(join(other, 'manifest.json'))
     await writeFile(join(other, 'notes.txt'), 'mine')

@@ -32,14 +32,14 @@ class FakeMachine implements Machine {
 
   /** Returns the fraction of the time that a backup of 500 steps spends working. */
   async shareOf(pace: Pace): Promise<number> {
-    const [beganMs, stepMs] = [this.nowMs, 40]
+    const [startedMs, stepMs] = [this.nowMs, 40]
     for (let step = 0; step < 500; step++) {
       void this.pause(stepMs)
       this.workedMs += stepMs
       this.unusedMs -= stepMs
       await pace(stepMs)
     }
-    return (500 * stepMs) / (this.nowMs - beganMs)
+    return (500 * stepMs) / (this.nowMs - startedMs)
   }
 }
 

@@ -15,39 +15,39 @@ import { fakeShell } from '../../cli/fake-cluster.ts'
 describe('scheduled backups', () => {
   let cluster: Cluster
   let client: Client
-  let home: string
+  let directory: string
   before(async () => {
-    home = await mkdtemp(join(tmpdir(), 'roundhouse-schedule-'))
+    directory = await mkdtemp(join(tmpdir(), 'roundhouse-schedule-'))
     cluster = await startCluster({ nodes: 1, shardCount: 2 })
     client = await connect(cluster.addresses)
   })
   after(async () => {
     await client?.close()
     await cluster?.stop()
-    await rm(home, { recursive: true, force: true })
+    await rm(directory, { recursive: true, force: true })
   })
 
   it('run when due, are pruned to the configured count, and report failures', async () => {
     const input = { options: { timeout: '60s' }, positionals: [], problems: [] }
     const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))
     const source = await sourceOf(nodes)
-    let look: (() => void) | null = null
+    let check: (() => void) | null = null
     let wallMs = Date.now()
     let reserveBytes = 0
-    const made: Parameters<ScheduleOptions['note']>[0][] = []
+    const created: Parameters<ScheduleOptions['note']>[0][] = []
     const clock = {
       now: () => performance.now(),
       wall: () => wallMs,
       after: (_: number, run: () => void) => {
-        look = run
+        check = run
         return () => {}
       },
     }
     const schedule = () =>
       new BackupSchedule({
         ...{
-          directory: join(home, 'backups'),
-          work: join(home, 'work'),
+          directory: join(directory, 'backups'),
+          work: join(directory, 'work'),
           intervalMs: 3_600_000,
           keep: 2,
           clock,
@@ -56,18 +56,18 @@ describe('scheduled backups', () => {
         openState: async directory => new LmdbStateStore({ directory, isTemporary: true }),
         reserveBytes,
         isResponsible: () => true,
-        latest: () => made.at(-1) ?? null,
+        latest: () => created.at(-1) ?? null,
         source: () => source,
-        note: async backup => void made.push(backup),
+        note: async backup => void created.push(backup),
       })
     const next = async (count: number) => {
       const one = schedule()
       one.start()
-      look!()
+      check!()
       const untilMs = performance.now() + 30_000
-      while (made.length < count && performance.now() < untilMs)
+      while (created.length < count && performance.now() < untilMs)
         await new Promise(resolve => setTimeout(resolve, 20))
-      assert.equal(made.length, count)
+      assert.equal(created.length, count)
       await one.close()
     }
     await client.set('a', '1')
@@ -76,18 +76,18 @@ describe('scheduled backups', () => {
       wallMs += 3_600_000
     }
     assert.deepEqual(
-      made.map(({ keys, error }) => [keys, error]),
+      created.map(({ keys, error }) => [keys, error]),
       [
         [1, ''],
         [1, ''],
         [1, ''],
       ],
     )
-    assert.equal((await readdir(join(home, 'backups'))).length, 2)
+    assert.equal((await readdir(join(directory, 'backups'))).length, 2)
     reserveBytes = 2 ** 60
     await next(4)
-    assert.match(made[3]!.error, /bytes free, but/)
-    assert.equal((await readdir(join(home, 'backups'))).length, 2)
+    assert.match(created[3]!.error, /bytes free, but/)
+    assert.equal((await readdir(join(directory, 'backups'))).length, 2)
     nodes.close()
   })
 })

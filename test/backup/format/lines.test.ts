@@ -67,7 +67,7 @@ describe('a line', () => {
       ',',
       ':',
     ]
-    let refused = 0
+    let rejected = 0
     for (let i = 0; i < 20_000; i++) {
       const text = whole[random.below(whole.length)]!
       const from = random.below(text.length)
@@ -77,9 +77,9 @@ describe('a line', () => {
         lineOf(changed, 9)
       } catch (error) {
         assert.ok(isError(error, 'INVALID_ARGUMENT') && error.message.includes('line 9'), changed)
-        refused++
+        rejected++
       }
     }
-    assert.ok(refused > 10_000)
+    assert.ok(rejected > 10_000)
   })
 })

@@ -8,8 +8,8 @@ import { after, it } from 'node:test'
 import { gunzipSync } from 'node:zlib'
 import { openArchive, unpack } from '../../../src/backup/format/tar.ts'
 
-const home = mkdtempSync(join(tmpdir(), 'roundhouse-tar-'))
-after(() => rmSync(home, { recursive: true }))
+const baseDir = mkdtempSync(join(tmpdir(), 'roundhouse-tar-'))
+after(() => rmSync(baseDir, { recursive: true }))
 
 /** Two small files, as the tar writer of release e50d3e2 packed them. */
 const released = gunzipSync(
@@ -20,7 +20,7 @@ const released = gunzipSync(
 )
 
 async function filesIn(pieces: readonly Uint8Array[]): Promise<Record<string, string>> {
-  const directory = mkdtempSync(join(home, 'out-'))
+  const directory = mkdtempSync(join(baseDir, 'out-'))
   await unpack(Readable.from(pieces), directory, name => name !== 'unwanted')
   return Object.fromEntries(
     readdirSync(directory).map(name => [name, readFileSync(join(directory, name), 'latin1')]),
@@ -36,8 +36,8 @@ it('files of any size survive packing, and unwanted ones are skipped', async () 
   const pieces: Uint8Array[] = []
   const archive = await openArchive(async piece => void pieces.push(piece))
   for (const [name, text] of Object.entries({ unwanted: wanted.large, ...wanted })) {
-    writeFileSync(join(home, name), text, 'latin1')
-    await archive.add(home, name)
+    writeFileSync(join(baseDir, name), text, 'latin1')
+    await archive.add(baseDir, name)
   }
   await archive.finish()
   assert.deepEqual(await filesIn(pieces), wanted)
@@ -50,7 +50,7 @@ it('a truncated or damaged archive is CORRUPT', async () => {
 })
 
 it('a failure of the output is reported', async () => {
-  writeFileSync(join(home, 'big'), randomBytes(2_000_000))
+  writeFileSync(join(baseDir, 'big'), randomBytes(2_000_000))
   const archive = await openArchive(() => Promise.reject(new Error('closed')))
-  await assert.rejects(archive.add(home, 'big').then(() => archive.finish()))
+  await assert.rejects(archive.add(baseDir, 'big').then(() => archive.finish()))
 })

@@ -244,7 +244,10 @@ describe('an import from Redis', () => {
         [other.exit, JSON.parse(other.out)],
         [
           0,
-          { ...{ keys: 1, kept: 0, expired: 0, left_out: [] }, other_databases: [{ database: 0, keys: 6 }] },
+          {
+            ...{ keys: 1, retained: 0, expired: 0, left_out: [] },
+            other_databases: [{ database: 0, keys: 6 }],
+          },
         ],
       )
       assert.equal(await target.call(['GET', 'elsewhere']), '1')
@@ -263,13 +266,13 @@ describe('an import from Redis', () => {
       const cursor = /^Everything before cursor (\S+) is written\. Resume with --from-cursor \1$/m.exec(
         err,
       )![1]!
-      const there = Number(await target.call(['DBSIZE']))
-      assert.ok(there > 1_000 && there < names.length, `${there} keys`)
+      const existing = Number(await target.call(['DBSIZE']))
+      assert.ok(existing > 1_000 && existing < names.length, `${existing} keys`)
 
       const rest = JSON.parse(await run('--overwrite', '--from-cursor', cursor, '-o', 'json'))
       assert.ok(
-        rest.keys < names.length - 1_000 && rest.keys + there >= names.length,
-        `${rest.keys} keys after ${there}`,
+        rest.keys < names.length - 1_000 && rest.keys + existing >= names.length,
+        `${rest.keys} keys after ${existing}`,
       )
       assert.deepEqual(await target.call(['MGET', ...names]), await source.call(['MGET', ...names]))
 
@@ -341,7 +344,7 @@ describe('an import from Redis', () => {
   it(
     'reports a source that is not ready or is not Redis',
     withRedis(async t => {
-      const answers: readonly (readonly [answer: string, scheme: string, expected: RegExp])[] = [
+      const responses: readonly (readonly [response: string, scheme: string, expected: RegExp])[] = [
         [
           '-LOADING Redis is loading the dataset in memory\r\n',
           'redis',
@@ -361,10 +364,10 @@ describe('an import from Redis', () => {
         ],
         ['', 'redis', /^75 error: cannot reach .*it may not be Redis, or may require TLS/],
       ]
-      for (const [answer, scheme, expected] of answers) {
+      for (const [response, scheme, expected] of responses) {
         const server = createServer(client => {
           client.on('error', () => {})
-          client.once('data', () => client.end(answer, 'latin1'))
+          client.once('data', () => client.end(response, 'latin1'))
         }).listen(0, '127.0.0.1')
         t.after(() => server.close())
         await once(server, 'listening')
@@ -409,8 +412,8 @@ describe('an import from Redis', () => {
       assert.deepEqual(await target.call(['MGET', ...names]), names)
 
       await connections[1]!.call(['ACL', 'SETUSER', 'reader', 'on', '>secret', '~*', '+@read'])
-      const refused = await attempt([`redis://reader:secret@127.0.0.1:${nodes[1]!.port}`])
-      assert.match(refused.err, /denied a command: NOPERM .*cluster\|slots/)
+      const rejected = await attempt([`redis://reader:secret@127.0.0.1:${nodes[1]!.port}`])
+      assert.match(rejected.err, /denied a command: NOPERM .*cluster\|slots/)
     }),
   )
 })

@@ -9,18 +9,18 @@ const bytes = (...texts: string[]) => texts.map(text => Buffer.from(text))
 
 /** Runs a reader against scripted replies. Each command gets its replies in order, and the last one repeats. */
 async function read(
-  answers: Readonly<Record<string, readonly RedisReply[]>>,
+  responses: Readonly<Record<string, readonly RedisReply[]>>,
   features: Partial<RedisFeatures> = {},
   live: (command: readonly string[]) => RedisReply | undefined = () => undefined,
 ) {
-  const left = new Map(Object.entries(answers).map(([command, replies]) => [command, [...replies]]))
-  const answer = (command: string): RedisReply => {
+  const left = new Map(Object.entries(responses).map(([command, replies]) => [command, [...replies]]))
+  const respond = (command: string): RedisReply => {
     const replies = left.get(command) ?? assert.fail(command)
     return replies.length > 1 ? replies.shift()! : replies[0]!
   }
   const source = {
-    ask: async (commands: readonly (readonly (Buffer | string)[])[]) =>
-      commands.map(command => live(command.map(String)) ?? answer(String(command[0]))),
+    send: async (commands: readonly (readonly (Buffer | string)[])[]) =>
+      commands.map(command => live(command.map(String)) ?? respond(String(command[0]))),
     rejection: ({ text }: ErrorReply) => new Error(text),
   }
   const parts: KeyPart[] = []
@@ -29,7 +29,7 @@ async function read(
     hasAll: async () => false,
     add: async (part: KeyPart) => void parts.push(part),
     abandon: async () => void events.push('abandoned'),
-    leaveOut: (key: Buffer, why: string) => void events.push(`${key} ${why}`),
+    leaveOut: (key: Buffer, reason: string) => void events.push(`${key} ${reason}`),
   }
   const all = { hasExpiryTimes: true, hasFieldExpiries: false, ...features }
   await new RedisReader(source, all, sink).read(bytes('k'))
@@ -51,8 +51,8 @@ describe('a Redis key', () => {
 
   it('expires by the local clock if the server reports only a TTL', async () => {
     const earliestMs = Date.now() + 5_000
-    const answers = { TYPE: ['string'], STRLEN: [1], GET: bytes('v'), PTTL: [5_000] }
-    const [part] = (await read(answers, { hasExpiryTimes: false })).parts
+    const responses = { TYPE: ['string'], STRLEN: [1], GET: bytes('v'), PTTL: [5_000] }
+    const [part] = (await read(responses, { hasExpiryTimes: false })).parts
     assert.ok(part!.expiresAtMs! >= earliestMs && part!.expiresAtMs! <= Date.now() + 5_000)
   })
 
@@ -70,8 +70,8 @@ describe('a Redis key', () => {
 
   it('is abandoned if it is large and disappears during the read', async () => {
     const page = Array.from({ length: 100 }, (_, i) => Buffer.alloc(10_000, i))
-    const answers = { TYPE: ['list', 'none'], LLEN: [5_000], LRANGE: [page, wrongType], LINDEX: [page[0]!] }
-    const { parts, events } = await read({ ...answers, PEXPIRETIME: [-1] })
+    const responses = { TYPE: ['list', 'none'], LLEN: [5_000], LRANGE: [page, wrongType], LINDEX: [page[0]!] }
+    const { parts, events } = await read({ ...responses, PEXPIRETIME: [-1] })
     assert.deepEqual(events, ['abandoned'])
     assert.deepEqual(
       [parts.length > 0, parts[0]!.isFirst, parts.some(({ isLast }) => isLast)],

@@ -8,13 +8,15 @@ import {
   ReplyParser,
 } from '../../../src/backup/redis-import/replies.ts'
 
-function parse(bytes: Buffer, cuts: readonly number[] = []): RedisReply[] {
+function parse(bytes: Buffer, splitPoints: readonly number[] = []): RedisReply[] {
   const replies: RedisReply[] = []
   const parser = new ReplyParser(reply => replies.push(reply))
   let from = 0
-  for (const cut of [...cuts.map(each => each % (bytes.length + 1)), bytes.length].sort((a, b) => a - b)) {
-    parser.push(bytes.subarray(from, cut))
-    from = cut
+  for (const splitAt of [...splitPoints.map(each => each % (bytes.length + 1)), bytes.length].sort(
+    (a, b) => a - b,
+  )) {
+    parser.push(bytes.subarray(from, splitAt))
+    from = splitAt
   }
   assert.equal(parser.held, 0)
   return replies
@@ -44,8 +46,8 @@ describe('Redis replies', () => {
       fc.property(
         fc.array(reply, { maxLength: 4 }),
         fc.array(fc.nat(), { maxLength: 12 }),
-        (replies, cuts) => {
-          assert.deepEqual(parse(Buffer.concat(replies.map(encode)), cuts), replies)
+        (replies, splitPoints) => {
+          assert.deepEqual(parse(Buffer.concat(replies.map(encode)), splitPoints), replies)
         },
       ),
       { numRuns: 300 },

@@ -54,10 +54,10 @@ const exported = async (cluster: Cluster, ...args: string[]) =>
 describe('a backup of databases', () => {
   let from: Cluster
   let to: Cluster
-  let home: string
-  const path = (name: string) => join(home, name)
+  let directory: string
+  const path = (name: string) => join(directory, name)
   before(async () => {
-    home = await mkdtemp(join(tmpdir(), 'roundhouse-databases-'))
+    directory = await mkdtemp(join(tmpdir(), 'roundhouse-databases-'))
     from = await startCluster({ nodes: 1, shardCount: 2 })
     to = await startCluster({ nodes: 1, shardCount: 4 })
     await send(from, 'SET a zero')
@@ -71,7 +71,7 @@ describe('a backup of databases', () => {
   beforeEach(() => send(to, 'FLUSHALL'))
   after(async () => {
     await Promise.all([from?.stop(), to?.stop()])
-    await rm(home, { recursive: true, force: true })
+    await rm(directory, { recursive: true, force: true })
   })
 
   it('has a format that earlier releases reject only if it needs one', async () => {

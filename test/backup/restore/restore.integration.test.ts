@@ -36,11 +36,11 @@ describe('a restore', () => {
   let to: Cluster
   let source: Client
   let target: Client
-  let home: string
+  let baseDir: string
   let directory: string
   before(async () => {
-    home = await mkdtemp(join(tmpdir(), 'roundhouse-restore-'))
-    directory = join(home, 'backup')
+    baseDir = await mkdtemp(join(tmpdir(), 'roundhouse-restore-'))
+    directory = join(baseDir, 'backup')
     from = await startCluster({ nodes: 1, shardCount: 4 })
     to = await startCluster({ nodes: 1, shardCount: 8 })
     source = await connect(from.addresses)
@@ -51,7 +51,7 @@ describe('a restore', () => {
   after(async () => {
     await Promise.all([source?.close(), target?.close()])
     await Promise.all([from?.stop(), to?.stop()])
-    await rm(home, { recursive: true, force: true })
+    await rm(baseDir, { recursive: true, force: true })
   })
 
   const attempt = async (cluster: Cluster, ...args: string[]) => {
@@ -83,11 +83,11 @@ describe('a restore', () => {
   })
 
   it('does not treat a cluster with only geo objects as empty, and `import` keeps them', async () => {
-    const [here, lines] = [{ latitude: 1, longitude: 2 }, join(home, 'places.jsonl')]
+    const [here, lines] = [{ latitude: 1, longitude: 2 }, join(baseDir, 'places.jsonl')]
     await target.geo.save('own', 'a', here)
     assert.match((await attempt(to, 'restore', directory)).err, /has geo objects/)
-    const line = (place: string) =>
-      `${JSON.stringify({ namespace: 'own', place, latitude: 5, longitude: 6, expires_at_ms: 4e12 })}\n`
+    const line = (location: string) =>
+      `${JSON.stringify({ namespace: 'own', place: location, latitude: 5, longitude: 6, expires_at_ms: 4e12 })}\n`
     await writeFile(lines, line('a') + line('b'))
     assert.match(await run(to, 'import', lines), /1 geo object, 0 records; kept 1 /)
     assert.deepEqual(await target.geo.get('own', 'a'), here)
@@ -97,7 +97,7 @@ describe('a restore', () => {
   })
 
   it('has an `export` to a file that resumes after the last complete shard', async () => {
-    const path = join(home, 'export.jsonl')
+    const path = join(baseDir, 'export.jsonl')
     const opened: number[] = []
     const failing = async (directory: string) => {
       const store = await openState(directory)
@@ -126,7 +126,7 @@ describe('a restore', () => {
     const out = await run(to, 'restore', directory)
     assert.match(out, /^restored: 58 keys, 1 geo object, 55 records\n/)
     assert.match(out, /stream change orders --retention 168h\n/)
-    const copied = join(home, 'copied')
+    const copied = join(baseDir, 'copied')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
     assert.ok((await linesOf(copied)).some(line => line.includes('"metadata":"of a Kafka client"')))
@@ -195,10 +195,10 @@ describe('a restore', () => {
 
   it('`import` writes what `export` prints, and keeps existing data', async () => {
     await clear(target)
-    const file = join(home, 'all.jsonl')
+    const file = join(baseDir, 'all.jsonl')
     await writeFile(file, await run(from, 'export'))
     assert.match(await run(to, 'import', file), /^imported: 58 keys, 1 geo object, 55 records\n/)
-    const copied = join(home, 'imported')
+    const copied = join(baseDir, 'imported')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
 
@@ -236,7 +236,7 @@ describe('a restore', () => {
 
   it('`import` reads a handwritten file: UTF-16, blank lines, JSON values, ttl and unknown fields', async () => {
     await clear(target)
-    const file = join(home, 'handwritten.jsonl')
+    const file = join(baseDir, 'handwritten.jsonl')
     const lines = ['{"key":"a","value":{"n": 1},"ttl":600,"note":1}', ' ', '{"key":"b","value":2,"note":2}']
     await writeFile(file, Buffer.from(`\ufeff${lines.join('\r\n')}`, 'utf16le'))
     const { exit, err } = await attempt(to, 'import', file)
@@ -248,7 +248,7 @@ describe('a restore', () => {
 
   it('`import` exposes a large key only when it is complete, and not at all if its lines are truncated', async () => {
     await clear(target)
-    const file = join(home, 'long.jsonl')
+    const file = join(baseDir, 'long.jsonl')
     const part = (value: string[], more: object) => JSON.stringify({ key: 'l', type: 'list', value, ...more })
     const expiry = { expires_at_ms: 4000000000123 }
     const first = part(['a', 'b'], { ...expiry, more: true })
@@ -287,13 +287,13 @@ describe('a restore', () => {
       const exit = await runCli(['restore', '-'], shell, subcommands)
       return { exit, text: shell.stdout.text() + shell.stderr.text() }
     }
-    const cut = await piped(archive.subarray(0, -2_000))
-    assert.equal(cut.exit, 1)
-    assert.match(cut.text, /truncated/)
+    const truncated = await piped(archive.subarray(0, -2_000))
+    assert.equal(truncated.exit, 1)
+    assert.match(truncated.text, /truncated/)
     assert.equal(await target.run('DBSIZE'), 0)
     const whole = await piped(archive)
     assert.equal(whole.exit, 0, whole.text)
-    const copied = join(home, 'piped')
+    const copied = join(baseDir, 'piped')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
   })
@@ -319,7 +319,7 @@ describe('a restore', () => {
     )
     await run(to, 'restore', directory)
     assert.equal(await target.get('key:1'), 'value 1')
-    const copied = join(home, 'resumed')
+    const copied = join(baseDir, 'resumed')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
   })

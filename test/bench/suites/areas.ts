@@ -5,7 +5,7 @@
 import { connect } from '../../../src/client/entry.ts'
 import { RealRedis, RedisConnection } from '../../commands/redis/real-redis.ts'
 import { MeasuredRedis } from './measured-redis.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, type Suite, withCluster } from './suite.ts'
 
 const inFlight = 64
@@ -19,14 +19,14 @@ const warmUpQueries = { 10: 2_000, 1000: 50, 10000: 20 } as const
 const degrees = 10
 const kmPerDegree = 111.226
 /** Preloading writes this many objects per entry, with this many entries in flight. */
-const [groupThings, groupsAtOnce] = [500, 4] as const
+const [groupObjects, groupsAtOnce] = [500, 4] as const
 
-type Thing = readonly [id: string, latitude: number, longitude: number]
+type GeoObject = readonly [id: string, latitude: number, longitude: number]
 
 interface Side {
   readonly name: string
   readonly port: number
-  save(...thing: Thing): readonly string[]
+  save(...object: GeoObject): readonly string[]
   get(id: string): readonly string[]
   /** The command that finds all objects in a square. */
   find(south: number, west: number, side: number): readonly string[]
@@ -71,32 +71,34 @@ const redis = (port: number): Side => ({
     const [latitude, longitude] = [south + side / 2, west + side / 2]
     const height = side * kmPerDegree
     const width = height * Math.cos((latitude * Math.PI) / 180)
-    const centre = ['FROMLONLAT', String(longitude), String(latitude)]
-    return ['GEOSEARCH', 'bench', ...centre, 'BYBOX', String(width), String(height), 'km', 'WITHCOORD']
+    const center = ['FROMLONLAT', String(longitude), String(latitude)]
+    return ['GEOSEARCH', 'bench', ...center, 'BYBOX', String(width), String(height), 'km', 'WITHCOORD']
   },
 })
 
 export const areas: Suite = {
   name: 'areas',
   summary: 'Things with a position, beside Redis',
-  roomOf: ({ things }) => roomOf(3, things, 200),
+  spaceNeeded: ({ things: objects }) => spaceNeeded(3, objects, 200),
   async run(context) {
-    const { things, areaShards } = context.options
+    const { things: objects, areaShards } = context.options
     const data: Measured[] = []
     const server = await RealRedis.start()
     if (server === null) throw new Error('redis-server is not in PATH')
     try {
       const beside = redis(server.port)
       const connection = await RedisConnection.open(server.port)
-      await fill(context, beside.name, things =>
-        connection.call(['GEOADD', 'bench', ...things.flatMap(thing => beside.save(...thing).slice(2))]),
+      await fill(context, beside.name, objects =>
+        connection.call(['GEOADD', 'bench', ...objects.flatMap(object => beside.save(...object).slice(2))]),
       )
       connection.close()
       for (const shardCount of areaShards)
         await withCluster(context, { shardCount }, async cluster => {
           const client = await connect(cluster.nodes[0]!.address)
-          await fill(context, 'Roundhouse', things =>
-            client.atomic(things.map(([id, ...place]) => ['GEO.SAVE', 'bench', id, ...place.map(String)])),
+          await fill(context, 'Roundhouse', objects =>
+            client.atomic(
+              objects.map(([id, ...location]) => ['GEO.SAVE', 'bench', id, ...location.map(String)]),
+            ),
           ).finally(() => client.close())
           // Use the node that leads the most shards, so that a single-shard query is not forwarded.
           const { nodes } = await cluster.status()
@@ -108,7 +110,7 @@ export const areas: Suite = {
     } finally {
       await server.stop()
     }
-    const count = things.toLocaleString('en')
+    const count = objects.toLocaleString('en')
     return {
       tables: [
         {
@@ -134,25 +136,25 @@ export const areas: Suite = {
 
 /** Preloads the objects. Each call of `write` receives objects with the same hash tag. */
 async function fill(
-  { options, say, signal }: Context,
+  { options, print, signal }: Context,
   name: string,
-  write: (things: readonly Thing[]) => Promise<unknown>,
+  write: (objects: readonly GeoObject[]) => Promise<unknown>,
 ): Promise<void> {
   const startedMs = performance.now()
-  await concurrently(groupsAtOnce, Math.ceil(options.things / groupThings), signal, async group => {
-    const first = group * groupThings
-    const count = Math.min(groupThings, options.things - first)
-    const answer = await write(
-      Array.from({ length: count }, (_, i) => [idOf(first + i), ...placeOf(first + i)]),
+  await concurrently(groupsAtOnce, Math.ceil(options.things / groupObjects), signal, async group => {
+    const first = group * groupObjects
+    const count = Math.min(groupObjects, options.things - first)
+    const response = await write(
+      Array.from({ length: count }, (_, i) => [idOf(first + i), ...pointOf(first + i)]),
     )
-    if (typeof answer === 'string' && answer.startsWith('-')) throw new Error(answer)
+    if (typeof response === 'string' && response.startsWith('-')) throw new Error(response)
   })
   const seconds = (performance.now() - startedMs) / 1_000
-  say(`${name}: ${options.things} things in ${seconds.toFixed(1)} s`)
+  print(`${name}: ${options.things} things in ${seconds.toFixed(1)} s`)
 }
 
 /** Measures the sides alternately, so that other load on the machine affects them equally. */
-async function measured({ options, say, signal }: Context, sides: readonly Side[]): Promise<Measured[]> {
+async function measured({ options, print, signal }: Context, sides: readonly Side[]): Promise<Measured[]> {
   const results: Measured[] = []
   const writes = await writeRates(options.things, sides, signal)
   const gets = await getTimes(options.things, sides, signal)
@@ -167,31 +169,31 @@ async function measured({ options, say, signal }: Context, sides: readonly Side[
         `${hits} hits (${found.toFixed(1)}) ${p50Ms.toFixed(2)}, ${p99Ms.toFixed(2)} ms`,
     )
     const [sets, saves] = [result.setsPerSecond, result.savesPerSecond].map(Math.round)
-    say(`${side.name}: ${sets} SET/s, ${saves} saved/s; p50 and p99 of ${texts.join('; ')}`)
+    print(`${side.name}: ${sets} SET/s, ${saves} saved/s; p50 and p99 of ${texts.join('; ')}`)
     results.push(result)
   }
   return results
 }
 
-async function writeRates(things: number, sides: readonly Side[], signal: AbortSignal) {
+async function writeRates(objects: number, sides: readonly Side[], signal: AbortSignal) {
   const connections = await Promise.all(sides.map(({ port }) => RedisConnection.open(port)))
   try {
     const rates = sides.map(() => ({ sets: [] as number[], saves: [] as number[] }))
     const rateOf = async (connection: RedisConnection, wordsOf: (i: number) => readonly string[]) => {
       const startedMs = performance.now()
       await concurrently(inFlight, roundCalls, signal, async i => {
-        const answer = await connection.call(wordsOf(i))
-        if (typeof answer === 'string' && answer.startsWith('-')) throw new Error(answer)
+        const response = await connection.call(wordsOf(i))
+        if (typeof response === 'string' && response.startsWith('-')) throw new Error(response)
       })
       return (roundCalls / (performance.now() - startedMs)) * 1_000
     }
     for (let round = 0; round <= rounds; round++)
       for (const [i, side] of sides.entries()) {
         // Spread the objects out, because neighbors share a hash tag. SET uses the same names as keys.
-        const thingOf = (call: number) => ((round * roundCalls + call) * 7_919) % things
-        const sets = await rateOf(connections[i]!, call => ['SET', idOf(thingOf(call)), 'x'.repeat(32)])
+        const objectOf = (call: number) => ((round * roundCalls + call) * 7_919) % objects
+        const sets = await rateOf(connections[i]!, call => ['SET', idOf(objectOf(call)), 'x'.repeat(32)])
         const saves = await rateOf(connections[i]!, call =>
-          side.save(idOf(thingOf(call)), ...placeOf(thingOf(call) + 1)),
+          side.save(idOf(objectOf(call)), ...pointOf(objectOf(call) + 1)),
         )
         // The first round is a warm-up.
         if (round === 0) continue
@@ -207,14 +209,14 @@ async function writeRates(things: number, sides: readonly Side[], signal: AbortS
   }
 }
 
-async function getTimes(things: number, sides: readonly Side[], signal: AbortSignal): Promise<number[]> {
+async function getTimes(objects: number, sides: readonly Side[], signal: AbortSignal): Promise<number[]> {
   const connections = await Promise.all(sides.map(({ port }) => MeasuredRedis.open(port)))
   try {
     const times = sides.map((): number[] => [])
     for (let i = -warmUpQueries[10]; i < queries[10]; i++) {
       signal.throwIfAborted()
       for (const [j, side] of sides.entries()) {
-        const { ms, head } = await connections[j]!.call(side.get(idOf((Math.abs(i) * 7_919) % things)))
+        const { ms, head } = await connections[j]!.call(side.get(idOf((Math.abs(i) * 7_919) % objects)))
         if (head.startsWith('-')) throw new Error(`${side.name} answers ${JSON.stringify(head)}`)
         if (i >= 0) times[j]!.push(ms)
       }
@@ -226,18 +228,18 @@ async function getTimes(things: number, sides: readonly Side[], signal: AbortSig
 }
 
 async function areaTimes(
-  things: number,
+  objects: number,
   sides: readonly Side[],
   wanted: keyof typeof queries,
   signal: AbortSignal,
 ) {
   const connections = await Promise.all(sides.map(({ port }) => MeasuredRedis.open(port)))
   try {
-    const length = degrees * Math.sqrt(wanted / things)
+    const length = degrees * Math.sqrt(wanted / objects)
     const results = sides.map(() => ({ times: [] as number[], found: 0 }))
     for (let i = -warmUpQueries[wanted]; i < queries[wanted]; i++) {
       signal.throwIfAborted()
-      const [south, west] = placeOf(Math.abs(i) * 7 + 3).map(each => (each * (degrees - length)) / degrees)
+      const [south, west] = pointOf(Math.abs(i) * 7 + 3).map(each => (each * (degrees - length)) / degrees)
       for (const [j, side] of sides.entries()) {
         const { ms, head } = await connections[j]!.call(side.find(south!, west!, length))
         const found = side.found.exec(head)
@@ -279,10 +281,10 @@ function partOf(values: readonly number[], part: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))]!
 }
 
-const idOf = (i: number) => `{${Math.floor(i / groupThings)}}t${i}`
+const idOf = (i: number) => `{${Math.floor(i / groupObjects)}}t${i}`
 
 /** Returns deterministic, evenly spread positions (Roberts' R2 sequence). */
-function placeOf(i: number): readonly [latitude: number, longitude: number] {
+function pointOf(i: number): readonly [latitude: number, longitude: number] {
   const part = (step: number) => (0.5 + i * step) % 1
   return [part(0.7548776662466927) * degrees, part(0.5698402909980532) * degrees]
 }

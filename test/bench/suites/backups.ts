@@ -11,7 +11,7 @@ import { RoundhouseSide } from '../../../src/bench/against/roundhouse-side.ts'
 import type { Side } from '../../../src/bench/against/side.ts'
 import { inPath, removeDirectory, temporaryDirectory } from '../../../src/bench/own-process.ts'
 import { pause } from './pause.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import { type Context, eachOf, type Suite } from './suite.ts'
 
 interface Window {
@@ -41,7 +41,7 @@ const callMsMax = 10_000
 export const backup: Suite = {
   name: 'backup',
   summary: 'Backups under load, beside snapshots of etcd',
-  roomOf: () => 2 * roomOf(3, keyCount, valueBytes + 16),
+  spaceNeeded: () => 2 * spaceNeeded(3, keyCount, valueBytes + 16),
   async run(context) {
     const data: Measured[] = []
     const { program, signal } = context
@@ -51,7 +51,7 @@ export const backup: Suite = {
     } as const
     const missing = await eachOf(context, ['Roundhouse', 'etcd'] as const, String, async name => {
       if (name === 'etcd' && inPath('etcdctl') === null) throw new Error('there is no etcdctl in PATH')
-      context.say(`three nodes of ${name} start`)
+      context.print(`three nodes of ${name} start`)
       const side = await sides[name]()
       try {
         data.push({ side: name, ...(await measured(context, side)) })
@@ -87,14 +87,14 @@ export const backup: Suite = {
 const ratioOf = ({ quietP99Ms, busyP99Ms }: Window) => busyP99Ms / quietP99Ms
 
 async function measured(context: Context, side: Side): Promise<Omit<Measured, 'side'>> {
-  const { say, signal } = context
+  const { print, signal } = context
   await fill(side, signal)
   const writes = new Writes(side)
-  const home = temporaryDirectory()
+  const baseDir = temporaryDirectory()
   const found: Window[] = []
   let bytes = 0
   try {
-    say(`${keyCount} keys are there`)
+    print(`${keyCount} keys are there`)
     await pause(settleMs, signal)
     while (found.length < windows) {
       writes.taken()
@@ -102,40 +102,40 @@ async function measured(context: Context, side: Side): Promise<Omit<Measured, 's
       const quietP99Ms = p99(writes.taken())
       const seconds: number[] = []
       for (const untilMs = performance.now() + windowMs; performance.now() < untilMs; ) {
-        const place = join(home, 'backup')
-        seconds.push(await backUp(context, side, place))
-        bytes = sizeOf(place)
-        removeDirectory(place)
+        const directory = join(baseDir, 'backup')
+        seconds.push(await backUp(context, side, directory))
+        bytes = sizeOf(directory)
+        removeDirectory(directory)
       }
       found.push({ quietP99Ms, busyP99Ms: p99(writes.taken()), seconds })
       const { busyP99Ms } = found.at(-1)!
-      say(
+      print(
         `p99 ${quietP99Ms.toFixed(1)} ms, with backups ${busyP99Ms.toFixed(1)} ms; a backup took ${median(seconds).toFixed(2)} s`,
       )
     }
     return { bytes, windows: found }
   } finally {
     await writes.stop()
-    removeDirectory(home)
+    removeDirectory(baseDir)
   }
 }
 
 /** Takes a backup as an operator would, and returns its duration in seconds. */
-async function backUp({ program, signal }: Context, side: Side, place: string): Promise<number> {
+async function backUp({ program, signal }: Context, side: Side, directory: string): Promise<number> {
   const { address } = side.nodes[0]!
   const [command, ...args] =
     side.name === 'etcd'
-      ? ['etcdctl', '--endpoints', address, 'snapshot', 'save', place]
-      : [...program, 'backup', place, '--node', address]
+      ? ['etcdctl', '--endpoints', address, 'snapshot', 'save', directory]
+      : [...program, 'backup', directory, '--node', address]
   const startedMs = performance.now()
   const env = { PATH: process.env.PATH ?? '', ETCDCTL_API: '3' }
   const child = spawn(command!, args, { stdio: ['ignore', 'ignore', 'pipe'], env, signal })
-  let said = ''
+  let output = ''
   child.stderr!.setEncoding('utf8').on('data', (text: string) => {
-    said += text
+    output += text
   })
   const [code] = (await once(child, 'close')) as [number | null]
-  if (code !== 0) throw new Error(`a backup of ${side.name} ended with ${code}: ${said}`)
+  if (code !== 0) throw new Error(`a backup of ${side.name} ended with ${code}: ${output}`)
   return (performance.now() - startedMs) / 1_000
 }
 
@@ -155,7 +155,7 @@ async function write(side: Side, number: number): Promise<void> {
   const key = `bench:${number}`
   const node = side.leaderOf(key) ?? side.nodes[0]!.id
   const message = side.message('set', key, Buffer.alloc(valueBytes, `${key} `))
-  await side.client(node).ask(side.path('set'), message, callMsMax)
+  await side.client(node).call(side.path('set'), message, callMsMax)
 }
 
 /** An open-loop writer: each write starts on schedule, however long the earlier ones take. */
@@ -170,10 +170,10 @@ class Writes {
 
   constructor(side: Side) {
     this.side = side
-    this.timer = setInterval(() => this.begin(), 1)
+    this.timer = setInterval(() => this.start(), 1)
   }
 
-  private begin(): void {
+  private start(): void {
     for (;;) {
       const dueMs = this.startedMs + (this.count * 1_000) / writesPerSecond
       if (dueMs > performance.now()) return

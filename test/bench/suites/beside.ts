@@ -2,7 +2,7 @@
 import { runAgainst } from '../../../src/bench/against/against.ts'
 import type { AgainstPlan, AgainstRun, Ratio } from '../../../src/bench/against/ports.ts'
 import { cellText } from './markdown.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import type { Cell, Context, Suite } from './suite.ts'
 
 function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPlan {
@@ -16,8 +16,8 @@ function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPla
   }
 }
 
-function run({ program, signal, say }: Context, plan: AgainstPlan) {
-  return runAgainst(plan, { program, running: null, signal, onProgress: ({ text }) => say(text) })
+function run({ program, signal, print }: Context, plan: AgainstPlan) {
+  return runAgainst(plan, { program, running: null, signal, onProgress: ({ text }) => print(text) })
 }
 
 const ratioCells = (ratio: Ratio | null): Cell[] =>
@@ -35,7 +35,7 @@ const mean = (values: readonly number[]) => (values.length === 0 ? null : sum(va
 export const etcd: Suite = {
   name: 'etcd',
   summary: 'Beside etcd, in turn',
-  roomOf: () => 2 * roomOf(3),
+  spaceNeeded: () => 2 * spaceNeeded(3),
   async run(context) {
     const result = await run(context, planOf(context, { calls: ['set', 'get'] }))
     const byName = (caller: string) => (caller === 'own' ? 'own client' : caller)
@@ -90,11 +90,15 @@ export const etcd: Suite = {
             'other side idle, % of a core',
           ],
           rows: result.cases.flatMap(each =>
-            each.runs.map(made => [
-              ...[each.call, byName(each.caller), each.inFlight, `${made.side} ${made.round + 1}`],
-              ...[made.operationsPerSecond, made.meanMs],
-              ...[made.latencyMs?.p50 ?? null, made.latencyMs?.p99 ?? null, made.latencyMs?.p99_9 ?? null],
-              ...[nodeCpu(made), made.clientCpuUsPerOperation, made.otherSideIdleCpuPercent],
+            each.runs.map(created => [
+              ...[each.call, byName(each.caller), each.inFlight, `${created.side} ${created.round + 1}`],
+              ...[created.operationsPerSecond, created.meanMs],
+              ...[
+                created.latencyMs?.p50 ?? null,
+                created.latencyMs?.p99 ?? null,
+                created.latencyMs?.p99_9 ?? null,
+              ],
+              ...[nodeCpu(created), created.clientCpuUsPerOperation, created.otherSideIdleCpuPercent],
             ]),
           ),
         },
@@ -127,7 +131,7 @@ export const etcd: Suite = {
 export const failover: Suite = {
   name: 'failover',
   summary: 'A leader is killed: time without writes',
-  roomOf: () => 2 * roomOf(3),
+  spaceNeeded: () => 2 * spaceNeeded(3),
   async run(context) {
     const result = await run(context, planOf(context, { kills: context.options.kills }))
     const { kills, one, all } = result.failover!

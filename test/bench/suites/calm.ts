@@ -9,15 +9,15 @@ const busyPercent = 20
 const quietSamples = 4
 const samplesMax = 120
 
-export async function calm({ say, signal }: Context, cluster: OwnCluster): Promise<void> {
-  say('until the nodes are calm')
+export async function calm({ print, signal }: Context, cluster: OwnCluster): Promise<void> {
+  print('until the nodes are calm')
   const cpu = () => cluster.nodes.map(({ process }) => process.cpuS() ?? 0)
   let before = cpu()
   for (let sample = 0, quiet = 0; sample < samplesMax && quiet < quietSamples; sample++) {
     await pause(sampleMs, signal)
     const now = cpu()
-    const most = Math.max(...now.map((each, place) => each - before[place]!))
-    quiet = (most * 100_000) / sampleMs < busyPercent ? quiet + 1 : 0
+    const max = Math.max(...now.map((each, index) => each - before[index]!))
+    quiet = (max * 100_000) / sampleMs < busyPercent ? quiet + 1 : 0
     before = now
   }
 }

@@ -13,7 +13,7 @@ const value = Buffer.from(bulk('x'.repeat(128)))
 /** Every command starts with `*`, and the benchmark's keys never contain one. */
 const star = 0x2a
 /** Enough replies for the longest pipeline. */
-const answers = Buffer.concat(Array.from({ length: 1_024 }, () => value))
+const responses = Buffer.concat(Array.from({ length: 1_024 }, () => value))
 
 export class EmptyRedis {
   readonly port: number
@@ -37,7 +37,7 @@ export class EmptyRedis {
 }
 
 function serve(own: number, ports: readonly number[]): void {
-  const firstSlot = (place: number) => Math.ceil((place * slotCount) / ports.length)
+  const firstSlot = (index: number) => Math.ceil((index * slotCount) / ports.length)
   const nodes = ports.map((port, i) => {
     const role = port === own ? 'myself,master' : 'master'
     const slots = `${firstSlot(i)}-${firstSlot(i + 1) - 1}`
@@ -45,15 +45,15 @@ function serve(own: number, ports: readonly number[]): void {
   })
   // Before it starts its load, the benchmark queries the nodes and then two settings.
   const settings = `*2\r\n${bulk('save')}${bulk('')}*2\r\n${bulk('appendonly')}${bulk('no')}`
-  const answerOf = (calls: Buffer) => {
+  const responseOf = (calls: Buffer) => {
     // Detects `*2 $3 GET`. The other command names are longer.
     if (calls[5] !== 0x33) return calls.includes('CLUSTER') ? bulk(nodes.join('')) : settings
     let count = 0
     for (let at = 0; at < calls.length; at++) if (calls[at] === star) count++
-    return answers.subarray(0, count * value.length)
+    return responses.subarray(0, count * value.length)
   }
   createServer({ noDelay: true }, socket => {
-    socket.on('data', calls => socket.write(answerOf(calls))).on('error', () => socket.destroy())
+    socket.on('data', calls => socket.write(responseOf(calls))).on('error', () => socket.destroy())
   }).listen(own, '127.0.0.1', () => process.send!('listening'))
   process.on('disconnect', () => process.exit())
 }

@@ -5,7 +5,7 @@ import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { removeDirectory, temporaryDirectory } from '../../../src/bench/own-process.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { pause } from './pause.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, eachOf, type Suite } from './suite.ts'
 
 const keysPerTransaction = 250
@@ -18,7 +18,7 @@ const preload = join(import.meta.dirname, 'background-time.mjs')
 export const expiry: Suite = {
   name: 'expiry',
   summary: 'Writes while many keys expire at once',
-  roomOf: ({ expiryKeys, expiryNodes }) => roomOf(Math.max(...expiryNodes), expiryKeys, 100),
+  spaceNeeded: ({ expiryKeys, expiryNodes }) => spaceNeeded(Math.max(...expiryNodes), expiryKeys, 100),
   async run(context) {
     const { signal, options } = context
     const directory = temporaryDirectory()
@@ -57,17 +57,17 @@ export const expiry: Suite = {
 }
 
 async function measure(context: Context, cluster: OwnCluster, directory: string): Promise<Cell[][]> {
-  const { say, signal } = context
+  const { print, signal } = context
   const port = Number(cluster.nodes[0]!.address.split(':')[1])
   const connections = await Promise.all(Array.from({ length: loaders }, () => RedisConnection.open(port)))
   const [writer, counter] = connections as [RedisConnection, RedisConnection]
   try {
     // The first pass shows how long the second will take, which must finish before the keys expire.
-    say('loading keys')
+    print('loading keys')
     const startMs = Date.now()
     await forEachKey(context, connections, key => ['SET', key, 'v'])
     const atMs = Date.now() + 2 * (Date.now() - startMs) + 2 * baselineMs
-    say('setting their expiry')
+    print('setting their expiry')
     await forEachKey(context, connections, key => ['PEXPIREAT', key, String(atMs)])
     if (Date.now() > atMs - baselineMs)
       throw new Error('setting the expiry took more than twice as long as loading')
@@ -75,7 +75,7 @@ async function measure(context: Context, cluster: OwnCluster, directory: string)
     const pids = cluster.nodes.map(node => node.process.pid)
     const clocks = [() => pids.map(mainThreadCpuMs), () => pids.map(pid => backgroundCpuMs(directory, pid))]
     const before = await probe(context, clocks, writer, async () => Date.now() >= atMs)
-    say('the keys expire')
+    print('the keys expire')
     const during = await probe(
       context,
       clocks,

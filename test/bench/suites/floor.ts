@@ -16,7 +16,7 @@ import {
 import { freePort } from '../../../src/net/free-port.ts'
 import { RealRedis } from '../../commands/redis/real-redis.ts'
 import { pause } from './pause.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, measure, type Suite } from './suite.ts'
 import { timedRate } from './timed-redis.ts'
 
@@ -40,7 +40,7 @@ const floorStartMs = 4_000
 export const floor: Suite = {
   name: 'floor',
   summary: 'Beside a minimal Node.js store (--floor), Redis Cluster and etcd, in turn',
-  roomOf: () => 2 * roomOf(3, 400_000, 150) + floorBytes,
+  spaceNeeded: () => 2 * spaceNeeded(3, 400_000, 150) + floorBytes,
   async run(context) {
     const { program, signal, options } = context
     const hasEtcd = inPath('etcd') !== null
@@ -78,8 +78,11 @@ interface Pair {
 
 const ratio = ({ ours, theirs }: Pair) => (ours === null || theirs === null ? null : ours / theirs)
 
-async function idlePercent({ options: { idleMs }, say, signal }: Context, ours: OwnCluster): Promise<number> {
-  say(`idle: ${(settleFactor * idleMs) / 1_000} s to settle, ${idleMs / 1_000} s to measure`)
+async function idlePercent(
+  { options: { idleMs }, print, signal }: Context,
+  ours: OwnCluster,
+): Promise<number> {
+  print(`idle: ${(settleFactor * idleMs) / 1_000} s to settle, ${idleMs / 1_000} s to measure`)
   await pause(settleFactor * idleMs, signal)
   const cpuS = () => ours.nodes.reduce((sum, { process }) => sum + (process.cpuS() ?? Number.NaN), 0)
   const [startedMs, before] = [performance.now(), cpuS()]
@@ -88,7 +91,7 @@ async function idlePercent({ options: { idleMs }, say, signal }: Context, ours: 
 }
 
 async function redisRows(context: Context, ours: OwnCluster, clusterPort: number): Promise<Cell[][]> {
-  const { options, signal, say } = context
+  const { options, signal, print } = context
   const redis = await RealRedis.cluster('--appendonly', 'yes', '--appendfsync', 'always')
   let minimal: Floor | null = null
   try {
@@ -97,7 +100,7 @@ async function redisRows(context: Context, ours: OwnCluster, clusterPort: number
     if (minimal !== null) sides.set('floor', `-p ${minimal.port} --cluster`)
     sides.set('Redis', `-p ${redis[0]!.port} --cluster`)
     const standalone = `-p ${ours.nodes[0]!.address.split(':')[1]}`
-    say('warming up')
+    print('warming up')
     await timedRate(`${sides.get('Roundhouse')} ${load} -t set`, firstWarmUpFactor * options.warmUpMs, signal)
     const rows: Cell[][] = []
     let standaloneRow: Cell[] = []
@@ -118,7 +121,7 @@ async function redisRows(context: Context, ours: OwnCluster, clusterPort: number
 
 /** Measures the sides in turn, and returns a lookup of their medians. */
 async function mediansOf(
-  { options, signal, say }: Context,
+  { options, signal, print }: Context,
   name: string,
   sides: ReadonlyMap<string, string>,
   flags: string,
@@ -128,7 +131,7 @@ async function mediansOf(
   for (let round = 0; round < options.floorRounds; round++)
     for (const [side, target] of sides) {
       const rate = await timedRate(`${target} ${load} ${flags}`, options.durationMs, signal)
-      say(`${name}, ${side}: ${Math.round(rate)} per second`)
+      print(`${name}, ${side}: ${Math.round(rate)} per second`)
       rates.set(side, [...(rates.get(side) ?? []), rate])
     }
   return side => median(rates.get(side) ?? [])
@@ -175,7 +178,7 @@ async function grpcAlone(context: Context, ours: OwnCluster): Promise<Pair> {
   return { ours: median(rates), theirs: null }
 }
 
-async function grpcBesideEtcd({ options, program, signal, say }: Context): Promise<Pair> {
+async function grpcBesideEtcd({ options, program, signal, print }: Context): Promise<Pair> {
   const { cases } = await runAgainst(
     {
       calls: ['set'],
@@ -191,7 +194,7 @@ async function grpcBesideEtcd({ options, program, signal, say }: Context): Promi
       nodes: 3,
       shardCount: 64,
     },
-    { program, running: null, signal, onProgress: ({ text }) => say(text) },
+    { program, running: null, signal, onProgress: ({ text }) => print(text) },
   )
   return cases[0]?.operationsRatio ?? { ours: null, theirs: null }
 }

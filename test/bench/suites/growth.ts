@@ -3,7 +3,7 @@ import type { CaseResult } from '../../../src/bench/ports.ts'
 import { calm } from './calm.ts'
 import { kneeText } from './markdown.ts'
 import { type Memory, memoryOf } from './memory.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import {
   caseCells,
   caseHead,
@@ -80,7 +80,7 @@ const load = { inFlight: [64] }
 export const nodes: Suite = {
   name: 'nodes',
   summary: 'Growth: nodes',
-  roomOf: ({ nodes }) => roomOf(Math.max(...nodes)),
+  spaceNeeded: ({ nodes }) => spaceNeeded(Math.max(...nodes)),
   async run(context) {
     const grown: Grown[] = []
     const missing = await eachOf(
@@ -108,7 +108,7 @@ export const nodes: Suite = {
 export const shards: Suite = {
   name: 'shards',
   summary: 'Growth: shards',
-  roomOf: () => roomOf(3),
+  spaceNeeded: () => spaceNeeded(3),
   async run(context) {
     const grown: Grown[] = []
     const missing = await eachOf(
@@ -138,7 +138,7 @@ export const values: Suite = {
   name: 'values',
   summary: 'Growth: the size of values',
   // Overwritten values leave free pages behind until later writes reuse them.
-  roomOf: () => roomOf(3) + 3 * 8 * valueBytesMax,
+  spaceNeeded: () => spaceNeeded(3) + 3 * 8 * valueBytesMax,
   run: context =>
     withCluster(context, {}, async cluster => {
       const grown: Grown[] = []
@@ -161,7 +161,7 @@ export const values: Suite = {
 export const keys: Suite = {
   name: 'keys',
   summary: 'Growth: keys, and the memory of a node',
-  roomOf: ({ keys }) => roomOf(3, Math.max(...keys), filling.keyBytes + filling.valueBytes),
+  spaceNeeded: ({ keys }) => spaceNeeded(3, Math.max(...keys), filling.keyBytes + filling.valueBytes),
   run: context =>
     withCluster(context, {}, async cluster => {
       const grown: (Grown & { fillS: number; memory: Memory | null; memoryAfter: Memory | null })[] = []
@@ -187,11 +187,11 @@ export const keys: Suite = {
         format: countOf,
         caption: '3 nodes, 64 shards, values of 100 B, unary, 64 in flight',
       }
-      const made = resultOf(about, grown, missing)
+      const created = resultOf(about, grown, missing)
       return {
-        ...made,
+        ...created,
         tables: [
-          ...made.tables,
+          ...created.tables,
           {
             caption:
               'Memory of a node, the largest of three, once it is calm after the keys were written: private (RssAnon), and pages of files, which the system takes back',
@@ -208,7 +208,7 @@ export const keys: Suite = {
           },
         ],
         charts: [
-          ...made.charts,
+          ...created.charts,
           {
             name: 'memory',
             chart: {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { BenchStream } from '../../../src/bench/bench-stream.ts'
 import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
-import { roomOfStreams } from './room.ts'
+import { spaceForStreams } from './room.ts'
 import { type Context, failedOf, measure, nodesCpuOf, type Suite, withCluster } from './suite.ts'
 
 const shape = { valueBytes: 1_024, partitions: 8 }
@@ -33,7 +33,7 @@ interface Measured {
 export const kafka: Suite = {
   name: 'kafka',
   summary: 'librdkafka compared with gRPC: produce, consume, end to end; 1 KiB records',
-  roomOf: roomOfStreams,
+  spaceNeeded: spaceForStreams,
   async run(given) {
     const warmUpMs = Math.min(given.options.warmUpMs, limits.warmUpMs)
     const durationMs = Math.min(given.options.durationMs, limits.durationMs)
@@ -133,13 +133,13 @@ async function withGrpc(context: Context, cluster: OwnCluster, workload: Workloa
 }
 
 async function withKafka(
-  { options, say, signal }: Context,
+  { options, print, signal }: Context,
   cluster: OwnCluster,
   python: string,
   workload: Workload,
   topic: string,
 ): Promise<Measured> {
-  say(`${workload}, librdkafka`)
+  print(`${workload}, librdkafka`)
   const nodesCpuS = async () => {
     const stats = await Promise.all(cluster.nodes.map(({ address }) => cluster.bench.stats(address)))
     return stats.reduce((sum, each) => sum + (each?.cpuS ?? Number.NaN), 0)

@@ -130,12 +130,12 @@ const { values: flags, positionals } = parseArgs({
 })
 type Flag = Exclude<keyof typeof flags, 'help' | 'out'>
 
-const mistakes: string[] = []
+const violations: string[] = []
 
 function read(flag: Flag, text: string, parse: (text: string) => number | undefined, min: number): number {
   const value = parse(text.trim())
   if (value !== undefined && Number.isSafeInteger(value) && value >= min) return value
-  mistakes.push(`--${flag}: ${JSON.stringify(text)} is not understood`)
+  violations.push(`--${flag}: ${JSON.stringify(text)} is not understood`)
   return min
 }
 
@@ -177,22 +177,22 @@ async function main(): Promise<number> {
   }
   const options = optionsOf()
   if (options.floorPath !== null && !existsSync(options.floorPath))
-    mistakes.push(`--floor: ${options.floorPath} does not exist`)
+    violations.push(`--floor: ${options.floorPath} does not exist`)
   for (const part of options.queueParts.filter(part => !queueParts.includes(part)))
-    mistakes.push(`--queue-parts: expected ${queueParts.join(', ')}, got ${JSON.stringify(part)}`)
+    violations.push(`--queue-parts: expected ${queueParts.join(', ')}, got ${JSON.stringify(part)}`)
   const limitMs = one('limit', parseDuration)
   const named = positionals.length === 0 ? ['quick'] : positionals
   const chosen = suites.filter(suite =>
     named.some(name => name === suite.name || groups[name]?.includes(suite) === true),
   )
-  const strange = named.filter(name => !(name in groups) && !suites.some(suite => suite.name === name))
-  if (strange.length > 0) mistakes.push(`no suite is called ${strange.join(', ')}`)
-  if (mistakes.length > 0) {
-    process.stderr.write(`${mistakes.join('\n')}\n\n${usage}`)
+  const unknown = named.filter(name => !(name in groups) && !suites.some(suite => suite.name === name))
+  if (unknown.length > 0) violations.push(`no suite is called ${unknown.join(', ')}`)
+  if (violations.length > 0) {
+    process.stderr.write(`${violations.join('\n')}\n\n${usage}`)
     return 2
   }
   const tooLarge = chosen.flatMap(suite => {
-    const text = shortage(suite.roomOf(options))
+    const text = shortage(suite.spaceNeeded(options))
     return text === null ? [] : [`${suite.name}: ${text}`]
   })
   if (tooLarge.length > 0) {
@@ -216,26 +216,26 @@ async function main(): Promise<number> {
   const program = [process.execPath, '--max-semi-space-size=64', programPath()]
   mkdirSync(out, { recursive: true })
   const parts: Part[] = []
-  for (const [place, suite] of chosen.entries()) {
+  for (const [index, suite] of chosen.entries()) {
     if (controller.signal.aborted) break
-    const say = (line: string) =>
+    const print = (line: string) =>
       process.stderr.write(
-        `${String(seconds()).padStart(5)} s  ${place + 1}/${chosen.length} ${suite.name}: ${line}\n`,
+        `${String(seconds()).padStart(5)} s  ${index + 1}/${chosen.length} ${suite.name}: ${line}\n`,
       )
-    const beganMs = performance.now()
+    const startedMs = performance.now()
     const { name, summary } = suite
     let result: SuiteResult | null = null
     let error: string | null = null
     try {
-      result = await guarded(suite, { options, program, say, signal: controller.signal }, limitMs)
+      result = await guarded(suite, { options, program, print, signal: controller.signal }, limitMs)
     } catch (thrown) {
       const text = thrown instanceof Error ? thrown.message : String(thrown)
-      say(`not measured: ${text}`)
+      print(`not measured: ${text}`)
       error = lineOf(text)
     }
-    const took = (performance.now() - beganMs) / 1_000
+    const took = (performance.now() - startedMs) / 1_000
     parts.push({ name, summary, result, error, seconds: took })
-    say(`${Math.round(took)} s`)
+    print(`${Math.round(took)} s`)
     // Save after each suite, so that a later failure does not lose earlier results.
     const json = { facts, options, suites: parts }
     writeFileSync(join(out, 'figures.json'), `${JSON.stringify(json, null, 2)}\n`)
@@ -257,7 +257,7 @@ async function main(): Promise<number> {
   return failed.length + left.length === 0 ? 0 : 1
 }
 
-const roomEveryMs = 1_000
+const spaceCheckEveryMs = 1_000
 /** A suite that is still running this long after its abort is abandoned. */
 const endMsMax = 60_000
 /** An uncaught error fails the running suite. */
@@ -269,7 +269,7 @@ process.on('uncaughtException', error => fail(error))
 
 /** Runs a suite within its time and disk limits and cleans up afterward, so that it cannot block the next suite. */
 async function guarded(suite: Suite, context: Context, limitMs: number): Promise<SuiteResult> {
-  const short = shortage(suite.roomOf(context.options))
+  const short = shortage(suite.spaceNeeded(context.options))
   if (short !== null) throw new Error(short)
   const own = new AbortController()
   const signal = AbortSignal.any([context.signal, own.signal])
@@ -277,7 +277,7 @@ async function guarded(suite: Suite, context: Context, limitMs: number): Promise
     setTimeout(() => own.abort(new Error(`it takes longer than ${limitMs / 1_000} s (--limit)`)), limitMs),
     setInterval(() => {
       if (freeBytes() < sparedBytes) own.abort(new Error('the disk is full but for what others may need'))
-    }, roomEveryMs),
+    }, spaceCheckEveryMs),
   ]
   const before = fail
   fail = error => own.abort(error)

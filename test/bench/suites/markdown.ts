@@ -68,8 +68,8 @@ export function cellText(cell: Cell): string {
 export function kneeOf(points: readonly Point[]): { from: Point; to: Point; factor: number } | null {
   const sorted = [...points].sort((a, b) => a.x - b.x)
   let knee: { from: Point; to: Point; factor: number } | null = null
-  for (let place = 1; place < sorted.length; place++) {
-    const [from, to] = [sorted[place - 1]!, sorted[place]!]
+  for (let index = 1; index < sorted.length; index++) {
+    const [from, to] = [sorted[index - 1]!, sorted[index]!]
     if (from.y <= 0 || to.y <= 0) continue
     const factor = to.y / from.y
     if (knee === null || Math.abs(Math.log(factor)) > Math.abs(Math.log(knee.factor)))
@@ -79,13 +79,13 @@ export function kneeOf(points: readonly Point[]): { from: Point; to: Point; fact
 }
 
 export function kneeText(
-  what: string,
+  description: string,
   points: readonly Point[],
   x: (value: number) => string,
   y: (value: number) => string = value => cellText(value),
 ): string {
   const knee = kneeOf(points)
-  if (knee === null) return `${what}: one point only.`
+  if (knee === null) return `${description}: one point only.`
   const { from, to, factor } = knee
-  return `${what}: the largest step is from ${x(from.x)} to ${x(to.x)}, ${y(from.y)} to ${y(to.y)} (× ${factor.toFixed(2)}).`
+  return `${description}: the largest step is from ${x(from.x)} to ${x(to.x)}, ${y(from.y)} to ${y(to.y)} (× ${factor.toFixed(2)}).`
 }

@@ -3,7 +3,7 @@ import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { memoryOf } from './memory.ts'
 import { pause } from './pause.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, eachOf, type Suite } from './suite.ts'
 
 const connections = 20
@@ -17,8 +17,8 @@ const idleMs = 40_000
 export const memoryLimit: Suite = {
   name: 'memory',
   summary: 'Private memory under load and once idle, with and without --memory',
-  roomOf: ({ memoryKeys, memoryNodes }) =>
-    roomOf(memoryNodes, memoryKeys, smallBytes + largeShare * largeBytes),
+  spaceNeeded: ({ memoryKeys, memoryNodes }) =>
+    spaceNeeded(memoryNodes, memoryKeys, smallBytes + largeShare * largeBytes),
   async run(context) {
     const { program, signal, options } = context
     const rows: Cell[][] = []
@@ -64,13 +64,13 @@ async function privateMib(cluster: OwnCluster): Promise<number> {
 
 /** Returns the peak memory and the write rate. Every write must succeed. */
 async function load(
-  { say, signal }: Context,
+  { print, signal }: Context,
   cluster: OwnCluster,
   keys: number,
   valueBytes: number,
   depth: number,
 ): Promise<Cell[]> {
-  say(`writing ${keys} values of ${valueBytes} bytes`)
+  print(`writing ${keys} values of ${valueBytes} bytes`)
   const value = 'x'.repeat(valueBytes)
   const startMs = performance.now()
   let next = 0

@@ -15,8 +15,8 @@ export interface Memory {
 export async function memoryOf(cluster: OwnCluster): Promise<Memory | null> {
   const all = cluster.nodes.map(({ process }) => read(process.pid))
   if (all.some(each => each === null)) return null
-  const most = (name: keyof Memory) => Math.max(...all.map(each => each![name]))
-  return { privateMib: most('privateMib'), filesMib: most('filesMib'), mostMib: most('mostMib') }
+  const max = (name: keyof Memory) => Math.max(...all.map(each => each![name]))
+  return { privateMib: max('privateMib'), filesMib: max('filesMib'), mostMib: max('mostMib') }
 }
 
 function read(pid: number): Memory | null {
@@ -32,8 +32,8 @@ export function memoryIn(status: string): Memory | null {
     const found = new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(status)
     return found === null ? null : Number(found[1]) / 1_024
   }
-  const [privateMib, filesMib, mostMib] = [mib('RssAnon'), mib('RssFile'), mib('VmHWM')]
-  return privateMib === null || filesMib === null || mostMib === null
+  const [privateMib, filesMib, peakMib] = [mib('RssAnon'), mib('RssFile'), mib('VmHWM')]
+  return privateMib === null || filesMib === null || peakMib === null
     ? null
-    : { privateMib, filesMib, mostMib }
+    : { privateMib, filesMib, mostMib: peakMib }
 }

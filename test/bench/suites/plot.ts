@@ -73,10 +73,10 @@ export function svgOf(chart: Chart): string {
       const name = points.find(each => each.x === value)?.name ?? (chart.x.format ?? countText)(value)
       return text(atX(value), area.bottom + 18, name, 'small middle')
     }),
-    ...chart.series.flatMap((series, place) =>
+    ...chart.series.flatMap((series, index) =>
       chart.isBars === true
-        ? barsOf(series, place, chart.series.length, atX, atY, xs.length)
-        : linesOf(series, place, atX, atY),
+        ? barsOf(series, index, chart.series.length, atX, atY, xs.length)
+        : linesOf(series, index, atX, atY),
     ),
     ...legendOf(chart.series, chart.isBars === true),
     '</svg>',
@@ -101,72 +101,72 @@ export function axisOf(
   values: readonly number[],
   isLog: boolean,
 ): { readonly ticks: readonly number[]; readonly part: (value: number) => number } {
-  const most = Math.max(0, ...values)
+  const max = Math.max(0, ...values)
   if (isLog) {
     const above = values.filter(each => each > 0)
-    const from = Math.floor(Math.log10(Math.min(...above, most || 1)))
-    const to = Math.max(from + 1, Math.ceil(Math.log10(most || 10) - 1e-9))
-    const ticks = Array.from({ length: to - from + 1 }, (_, place) => 10 ** (from + place))
+    const from = Math.floor(Math.log10(Math.min(...above, max || 1)))
+    const to = Math.max(from + 1, Math.ceil(Math.log10(max || 10) - 1e-9))
+    const ticks = Array.from({ length: to - from + 1 }, (_, index) => 10 ** (from + index))
     return { ticks, part: value => (value <= 0 ? 0 : (Math.log10(value) - from) / (to - from)) }
   }
-  const step = stepFor(most === 0 ? 1 : most)
-  const count = Math.max(1, Math.ceil(most / step - 1e-9))
-  const ticks = Array.from({ length: count + 1 }, (_, place) => Number((place * step).toPrecision(12)))
+  const step = stepFor(max === 0 ? 1 : max)
+  const count = Math.max(1, Math.ceil(max / step - 1e-9))
+  const ticks = Array.from({ length: count + 1 }, (_, index) => Number((index * step).toPrecision(12)))
   return { ticks, part: value => value / (count * step) }
 }
 
 /** Returns 1, 2 or 5 times a power of ten, so that there are few ticks. */
-function stepFor(most: number): number {
-  const power = 10 ** Math.floor(Math.log10(most / ticksMax))
-  return power * ([1, 2, 5, 10].find(each => most / (each * power) <= ticksMax) ?? 10)
+function stepFor(max: number): number {
+  const power = 10 ** Math.floor(Math.log10(max / ticksMax))
+  return power * ([1, 2, 5, 10].find(each => max / (each * power) <= ticksMax) ?? 10)
 }
 
-type Place = (value: number) => number
+type Scale = (value: number) => number
 
 /** Spreads the x values over the width, with a margin of half a slot on each side. */
-function lineOf(xs: readonly number[], isLog: boolean): Place {
+function lineOf(xs: readonly number[], isLog: boolean): Scale {
   const of = (value: number) => (isLog ? Math.log(value) : value)
-  const [least, most] = [of(xs[0] ?? 1), of(xs.at(-1) ?? 1)]
+  const [min, max] = [of(xs[0] ?? 1), of(xs.at(-1) ?? 1)]
   const inner = { left: area.left + 24, right: area.right - 24 }
   return value =>
     round(
-      most === least
+      max === min
         ? (inner.left + inner.right) / 2
-        : inner.left + ((of(value) - least) / (most - least)) * (inner.right - inner.left),
+        : inner.left + ((of(value) - min) / (max - min)) * (inner.right - inner.left),
     )
 }
 
-function slotOf(xs: readonly number[]): Place {
+function slotOf(xs: readonly number[]): Scale {
   const slot = (area.right - area.left) / Math.max(1, xs.length)
   return value => round(area.left + (xs.indexOf(value) + 0.5) * slot)
 }
 
-function linesOf({ points }: Series, place: number, atX: Place, atY: Place): string[] {
+function linesOf({ points }: Series, index: number, atX: Scale, atY: Scale): string[] {
   const sorted = [...points].sort((a, b) => a.x - b.x)
   const path = sorted.map(({ x, y }, at) => `${at === 0 ? 'M' : 'L'}${atX(x)} ${atY(y)}`).join('')
   return [
-    `<path class="line s${place}" d="${path}"/>`,
+    `<path class="line s${index}" d="${path}"/>`,
     ...sorted.map(
       ({ x, y }) =>
-        `<circle class="fill s${place}" cx="${atX(x)}" cy="${atY(y)}" r="3"><title>${countText(y)}</title></circle>`,
+        `<circle class="fill s${index}" cx="${atX(x)}" cy="${atY(y)}" r="3"><title>${countText(y)}</title></circle>`,
     ),
   ]
 }
 
 function barsOf(
   { points }: Series,
-  place: number,
+  index: number,
   count: number,
-  atX: Place,
-  atY: Place,
+  atX: Scale,
+  atY: Scale,
   groups: number,
 ): string[] {
   const group = ((area.right - area.left) / Math.max(1, groups)) * 0.8
   const bar = group / count
   return points.flatMap(({ x, y }) => {
-    const left = round(atX(x) - group / 2 + place * bar)
+    const left = round(atX(x) - group / 2 + index * bar)
     return [
-      `<rect class="fill s${place}" x="${left}" y="${atY(y)}" width="${round(bar * 0.92)}" height="${round(area.bottom - atY(y))}"/>`,
+      `<rect class="fill s${index}" x="${left}" y="${atY(y)}" width="${round(bar * 0.92)}" height="${round(area.bottom - atY(y))}"/>`,
       text(round(left + bar * 0.46), atY(y) - 4, countText(y), 'tiny middle'),
     ]
   })
@@ -174,25 +174,25 @@ function barsOf(
 
 function legendOf(series: readonly Series[], isBars: boolean): string[] {
   const slot = (width - 32) / Math.max(1, Math.min(3, series.length))
-  return series.flatMap(({ name }, place) => {
-    const x = round(24 + (place % 3) * slot)
-    const y = height - 30 + Math.floor(place / 3) * 18
+  return series.flatMap(({ name }, index) => {
+    const x = round(24 + (index % 3) * slot)
+    const y = height - 30 + Math.floor(index / 3) * 18
     const sign = isBars
-      ? `<rect class="fill s${place}" x="${x}" y="${y - 9}" width="24" height="10"/>`
-      : `<path class="line s${place}" d="M${x} ${y - 4}h24"/>`
+      ? `<rect class="fill s${index}" x="${x}" y="${y - 9}" width="24" height="10"/>`
+      : `<path class="line s${index}" d="M${x} ${y - 4}h24"/>`
     return [sign, text(x + 30, y, name, 'small')]
   })
 }
 
 function styles(count: number): string {
   const of = (palette: readonly string[]) =>
-    Array.from({ length: count }, (_, place) => {
-      const color = palette[place % palette.length]!
-      return `.line.s${place}{stroke:${color}}.fill.s${place}{fill:${color}}`
+    Array.from({ length: count }, (_, index) => {
+      const color = palette[index % palette.length]!
+      return `.line.s${index}{stroke:${color}}.fill.s${index}{fill:${color}}`
     }).join('')
-  const dashed = Array.from({ length: count }, (_, place) => {
-    const dash = dashes[place % dashes.length]!
-    return dash === '' ? '' : `.line.s${place}{stroke-dasharray:${dash}}`
+  const dashed = Array.from({ length: count }, (_, index) => {
+    const dash = dashes[index % dashes.length]!
+    return dash === '' ? '' : `.line.s${index}{stroke-dasharray:${dash}}`
   }).join('')
   return (
     'text{font:13px system-ui,sans-serif;fill:#1f2328}.title{font-weight:600;font-size:15px}.small{font-size:12px}' +

@@ -91,7 +91,7 @@ export async function measureFailovers(context: Context): Promise<SuiteResult> {
   }
 }
 
-function storeOf({ say }: Context, cluster: OwnCluster, db: number): Store {
+function storeOf({ print }: Context, cluster: OwnCluster, db: number): Store {
   let connections = 0
   const portOf = () => {
     const running = cluster.nodes.filter(({ process }) => process.isRunning)
@@ -99,7 +99,7 @@ function storeOf({ say }: Context, cluster: OwnCluster, db: number): Store {
   }
   const killLeader = async () => {
     const { id } = await leaderOfQueue(cluster, db, queueName)
-    say(`killing ${id}`)
+    print(`killing ${id}`)
     await cluster.kill(id)
     await eventually('another node leads the queue', syncMsMax, async () => {
       return (await leaderOfQueue(cluster, db, queueName)).id !== id
@@ -108,7 +108,7 @@ function storeOf({ say }: Context, cluster: OwnCluster, db: number): Store {
     await cluster.ready()
   }
   const join = async () => {
-    say(`${(await cluster.addNode()).id} joins`)
+    print(`${(await cluster.addNode()).id} joins`)
     await cluster.ready()
   }
   return { db, portOf, faults: [killLeader, killLeader, join, killLeader] }
@@ -139,7 +139,7 @@ async function onRedis(context: Context): Promise<Outcome> {
     let primary = await start()
     let replica = await replicaOf(primary)
     const failOver = async () => {
-      context.say('killing the Redis primary')
+      context.print('killing the Redis primary')
       await primary.stop('SIGKILL')
       await call(replica, 'REPLICAOF', 'NO', 'ONE')
       primary = replica
@@ -155,7 +155,7 @@ async function onRedis(context: Context): Promise<Outcome> {
   }
 }
 
-async function runJobs({ options, say, signal }: Context, { db, portOf, faults }: Store): Promise<Outcome> {
+async function runJobs({ options, print, signal }: Context, { db, portOf, faults }: Store): Promise<Outcome> {
   const connection = { ...failoverOptions(portOf), db }
   const runs = new Map<string, number>()
   const record = async ({ id }: Job) => void runs.set(id!, (runs.get(id!) ?? 0) + 1)
@@ -189,9 +189,9 @@ async function runJobs({ options, say, signal }: Context, { db, portOf, faults }
       await Promise.all(Array.from({ length: producers }, produce))
       await recovered
       signal.throwIfAborted()
-      say(`${acknowledged.length} jobs acknowledged, ${runs.size} run`)
+      print(`${acknowledged.length} jobs acknowledged, ${runs.size} run`)
     }
-    for (const message of new Set(rejections)) say(`add failed: ${message}`)
+    for (const message of new Set(rejections)) print(`add failed: ${message}`)
     await drained(queue, signal)
     const completed = new Set(await queue.getRanges(['completed'], 0, -1))
     return {
@@ -208,11 +208,11 @@ async function runJobs({ options, say, signal }: Context, { db, portOf, faults }
 }
 
 async function drained(queue: Queue, signal: AbortSignal): Promise<void> {
-  let least = Number.POSITIVE_INFINITY
+  let min = Number.POSITIVE_INFINITY
   for (let untilMs = performance.now() + stuckMs; performance.now() < untilMs; ) {
     const left = await queue.getJobCountByTypes('waiting', 'active')
     if (left === 0) return
-    if (left < least) [least, untilMs] = [left, performance.now() + stuckMs]
+    if (left < min) [min, untilMs] = [left, performance.now() + stuckMs]
     await sleep(pollMs, undefined, { signal })
   }
 }

@@ -28,7 +28,7 @@ interface Side {
 }
 
 export async function measureRates(context: Context): Promise<SuiteResult> {
-  const { options, say } = context
+  const { options, print } = context
   const redis = await durableRedis()
   const theirs: Side = { name: 'Redis, `appendfsync always`, no replica', port: redis.port, db: 0, rates: [] }
   const sides = await withCluster(context, {}, async cluster => {
@@ -36,7 +36,7 @@ export async function measureRates(context: Context): Promise<SuiteResult> {
     for (let round = 1; round <= options.rounds; round++)
       for (const side of all) {
         const rate = await rateOf(context, side, round === 1 ? firstWarmUpJobs : inFlight)
-        say(`round ${round}, ${side.name}: ${Math.round(rate)} jobs per second`)
+        print(`round ${round}, ${side.name}: ${Math.round(rate)} jobs per second`)
         side.rates.push(rate)
       }
     return all

@@ -1,7 +1,7 @@
 /** BullMQ on three nodes and on Redis: jobs per second, and jobs lost in failovers. */
 import { failoverParts, measureFailovers } from './queue-failover.ts'
 import { measureRates, rateParts } from './queue-rate.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import type { Suite } from './suite.ts'
 
 export const queueParts: readonly string[] = [...rateParts, ...failoverParts]
@@ -9,7 +9,7 @@ export const queueParts: readonly string[] = [...rateParts, ...failoverParts]
 export const queues: Suite = {
   name: 'queues',
   summary: 'BullMQ beside Redis: jobs per second, and jobs lost in failovers',
-  roomOf: () => roomOf(5),
+  spaceNeeded: () => spaceNeeded(5),
   async run(context) {
     const isChosen = (part: string) => context.options.queueParts.includes(part)
     const results = [

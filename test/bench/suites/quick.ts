@@ -1,12 +1,12 @@
 /** The quick check of a change: writes and reads with both kinds of call, and streams. */
 import type { CaseResult } from '../../../src/bench/ports.ts'
-import { roomOf, roomOfStreams } from './room.ts'
+import { spaceForStreams, spaceNeeded } from './room.ts'
 import { caseCells, caseHead, measure, type Suite, withCluster } from './suite.ts'
 
 export const quick: Suite = {
   name: 'quick',
   summary: 'Writes and linearizable reads',
-  roomOf: () => roomOf(3),
+  spaceNeeded: () => spaceNeeded(3),
   run: context =>
     withCluster(context, {}, async cluster => {
       const { inFlight } = context.options
@@ -60,14 +60,19 @@ interface Shape {
 export const streams: Suite = {
   name: 'streams',
   summary: 'Records: produce, consume, end to end; 128 B and 1 KiB, 1 and 8 partitions',
-  roomOf: roomOfStreams,
+  spaceNeeded: spaceForStreams,
   run: context =>
     withCluster(context, {}, async cluster => {
       const results: { shape: Shape; result: CaseResult }[] = []
       const run = async (shape: Shape, changed: Parameters<typeof measure>[2]) => {
         const { batch, valueBytes, partitions } = shape
-        const made = await measure(context, cluster, { records: batch, valueBytes, partitions, ...changed })
-        for (const result of made) results.push({ shape, result })
+        const created = await measure(context, cluster, {
+          records: batch,
+          valueBytes,
+          partitions,
+          ...changed,
+        })
+        for (const result of created) results.push({ shape, result })
       }
       for (const valueBytes of sizes)
         for (const partitions of partitionCounts) {

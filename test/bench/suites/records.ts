@@ -8,7 +8,7 @@ import { Batches, BenchStream } from '../../../src/bench/bench-stream.ts'
 import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { ConsumeRequest, LogClient, ProduceRequest, ProduceResponse } from '../../../src/gen/log/v1/log.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import { telling } from './suite.ts'
+import { progressReporter } from './suite.ts'
 
 export const recordBytes = 1_024
 const batchRecords = 1_000
@@ -19,7 +19,7 @@ const inFlightOfPartition = 2
 const callMsMax = 30_000
 /** Backoff after a node reports overload. */
 const restMs = 100
-const refusalsMax = 100
+const rejectionsMax = 100
 
 export class Records {
   private readonly cluster: OwnCluster
@@ -33,12 +33,12 @@ export class Records {
     this.cluster = cluster
     this.stream = stream
     const batches = new Batches(stream, recordBytes, new Prng(randomBytes(4).readUInt32LE()))
-    const made: Uint8Array[][] = Array.from({ length: partitions }, () => [])
+    const created: Uint8Array[][] = Array.from({ length: partitions }, () => [])
     for (let request = 0; request < partitions * requestsOfPartition; request++) {
       const next = batches.next(batchRecords)
-      made[next.partition]!.push(ProduceRequest.encode(next).finish())
+      created[next.partition]!.push(ProduceRequest.encode(next).finish())
     }
-    this.requests = made
+    this.requests = created
   }
 
   /** Requires a single-node cluster, so that one node leads every partition. */
@@ -52,19 +52,19 @@ export class Records {
   }
 
   /** Writes until the values total `bytes`. Rejects if the node stops accepting records. */
-  async fill(bytes: number, say: (line: string) => void, signal: AbortSignal): Promise<void> {
-    const tell = telling(say)
+  async fill(bytes: number, print: (line: string) => void, signal: AbortSignal): Promise<void> {
+    const report = progressReporter(print)
     const [startedMs, before] = [performance.now(), this.bytes]
-    let refusals = 0
+    let rejections = 0
     await this.write(async failure => {
       signal.throwIfAborted()
-      if (failure === null) refusals = 0
+      if (failure === null) rejections = 0
       else {
-        if (++refusals > refusalsMax) throw new Error(`records: ${failure}`)
+        if (++rejections > rejectionsMax) throw new Error(`records: ${failure}`)
         await new Promise(resolve => setTimeout(resolve, restMs))
       }
       const perSecond = ((this.bytes - before) * 1_000) / (performance.now() - startedMs)
-      tell('records', this.bytes / bytes, perSecond / recordBytes)
+      report('records', this.bytes / bytes, perSecond / recordBytes)
       return this.bytes < bytes
     })
   }
@@ -80,8 +80,8 @@ export class Records {
     const { address } = this.cluster.nodes[0]!
     // A linearizable read rules out stale state.
     const request = { stream: this.stream.name, partition, offset, linearizable: true }
-    const asked = ConsumeRequest.fromPartial(request)
-    const { record } = await this.cluster.ask(address, LogClient, log => log.consume, asked)
+    const requested = ConsumeRequest.fromPartial(request)
+    const { record } = await this.cluster.call(address, LogClient, log => log.consume, requested)
     return record?.offset === offset && record.value.length > 0
   }
 
@@ -96,8 +96,10 @@ export class Records {
       for (let turn = 0; await goesOn(failure); turn++) {
         const request = this.requests[partition]![turn % requestsOfPartition]!
         try {
-          const answer = ProduceResponse.decode(await client.ask('/log.v1.Log/Produce', request, callMsMax))
-          this.ends[partition] = Math.max(this.ends[partition]!, Number(answer.offset) + answer.count)
+          const response = ProduceResponse.decode(
+            await client.call('/log.v1.Log/Produce', request, callMsMax),
+          )
+          this.ends[partition] = Math.max(this.ends[partition]!, Number(response.offset) + response.count)
           failure = null
         } catch (error) {
           failure = (error as Error).message

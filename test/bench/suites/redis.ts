@@ -7,7 +7,7 @@ import { promisify } from 'node:util'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { freePort, RealRedis } from '../../commands/redis/real-redis.ts'
 import { EmptyRedis } from './empty-redis.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import type { Cell, Context, Suite } from './suite.ts'
 
 const load = '-c 50 -r 100000 -d 128'
@@ -24,7 +24,7 @@ type Case = (typeof cases)[number]
 export const redis: Suite = {
   name: 'redis',
   summary: 'Redis’s own benchmark, beside Redis Cluster',
-  roomOf: () => 2 * roomOf(3, 400_000, 150),
+  spaceNeeded: () => 2 * spaceNeeded(3, 400_000, 150),
   async run(context) {
     const { program, signal } = context
     const theirs = await RealRedis.cluster('--appendonly', 'yes', '--appendfsync', 'always')
@@ -79,13 +79,13 @@ async function measured(context: Context, stores: readonly string[], empty: stri
 }
 
 async function rateOf(context: Context, side: string, { command, pipeline, calls }: Case): Promise<number> {
-  const { say, signal } = context
+  const { print, signal } = context
   const line = `${side} ${load} -t ${command} -P ${pipeline} -n ${calls} --csv`
   const { stdout } = await promisify(execFile)('redis-benchmark', line.split(' '), { signal })
   const rate = Number(new RegExp(`^"${command}","([\\d.]+)"`, 'm').exec(stdout)?.[1])
   if (Number.isNaN(rate)) throw new Error(`redis-benchmark ${line} says: ${stdout}`)
   // With --cluster, redis-benchmark checks for completion only four times per second.
   if (calls / rate < 2) return rateOf(context, side, { command, pipeline, calls: Math.ceil(4 * rate) })
-  say(`${line}: ${Math.round(rate)} a second`)
+  print(`${line}: ${Math.round(rate)} a second`)
   return rate
 }

@@ -3,7 +3,7 @@ import { calm } from './calm.ts'
 import { filling } from './growth.ts'
 import { type Memory, memoryOf } from './memory.ts'
 import { pause } from './pause.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import {
   type Cell,
   caseCells,
@@ -32,20 +32,20 @@ const settleFactor = 6
 export const idle: Suite = {
   name: 'idle',
   summary: 'Nothing to do',
-  roomOf: () => roomOf(3),
+  spaceNeeded: () => spaceNeeded(3),
   async run(context) {
     const { idleMs, idleShards } = context.options
     const data: Idle[] = []
     const work = (shards: number) =>
       withCluster(context, { shardCount: shards }, async cluster => {
-        context.say(`${shards} shards: ${(settleFactor * idleMs) / 1_000} s to settle`)
+        context.print(`${shards} shards: ${(settleFactor * idleMs) / 1_000} s to settle`)
         await pause(settleFactor * idleMs, context.signal)
-        context.say(`${shards} shards: looked at for ${idleMs / 1_000} s`)
+        context.print(`${shards} shards: looked at for ${idleMs / 1_000} s`)
         const cpu = () => cluster.nodes.map(({ process }) => process.cpuS() ?? Number.NaN)
         const [startedMs, before] = [performance.now(), cpu()]
         await pause(idleMs, context.signal)
         const seconds = (performance.now() - startedMs) / 1_000
-        const cpuPercent = cpu().map((after, place) => ((after - before[place]!) * 100) / seconds)
+        const cpuPercent = cpu().map((after, index) => ((after - before[index]!) * 100) / seconds)
         data.push({ shards, cpuPercent, memory: await memoryOf(cluster) })
       })
     const missing = await eachOf(context, idleShards, shards => `${shards} shards`, work)
@@ -77,7 +77,7 @@ const moveMsMax = 1_800_000
 /** Longer than a move may take, so that the end of the move closes the window. */
 const windowMs = moveMsMax
 const inFlight = [256]
-const tellEveryMs = 10_000
+const reportEveryMs = 10_000
 
 /** With three nodes, each holds all of the data. With four, each holds three quarters. */
 const dataOf = (moveBytes: number) => (moveBytes * 4) / 3
@@ -86,8 +86,8 @@ const keysOf = (moveBytes: number) => Math.max(1, Math.ceil(dataOf(moveBytes) / 
 export const move: Suite = {
   name: 'move',
   summary: 'A node joins and data moves while people write',
-  roomOf: ({ moveBytes }) =>
-    roomOf(4, keysOf(moveBytes), movedKeyBytes + movedValueBytes) +
+  spaceNeeded: ({ moveBytes }) =>
+    spaceNeeded(4, keysOf(moveBytes), movedKeyBytes + movedValueBytes) +
     // The new node's data plus the data in transit: copies on the senders and chunks on the receiver.
     4 * moveBytes,
   run: context =>
@@ -104,40 +104,40 @@ export const move: Suite = {
       await measure(context, cluster, data)
       const writes = { workloads: ['set'] as const, inFlight, rate: moveRate, keepsKeys: true }
       await calm(context, cluster)
-      context.say('writes while nothing moves')
+      context.print('writes while nothing moves')
       const [quiet] = await measure(context, cluster, { ...writes, durationMs: moveQuietMs })
-      context.say(`node4 joins; ${sizeText(dataOf(moveBytes))} are there, three quarters of it come to it`)
+      context.print(`node4 joins; ${sizeText(dataOf(moveBytes))} are there, three quarters of it come to it`)
       const moved = new AbortController()
       const end = AbortSignal.any([context.signal, moved.signal])
       const startedMs = performance.now()
       const { address } = await cluster.addNode()
       const received = async () =>
         (await cluster.bench.stats(address))?.counters.snapshot_bytes_received ?? null
-      const tells = setInterval(
+      const reporter = setInterval(
         () =>
           void received().then(bytes => {
             const seconds = Math.round((performance.now() - startedMs) / 1_000)
             if (!moved.signal.aborted)
-              context.say(`data moves for ${seconds} s; as snapshots came ${sizeText(bytes ?? 0)}`)
+              context.print(`data moves for ${seconds} s; as snapshots came ${sizeText(bytes ?? 0)}`)
           }),
-        tellEveryMs,
+        reportEveryMs,
       )
       const moving = cluster
         .ready(moveMsMax)
         .then(() => performance.now() - startedMs)
         .finally(() => {
-          clearInterval(tells)
+          clearInterval(reporter)
           moved.abort()
         })
       const measuring = measure(context, cluster, { ...writes, warmUpMs: 0, durationMs: windowMs }, end)
       const [moveMs, [meanwhile]] = await Promise.all([moving, measuring])
       const receivedBytes = await received()
       await calm(context, cluster)
-      context.say('writes after it')
+      context.print('writes after it')
       const [after] = await measure(context, cluster, { ...writes, durationMs: moveQuietMs })
       const ratio = meanwhile!.latencyMs.p99 / quiet!.latencyMs.p99
-      const row = (what: string, result: typeof quiet): Cell[] => [
-        what,
+      const row = (description: string, result: typeof quiet): Cell[] => [
+        description,
         result!.durationS,
         ...caseCells(result!),
       ]

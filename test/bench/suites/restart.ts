@@ -11,7 +11,7 @@ import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cl
 import { filling } from './growth.ts'
 import { pause } from './pause.ts'
 import { Records, recordBytes } from './records.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import { type Context, eachOf, measure, type Suite, sizeText, withCluster } from './suite.ts'
 
 interface Restart {
@@ -22,21 +22,21 @@ interface Restart {
    * Time from the start until the node responds, until a linearizable read finds a key, and until one does in every
    * shard.
    */
-  readonly answersMs: number
+  readonly responsesMs: number
   readonly readsMs: number | null
   readonly readsAllMs: number | null
   /** Time until the node serves a record from the middle of one partition, and of every partition. */
   readonly consumesMs: number | null
   readonly consumesAllMs: number | null
   /** Time until all nodes report that placement is complete. */
-  readonly inPlaceMs: number
+  readonly placedMs: number
 }
 
 /** The probes for a restarted node, one per shard or partition. */
 interface Content {
   readonly holds: string
   readonly kind: 'keys' | 'records'
-  readonly questions: readonly ((node: OwnNode) => Promise<boolean>)[]
+  readonly queries: readonly ((node: OwnNode) => Promise<boolean>)[]
   /** Writes until the signal aborts, even if the node fails. */
   write(until: AbortSignal): Promise<unknown>
 }
@@ -49,36 +49,36 @@ const writingMs = 2_000
 /** Longer than the writes can last, because the kill ends them. */
 const writingMsMax = 60_000
 
-type Place = 'keys of three' | 'keys of one' | 'records of one'
+type Dataset = 'keys of three' | 'keys of one' | 'records of one'
 
 export const restart: Suite = {
   name: 'restart',
   summary: 'A node comes back',
-  roomOf: ({ restartKeys, restartStreamBytes }) => {
-    const ofRecords = restartStreamBytes === 0 ? 0 : roomOf(1) + restartStreamBytes * 1.1
-    return Math.max(roomOf(3, restartKeys, filling.keyBytes + filling.valueBytes), ofRecords)
+  spaceNeeded: ({ restartKeys, restartStreamBytes }) => {
+    const ofRecords = restartStreamBytes === 0 ? 0 : spaceNeeded(1) + restartStreamBytes * 1.1
+    return Math.max(spaceNeeded(3, restartKeys, filling.keyBytes + filling.valueBytes), ofRecords)
   },
   async run(context) {
     const { restartKeys, restartStreamBytes } = context.options
     const data: Restart[] = []
-    const work = async (place: Place) => {
-      const nodes = place === 'keys of three' ? 3 : 1
-      const make = place === 'records of one' ? recordsOf : keysOf
+    const work = async (dataset: Dataset) => {
+      const nodes = dataset === 'keys of three' ? 3 : 1
+      const create = dataset === 'records of one' ? recordsOf : keysOf
       await withCluster(context, { nodes }, async cluster => {
-        const content = await make(
+        const content = await create(
           context,
           cluster,
-          place === 'records of one' ? restartStreamBytes : restartKeys,
+          dataset === 'records of one' ? restartStreamBytes : restartKeys,
         )
         for (const how of ['killed', 'stopped'] as const)
           data.push({ nodes, holds: content.holds, how, ...(await again(context, cluster, content, how)) })
       })
     }
-    const places: readonly Place[] = [
+    const datasets: readonly Dataset[] = [
       ...(restartKeys > 0 ? (['keys of three', 'keys of one'] as const) : []),
       ...(restartStreamBytes > 0 ? (['records of one'] as const) : []),
     ]
-    const missing = await eachOf(context, places, place => place, work)
+    const missing = await eachOf(context, datasets, dataset => dataset, work)
     const seconds = (ms: number | null) => (ms === null ? null : ms / 1_000)
     return {
       tables: [
@@ -90,9 +90,9 @@ export const restart: Suite = {
             ...['a record from the middle of a partition', 'of each partition', 'all is in place'],
           ],
           rows: data.map(each => [
-            ...[each.nodes, each.holds, each.how, each.answersMs / 1_000],
+            ...[each.nodes, each.holds, each.how, each.responsesMs / 1_000],
             ...[each.readsMs, each.readsAllMs, each.consumesMs, each.consumesAllMs].map(seconds),
-            each.inPlaceMs / 1_000,
+            each.placedMs / 1_000,
           ]),
         },
       ],
@@ -109,8 +109,8 @@ export const restart: Suite = {
 /** Whether a linearizable read through this node succeeds and finds the key. */
 async function reads(cluster: OwnCluster, { address }: OwnNode, key: string): Promise<boolean> {
   const request = CommandRequest.fromPartial({ command: 'GET', key })
-  const answer = await cluster.ask(address, ClusterNodeClient, node => node.runCommand, request)
-  return answer.error === '' && answer.response?.$case === 'value' && answer.response.value.length > 0
+  const response = await cluster.call(address, ClusterNodeClient, node => node.runCommand, request)
+  return response.error === '' && response.response?.$case === 'value' && response.response.value.length > 0
 }
 
 async function keysOf(context: Context, cluster: OwnCluster, keys: number): Promise<Content> {
@@ -125,7 +125,7 @@ async function keysOf(context: Context, cluster: OwnCluster, keys: number): Prom
   return {
     holds: `${keys.toLocaleString('en')} keys of 100 B`,
     kind: 'keys',
-    questions: [...ofShard.values()].map(key => (node: OwnNode) => reads(cluster, node, key)),
+    queries: [...ofShard.values()].map(key => (node: OwnNode) => reads(cluster, node, key)),
     write: until =>
       measure(
         context,
@@ -139,13 +139,13 @@ async function keysOf(context: Context, cluster: OwnCluster, keys: number): Prom
 async function recordsOf(context: Context, cluster: OwnCluster, bytes: number): Promise<Content> {
   const records = await Records.create(cluster)
   const startedMs = performance.now()
-  await records.fill(bytes, context.say, context.signal)
+  await records.fill(bytes, context.print, context.signal)
   const seconds = (performance.now() - startedMs) / 1_000
-  context.say(`${sizeText(records.bytes)} of records in ${seconds.toFixed(1)} s`)
+  context.print(`${sizeText(records.bytes)} of records in ${seconds.toFixed(1)} s`)
   return {
     holds: `${sizeText(bytes)} of records of ${sizeText(recordBytes)} in ${records.partitions} partitions`,
     kind: 'records',
-    questions: Array.from(
+    queries: Array.from(
       { length: records.partitions },
       (_, partition) => () => records.hasMiddleOf(partition),
     ),
@@ -161,7 +161,7 @@ async function again(
   how: Restart['how'],
 ): Promise<Omit<Restart, 'nodes' | 'holds' | 'how'>> {
   const { signal } = context
-  context.say(`a node with ${content.holds} is ${how} and started again`)
+  context.print(`a node with ${content.holds} is ${how} and started again`)
   const { id } = cluster.nodes.at(-1)!
   if (how === 'killed') {
     const end = new AbortController()
@@ -183,12 +183,12 @@ async function again(
     }
     return performance.now() - startedMs
   }
-  const answersMs = await since(async () => (await cluster.bench.stats(node.address)) !== null)
-  const answered = await Promise.all(content.questions.map(ask => since(() => ask(node))))
+  const responsesMs = await since(async () => (await cluster.bench.stats(node.address)) !== null)
+  const responded = await Promise.all(content.queries.map(call => since(() => call(node))))
   await cluster.ready()
-  const inPlaceMs = performance.now() - startedMs
-  const [first, all] = [Math.min(...answered), Math.max(...answered)]
+  const placedMs = performance.now() - startedMs
+  const [first, all] = [Math.min(...responded), Math.max(...responded)]
   return content.kind === 'keys'
-    ? { answersMs, readsMs: first, readsAllMs: all, consumesMs: null, consumesAllMs: null, inPlaceMs }
-    : { answersMs, readsMs: null, readsAllMs: null, consumesMs: first, consumesAllMs: all, inPlaceMs }
+    ? { responsesMs, readsMs: first, readsAllMs: all, consumesMs: null, consumesAllMs: null, placedMs }
+    : { responsesMs, readsMs: null, readsAllMs: null, consumesMs: first, consumesAllMs: all, placedMs }
 }

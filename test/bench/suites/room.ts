@@ -15,15 +15,15 @@ const pagesFactor = 2.5
 export const sparedBytes = 2 ** 30
 
 /** Returns the space for a cluster whose nodes hold up to three replicas of this many keys. */
-export function roomOf(nodes: number, keys = 0, keyAndValueBytes = 0): number {
+export function spaceNeeded(nodes: number, keys = 0, keyAndValueBytes = 0): number {
   return nodes * nodeBytes + Math.min(3, nodes) * keys * (keyAndValueBytes + rowBytes) * pagesFactor
 }
 
 /** Upper bound on the value bytes that one replica receives at full speed. No measured machine has reached it. */
 const producedBytesPerMs = 200_000
 
-export function roomOfStreams({ durationMs, warmUpMs }: SuiteOptions): number {
-  return roomOf(3) + 3 * (durationMs + warmUpMs) * producedBytesPerMs
+export function spaceForStreams({ durationMs, warmUpMs }: SuiteOptions): number {
+  return spaceNeeded(3) + 3 * (durationMs + warmUpMs) * producedBytesPerMs
 }
 
 export function freeBytes(): number {

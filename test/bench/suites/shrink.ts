@@ -5,7 +5,7 @@ import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { pause } from './pause.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, eachOf, type Suite, sizeText } from './suite.ts'
 
 const mebibyte = 2 ** 20
@@ -19,8 +19,8 @@ const waitMsMax = 600_000
 export const shrink: Suite = {
   name: 'shrink',
   summary: 'Disk space after deleting 90% of the keys',
-  roomOf: ({ shrinkBytes, shrinkValues }) =>
-    Math.max(...shrinkValues.map(bytes => roomOf(1, shrinkBytes / bytes, bytes))),
+  spaceNeeded: ({ shrinkBytes, shrinkValues }) =>
+    Math.max(...shrinkValues.map(bytes => spaceNeeded(1, shrinkBytes / bytes, bytes))),
   async run(context) {
     const { program, signal, options } = context
     const rows: Cell[][] = []
@@ -46,14 +46,14 @@ export const shrink: Suite = {
 }
 
 async function measure(
-  { options, say, signal }: Context,
+  { options, print, signal }: Context,
   cluster: OwnCluster,
   valueBytes: number,
 ): Promise<Cell[]> {
   const node = cluster.nodes[0]!
   const sizeOf = (part = '') => Math.round(diskBytes(join(cluster.dataDirectory(node.id), part)) / mebibyte)
   const random = new Prng(1)
-  const isKept = Array.from(
+  const isRetained = Array.from(
     { length: Math.ceil(options.shrinkBytes / valueBytes) },
     () => random.below(10) === 0,
   )
@@ -72,10 +72,10 @@ async function measure(
   ) => {
     let next = 0
     const loop = async () => {
-      while (next < isKept.length) {
+      while (next < isRetained.length) {
         signal.throwIfAborted()
         const first = next
-        next = Math.min(isKept.length, first + batchKeys)
+        next = Math.min(isRetained.length, first + batchKeys)
         const keys = Array.from({ length: next - first }, (_, i) => first + i).filter(isChosen)
         if (keys.length > 0) await work(keys)
       }
@@ -83,18 +83,18 @@ async function measure(
     await Promise.all(Array.from({ length: batchesInFlight }, loop))
   }
   try {
-    say(`loading values of ${sizeText(valueBytes)}`)
+    print(`loading values of ${sizeText(valueBytes)}`)
     await forEachBatch(
       () => true,
       keys => call(['MSET', ...keys.flatMap(key => [keyOf(key), valueAt(key)])], 'OK'),
     )
     const [directoryBefore, stateBefore] = [sizeOf(), sizeOf('state')]
-    say('deleting')
+    print('deleting')
     await forEachBatch(
-      key => !isKept[key],
+      key => !isRetained[key],
       keys => call(['DEL', ...keys.map(keyOf)], keys.length),
     )
-    say('waiting for the directory to shrink')
+    print('waiting for the directory to shrink')
     const deletedMs = performance.now()
     let shrunkMs = deletedMs
     for (let last = sizeOf(); performance.now() < Math.min(shrunkMs + settledMs, deletedMs + waitMsMax); ) {
@@ -104,7 +104,7 @@ async function measure(
       last = size
     }
     await forEachBatch(
-      key => isKept[key]!,
+      key => isRetained[key]!,
       keys => call(['MGET', ...keys.map(keyOf)], keys.map(valueAt)),
     )
     const seconds = (shrunkMs - deletedMs) / 1_000

@@ -1,7 +1,7 @@
 /** Simulates only the ring, placement and gossip, to measure clusters that are too large to run on one machine. */
 import xxhash from 'xxhash-wasm'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
-import { type Placement, type PlacementMember, place } from '../../../src/ring/place.ts'
+import { computePlacement, type Placement, type PlacementMember } from '../../../src/ring/place.ts'
 import { Ring, vNodeCountDefault } from '../../../src/ring/ring.ts'
 import { Network } from '../../gossip/network.ts'
 import type { Suite } from './suite.ts'
@@ -20,7 +20,7 @@ interface Simulated {
   readonly ringMs: number
   readonly walkUs: number
   /** Time to place a new cluster and to place a joining node, and the replicas moved relative to the minimum. */
-  readonly placeMs: number
+  readonly placementMs: number
   readonly joinMs: number
   readonly movedToLeast: number
   /** Gossip intervals until every node sees all others as alive, and until every node sees a stopped one as dead. */
@@ -38,13 +38,13 @@ function timed<T>(work: () => T): [T, number] {
 export const simulated: Suite = {
   name: 'simulated',
   summary: 'Growth: ring, placement and gossip of more nodes, simulated',
-  roomOf: () => 0,
-  async run({ options, say, signal }) {
+  spaceNeeded: () => 0,
+  async run({ options, print, signal }) {
     const { h64 } = await xxhash()
     const data: Simulated[] = []
     for (const nodes of options.simulated) {
       signal.throwIfAborted()
-      say(`${nodes} nodes: ring and placement`)
+      print(`${nodes} nodes: ring and placement`)
       // One of the nodes joins last, because the cluster metadata holds at most 1,000.
       const members = Array.from({ length: nodes }, (_, i) => member(`node${i + 1}`))
       const [ring, ringMs] = timed(() => new Ring(members, vNodeCountDefault, h64))
@@ -52,10 +52,12 @@ export const simulated: Suite = {
         for (let shard = 0; shard < walks; shard++) ring.walk(shard)
       })
       const input = { shardCount, replicationFactor, hash64: h64 }
-      const [before, placeMs] = timed(() => place({ ...input, members: members.slice(0, -1), today: [] }))
-      const [after, joinMs] = timed(() => place({ ...input, members, today: before.shards }))
+      const [before, placementMs] = timed(() =>
+        computePlacement({ ...input, members: members.slice(0, -1), today: [] }),
+      )
+      const [after, joinMs] = timed(() => computePlacement({ ...input, members, today: before.shards }))
       const lookupNs = lookup(after)
-      say(`${nodes} nodes: gossip`)
+      print(`${nodes} nodes: gossip`)
       const network = new Network(nodes, 1)
       const startedMs = performance.now()
       const aliveRounds = await roundsUntil(network, () => network.agreeOn('alive'), signal)
@@ -63,7 +65,7 @@ export const simulated: Suite = {
       const deadRounds = await roundsUntil(network, () => network.agreeOn('dead', [nodes - 1]), signal)
       const roundMs = (performance.now() - startedMs) / (aliveRounds + deadRounds) / nodes
       data.push({
-        ...{ nodes, lookupNs, ringMs, walkUs: (walkMs * 1e3) / walks, placeMs, joinMs },
+        ...{ nodes, lookupNs, ringMs, walkUs: (walkMs * 1e3) / walks, placementMs, joinMs },
         movedToLeast: moved(before, after) / ((shardCount * Math.min(replicationFactor, nodes)) / nodes),
         ...{ aliveRounds, deadRounds, roundMs },
       })
@@ -92,7 +94,7 @@ export const simulated: Suite = {
             ],
           ],
           rows: data.map(each => [
-            ...[each.nodes, each.lookupNs, each.ringMs, each.walkUs, each.placeMs, each.joinMs],
+            ...[each.nodes, each.lookupNs, each.ringMs, each.walkUs, each.placementMs, each.joinMs],
             ...[each.movedToLeast, each.aliveRounds, each.deadRounds, each.roundMs],
           ]),
         },
@@ -105,7 +107,7 @@ export const simulated: Suite = {
             x,
             y: { label: 'ms', isLog: true },
             series: [
-              { name: 'placement of a new cluster', points: points(each => each.placeMs) },
+              { name: 'placement of a new cluster', points: points(each => each.placementMs) },
               { name: 'placement when one joins', points: points(each => each.joinMs) },
               { name: 'walk of one shard', points: points(each => each.walkUs / 1e3) },
             ],

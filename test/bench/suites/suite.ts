@@ -10,7 +10,7 @@ export interface Suite {
   /** Shown in the list of suites and as the heading of the suite's section. */
   readonly summary: string
   /** Peak disk usage in bytes. A suite runs one cluster at a time, plus at most one etcd cluster. */
-  roomOf(options: SuiteOptions): number
+  spaceNeeded(options: SuiteOptions): number
   run(context: Context): Promise<SuiteResult>
 }
 
@@ -63,7 +63,7 @@ export interface SuiteOptions {
 export interface Context {
   readonly options: SuiteOptions
   readonly program: readonly string[]
-  readonly say: (line: string) => void
+  readonly print: (line: string) => void
   readonly signal: AbortSignal
 }
 
@@ -94,11 +94,11 @@ export interface Table {
 
 /** Starts a cluster, runs `work`, and removes the cluster. */
 export async function withCluster<T>(
-  { program, signal, say }: Context,
+  { program, signal, print }: Context,
   { nodes = 3, shardCount = 64 }: { readonly nodes?: number; readonly shardCount?: number },
   work: (cluster: OwnCluster) => Promise<T>,
 ): Promise<T> {
-  say(`${nodes} node${nodes === 1 ? '' : 's'} with ${shardCount} shard${shardCount === 1 ? '' : 's'} start`)
+  print(`${nodes} node${nodes === 1 ? '' : 's'} with ${shardCount} shard${shardCount === 1 ? '' : 's'} start`)
   const cluster = await OwnCluster.start({ program, nodes, shardCount, signal })
   try {
     return await work(cluster)
@@ -112,7 +112,7 @@ export async function withCluster<T>(
  * fail.
  */
 export async function eachOf<T>(
-  { signal, say }: Context,
+  { signal, print }: Context,
   items: readonly T[],
   nameOf: (item: T) => string,
   work: (item: T) => Promise<void>,
@@ -127,7 +127,7 @@ export async function eachOf<T>(
       first ??= error
       const text = error instanceof Error ? error.message : String(error)
       missing.push(`${nameOf(item)}: ${lineOf(text)}`)
-      say(`not measured: ${nameOf(item)}: ${text}`)
+      print(`not measured: ${nameOf(item)}: ${text}`)
     }
   }
   if (missing.length === items.length) throw first ?? new Error('nothing was asked for')
@@ -142,24 +142,24 @@ export const lineOf = (text: string) =>
     .slice(0, 400)
 
 /** Interval between the progress reports of a long step. */
-const tellEveryMs = 10_000
+const reportEveryMs = 10_000
 
 /** Reports a new phase immediately, and progress within a phase periodically. */
-export function telling(
-  say: (line: string) => void,
+export function progressReporter(
+  print: (line: string) => void,
 ): (text: string, done: number, perSecond: number) => void {
   let last = ''
   let [startedMs, cursorSentMs] = [0, 0]
   return (text, done, perSecond) => {
     const nowMs = performance.now()
     if (text !== last) {
-      say(text)
+      print(text)
       ;[last, startedMs, cursorSentMs] = [text, nowMs, nowMs]
-    } else if (nowMs - cursorSentMs >= tellEveryMs && done > 0 && done < 1) {
+    } else if (nowMs - cursorSentMs >= reportEveryMs && done > 0 && done < 1) {
       cursorSentMs = nowMs
       const leftS = ((nowMs - startedMs) * (1 - done)) / done / 1_000
       const rate = Math.round(perSecond).toLocaleString('en')
-      say(`${text}: ${Math.floor(done * 100)} %, ${rate} a second, about ${Math.ceil(leftS)} s more`)
+      print(`${text}: ${Math.floor(done * 100)} %, ${rate} a second, about ${Math.ceil(leftS)} s more`)
     }
   }
 }
@@ -171,22 +171,22 @@ const plan: Omit<BenchPlan, 'warmUpMs' | 'durationMs'> = {
 }
 
 export async function measure(
-  { options, signal, say }: Context,
+  { options, signal, print }: Context,
   cluster: OwnCluster,
   changed: Partial<BenchPlan>,
   until: AbortSignal = signal,
 ): Promise<readonly CaseResult[]> {
   const { warmUpMs, durationMs } = options
-  const tell = telling(say)
+  const report = progressReporter(print)
   const onProgress = ({ phase, label, done, operationsPerSecond }: BenchProgress) =>
-    tell(label === '' ? `${phase} of keys` : label, phase === 'fill' ? done : 0, operationsPerSecond ?? 0)
+    report(label === '' ? `${phase} of keys` : label, phase === 'fill' ? done : 0, operationsPerSecond ?? 0)
   const results = await runBench(
     { ...plan, warmUpMs, durationMs, ...changed },
     cluster.bench,
     onProgress,
     until,
-    (what, why) => {
-      throw new Error(`${what} not deleted`, { cause: why })
+    (description, reason) => {
+      throw new Error(`${description} not deleted`, { cause: reason })
     },
   )
   signal.throwIfAborted()
@@ -225,12 +225,12 @@ export function caseCells(result: CaseResult): Cell[] {
 
 /** Formats a size, such as 16 B, 4 KiB or 1 MiB. */
 export function sizeText(bytes: number): string {
-  if (bytes >= 2 ** 30) return `${figureOf(bytes / 2 ** 30)} GiB`
-  if (bytes >= 2 ** 20) return `${figureOf(bytes / 2 ** 20)} MiB`
-  return bytes >= 2 ** 10 ? `${figureOf(bytes / 2 ** 10)} KiB` : `${bytes} B`
+  if (bytes >= 2 ** 30) return `${formatNumber(bytes / 2 ** 30)} GiB`
+  if (bytes >= 2 ** 20) return `${formatNumber(bytes / 2 ** 20)} MiB`
+  return bytes >= 2 ** 10 ? `${formatNumber(bytes / 2 ** 10)} KiB` : `${bytes} B`
 }
 
 /** Formats a number with at most three significant digits and no trailing zeros. */
-function figureOf(value: number): string {
+function formatNumber(value: number): string {
   return String(Number(value.toPrecision(3)))
 }

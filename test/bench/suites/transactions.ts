@@ -11,7 +11,7 @@ import type { Latency } from '../../../src/bench/shared/ports.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { cellText } from './markdown.ts'
-import { roomOf } from './room.ts'
+import { spaceNeeded } from './room.ts'
 import type { Context, Suite } from './suite.ts'
 
 const shardCount = 64
@@ -36,8 +36,8 @@ interface Measured {
   readonly operationsPerSecond: number
   readonly latencyMs: Latency
   /** The operations that the least and the most successful client completed. */
-  readonly least: number
-  readonly most: number
+  readonly min: number
+  readonly max: number
 }
 
 type Operation = (client: Client) => Promise<unknown>
@@ -80,7 +80,7 @@ const multiKeyCases = (when: string): Case[] => [
 export const transactions: Suite = {
   name: 'transactions',
   summary: 'Transfers across two shards beside SET; hot accounts; MSET and MGET',
-  roomOf: () => roomOf(3),
+  spaceNeeded: () => spaceNeeded(3),
   async run(context) {
     const after = await measureAll(
       context,
@@ -127,9 +127,9 @@ export const transactions: Suite = {
         `With ${busyClients} clients, transfers reach ${rate} × the rate of SET (target: at least ${targets.rate}). ` +
           `With one client, their median latency is ${latency(2)} × that of SET, and ${latency(4)} × with a pause ` +
           `between calls (target: at most ${targets.latency}).`,
-        `On the same two accounts, each of the ${hotClients} clients completed ${hot.least} to ${hot.most} transfers.`,
+        `On the same two accounts, each of the ${hotClients} clients completed ${hot.min} to ${hot.max} transfers.`,
       ],
-      missing: hot.least === 0 ? ['progress on two accounts: a client completed no transfer'] : [],
+      missing: hot.min === 0 ? ['progress on two accounts: a client completed no transfer'] : [],
       data,
     }
   },
@@ -137,12 +137,12 @@ export const transactions: Suite = {
 
 /** Measures the cases on a new cluster. A failed call fails the suite. */
 async function measureAll(
-  { program, signal, say, options }: Context,
+  { program, signal, print, options }: Context,
   flags: readonly string[],
   warmUps: readonly Operation[],
   cases: readonly Case[],
 ): Promise<Measured[]> {
-  say(`3 nodes with ${shardCount} shards start ${flags.join(' ')}`)
+  print(`3 nodes with ${shardCount} shards start ${flags.join(' ')}`)
   const cluster = await OwnCluster.start({ program, nodes: 3, shardCount, flags, signal })
   let connected: Client | null = null
   try {
@@ -155,7 +155,7 @@ async function measureAll(
     const results = cases.map((): Measured[] => [])
     for (let round = 1; round <= options.rounds; round++)
       for (const [i, each] of cases.entries()) {
-        say(`round ${round}, ${each[0]}, ${each[1]} in flight`)
+        print(`round ${round}, ${each[0]}, ${each[1]} in flight`)
         results[i]!.push(await measure(client, each, options.warmUpMs / 2, options.durationMs))
       }
     return results.map(medianOf)
@@ -177,8 +177,8 @@ function medianOf(rounds: readonly Measured[]): Measured {
       p99: of(round => round.latencyMs.p99),
       max: of(round => round.latencyMs.max),
     },
-    least: Math.min(...rounds.map(round => round.least)),
-    most: Math.max(...rounds.map(round => round.most)),
+    min: Math.min(...rounds.map(round => round.min)),
+    max: Math.max(...rounds.map(round => round.max)),
   }
 }
 
@@ -210,7 +210,7 @@ async function measure(
     clients,
     operationsPerSecond: (1_000 * counts.reduce((sum, count) => sum + count)) / durationMs,
     latencyMs: latencies.summary(),
-    least: Math.min(...counts),
-    most: Math.max(...counts),
+    min: Math.min(...counts),
+    max: Math.max(...counts),
   }
 }

@@ -38,19 +38,21 @@ const has = (shell: string) => spawnSync(shell, ['--version']).status === 0
 /** Returns the completions that Tab offers at the end of each line. */
 function offers(shell: 'bash' | 'fish', lines: readonly string[]): Record<string, string[]> {
   const script = completionScript(shell, subcommands)
-  const asked =
+  const requested =
     shell === 'bash'
       ? lines.map(line => {
           const words = line.split(' ').map(word => `'${word}'`)
           return `COMP_WORDS=(${words.join(' ')}); COMP_CWORD=${words.length - 1}; _roundhouse; echo "\${COMPREPLY[*]}"`
         })
       : lines.map(line => `echo (complete -C '${line}' | string split -f1 \\t)`)
-  const { stdout, stderr, status } = spawnSync(shell, ['-c', [script, ...asked].join('\n')], {
+  const { stdout, stderr, status } = spawnSync(shell, ['-c', [script, ...requested].join('\n')], {
     encoding: 'utf8',
   })
   assert.deepEqual([status, stderr], [0, ''])
-  const answers = stdout.trimEnd().split('\n')
-  return Object.fromEntries(lines.map((line, place) => [line, (answers[place] ?? '').split(' ').toSorted()]))
+  const responses = stdout.trimEnd().split('\n')
+  return Object.fromEntries(
+    lines.map((line, index) => [line, (responses[index] ?? '').split(' ').toSorted()]),
+  )
 }
 
 const expected: Record<string, string[]> = {
@@ -74,17 +76,17 @@ describe('completion', () => {
     })
 
     it(`in ${shell} finds commands in lower case, and offers no options after --`, { skip }, () => {
-      const answers = offers(shell, ['roundhouse run hg', 'roundhouse set -- --f'])
+      const responses = offers(shell, ['roundhouse run hg', 'roundhouse set -- --f'])
       assert.deepEqual(
-        answers['roundhouse run hg']!.map(each => each.toUpperCase()),
+        responses['roundhouse run hg']!.map(each => each.toUpperCase()),
         ['HGET', 'HGETALL', 'HGETDEL', 'HGETEX'],
       )
-      if (shell === 'bash') assert.deepEqual(answers['roundhouse set -- --f'], [''])
+      if (shell === 'bash') assert.deepEqual(responses['roundhouse set -- --f'], [''])
     })
 
     it(`in ${shell} offers files for a path argument`, { skip }, () => {
-      const answers = offers(shell, ['roundhouse config check /et', 'roundhouse set k --file /et'])
-      for (const answer of Object.values(answers)) assert.match(answer.join(' '), /^\/etc\/?$/)
+      const responses = offers(shell, ['roundhouse config check /et', 'roundhouse set k --file /et'])
+      for (const response of Object.values(responses)) assert.match(response.join(' '), /^\/etc\/?$/)
     })
   }
 

@@ -20,11 +20,11 @@ import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { splitWords, UnfinishedLine } from '../../../src/lib/words.ts'
 import {
   count,
-  type FakeAnswers,
   type FakeNode,
+  type FakeResponses,
   fakeNode,
   fakeShell,
-  refusal,
+  rejection,
   statusOf,
   success,
   value,
@@ -44,14 +44,14 @@ after(() => {
 const deadlineMs = 10_000
 const [ctrlC, ctrlD, enter, tab, up] = ['\x03', '\x04', '\r', '\t', '\x1b[A']
 
-async function start(answers: FakeAnswers): Promise<FakeNode> {
-  const node = await fakeNode(answers)
+async function start(responses: FakeResponses): Promise<FakeNode> {
+  const node = await fakeNode(responses)
   open.push(node)
   return node
 }
 
 /** Simulates a user at a terminal. */
-class Person {
+class TerminalUser {
   readonly ended: Promise<number>
   private readonly keys = new PassThrough()
   private screen = ''
@@ -90,13 +90,13 @@ class Person {
   async sees(wanted: string | RegExp): Promise<string> {
     const deadline = Date.now() + deadlineMs
     for (;;) {
-      const news = this.screen.slice(this.seen)
-      const found = typeof wanted === 'string' ? news.indexOf(wanted) : news.search(wanted)
+      const update = this.screen.slice(this.seen)
+      const found = typeof wanted === 'string' ? update.indexOf(wanted) : update.search(wanted)
       if (found !== -1) {
         this.seen = this.screen.length
-        return news
+        return update
       }
-      if (Date.now() > deadline) assert.fail(`not seen: ${wanted}; the screen has ${JSON.stringify(news)}`)
+      if (Date.now() > deadline) assert.fail(`not seen: ${wanted}; the screen has ${JSON.stringify(update)}`)
       await new Promise(resolve => setTimeout(resolve, 5))
     }
   }
@@ -114,15 +114,15 @@ describe('the prompt', () => {
         command === 'GET' ? value('hello') : command === 'SET' ? success(true) : count(3n),
       status: () => statusOf({ n1: 'a:1' }),
     })
-    const person = new Person(node)
-    await person.sees('roundhouse> ')
-    await person.enter('SET greeting "hello world" EX 5', 'OK\n')
-    await person.enter('get greeting', 'hello\n')
-    await person.enter("incrby 'n 1' -5", '(integer) 3\n')
-    await person.enter('set k v --ex 7', 'OK\n')
-    await person.enter('status', /cluster c1, epoch 5/)
-    person.type(ctrlD)
-    assert.equal(await person.ended, 0)
+    const user = new TerminalUser(node)
+    await user.sees('roundhouse> ')
+    await user.enter('SET greeting "hello world" EX 5', 'OK\n')
+    await user.enter('get greeting', 'hello\n')
+    await user.enter("incrby 'n 1' -5", '(integer) 3\n')
+    await user.enter('set k v --ex 7', 'OK\n')
+    await user.enter('status', /cluster c1, epoch 5/)
+    user.type(ctrlD)
+    assert.equal(await user.ended, 0)
     assert.deepEqual(
       node.requests.map(({ command, key, args }) => [command, key, ...args.map(String)]),
       [
@@ -138,66 +138,66 @@ describe('the prompt', () => {
 
   it('continues after invalid input and errors', async () => {
     const node = await start({
-      command: () => refusal(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE it is a hash'),
+      command: () => rejection(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE it is a hash'),
     })
-    const person = new Person(node)
-    await person.sees('roundhouse> ')
-    await person.enter('stauts', '"stauts" is not a command or a subcommand: did you mean status?')
-    await person.enter('SET k "v', 'unclosed "')
-    await person.enter('INCR user', 'error: WRONGTYPE it is a hash\n')
-    await person.enter('set k - --nx', 'standard input is in use by the prompt')
-    await person.enter('prompt', '"prompt" is not a command or a subcommand')
-    await person.enter('help HGETALL', 'Usage: roundhouse run HGETALL key')
-    await person.enter('exit', '')
-    assert.equal(await person.ended, 0)
+    const user = new TerminalUser(node)
+    await user.sees('roundhouse> ')
+    await user.enter('stauts', '"stauts" is not a command or a subcommand: did you mean status?')
+    await user.enter('SET k "v', 'unclosed "')
+    await user.enter('INCR user', 'error: WRONGTYPE it is a hash\n')
+    await user.enter('set k - --nx', 'standard input is in use by the prompt')
+    await user.enter('prompt', '"prompt" is not a command or a subcommand')
+    await user.enter('help HGETALL', 'Usage: roundhouse run HGETALL key')
+    await user.enter('exit', '')
+    assert.equal(await user.ended, 0)
   })
 
   it('clears the line or stops the running command on Ctrl-C', async () => {
     const node = await start({ command: ({ key }) => (key === 'slow' ? 'silence' : value('fast')) })
-    const person = new Person(node)
-    await person.sees('roundhouse> ')
-    person.type(`SET half a li${ctrlC}`)
-    await person.sees('^C')
-    await person.enter('GET k', 'fast\n')
-    person.type(`GET slow${enter}`)
+    const user = new TerminalUser(node)
+    await user.sees('roundhouse> ')
+    user.type(`SET half a li${ctrlC}`)
+    await user.sees('^C')
+    await user.enter('GET k', 'fast\n')
+    user.type(`GET slow${enter}`)
     while (!node.requests.some(({ key }) => key === 'slow'))
       await new Promise(resolve => setTimeout(resolve, 5))
-    person.type(ctrlC)
-    await person.sees('interrupted\n')
-    await person.enter('GET k', 'fast\n')
-    person.type(ctrlD)
-    assert.equal(await person.ended, 0)
+    user.type(ctrlC)
+    await user.sees('interrupted\n')
+    await user.enter('GET k', 'fast\n')
+    user.type(ctrlD)
+    assert.equal(await user.ended, 0)
     assert.deepEqual([...new Set(node.requests.map(({ command }) => command))], ['GET'])
   })
 
   it('warns that an interrupted write may have been applied', async () => {
     const node = await start({ command: () => 'silence' })
-    const person = new Person(node)
-    await person.sees('roundhouse> ')
-    person.type(`SET k v${enter}`)
+    const user = new TerminalUser(node)
+    await user.sees('roundhouse> ')
+    user.type(`SET k v${enter}`)
     while (node.requests.length === 0) await new Promise(resolve => setTimeout(resolve, 5))
-    person.type(ctrlC)
-    await person.sees('outcome unknown')
-    person.type(ctrlD)
-    await person.ended
+    user.type(ctrlC)
+    await user.sees('outcome unknown')
+    user.type(ctrlD)
+    await user.ended
   })
 
   it('completes with Tab', async () => {
     const node = await start({ command: () => count(9n) })
-    const person = new Person(node)
-    await person.sees('roundhouse> ')
-    person.type(`hexi${tab}`)
-    await person.sees('sts ')
-    await person.enter('h f', '(integer) 9\n')
+    const user = new TerminalUser(node)
+    await user.sees('roundhouse> ')
+    user.type(`hexi${tab}`)
+    await user.sees('sts ')
+    await user.enter('h f', '(integer) 9\n')
     assert.equal(node.requests[0]!.command, 'HEXISTS')
-    person.type(ctrlC + ctrlD)
-    await person.ended
+    user.type(ctrlC + ctrlD)
+    await user.ended
   })
 
   it('saves its history, except for lines that start with a space', async () => {
     const node = await start({ command: ({ key }) => value(`<${key}>`) })
     const path = join(folder, 'state', 'roundhouse', 'history')
-    const first = new Person(node, { XDG_STATE_HOME: join(folder, 'state') })
+    const first = new TerminalUser(node, { XDG_STATE_HOME: join(folder, 'state') })
     await first.sees('roundhouse> ')
     await first.enter('GET one', '<one>')
     await first.enter(' GET secret', '<secret>')
@@ -205,7 +205,7 @@ describe('the prompt', () => {
     await first.ended
     assert.equal(readFileSync(path, 'utf8'), 'GET one\n')
     assert.equal(statSync(path).mode & 0o777, 0o600)
-    const second = new Person(node, { XDG_STATE_HOME: join(folder, 'state') })
+    const second = new TerminalUser(node, { XDG_STATE_HOME: join(folder, 'state') })
     await second.sees('roundhouse> ')
     await second.enter(up, '<one>')
     second.type(ctrlD)
@@ -215,7 +215,7 @@ describe('the prompt', () => {
   it('runs piped input line by line without a prompt, and exits with the status of the last failure', async () => {
     const node = await start({
       command: ({ key }) =>
-        key === 'bad' ? refusal(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE no') : value(key),
+        key === 'bad' ? rejection(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE no') : value(key),
     })
     const run = async (text: string | Buffer) => {
       const input = new PassThrough()
@@ -258,12 +258,12 @@ describe('the prompt', () => {
   it('passes its nodes to subcommands', async () => {
     const node = await start({ command: () => value('x'), status: () => statusOf({ n1: 'a:1' }) })
     const nowhere = await start({})
-    const person = new Person(nowhere, { ROUNDHOUSE_HISTORY: '' }, ['prompt', '--node', node.address])
-    await person.sees('roundhouse> ')
-    await person.enter('GET k', 'x\n')
-    await person.enter('status', 'cluster c1')
-    person.type(ctrlD)
-    await person.ended
+    const user = new TerminalUser(nowhere, { ROUNDHOUSE_HISTORY: '' }, ['prompt', '--node', node.address])
+    await user.sees('roundhouse> ')
+    await user.enter('GET k', 'x\n')
+    await user.enter('status', 'cluster c1')
+    user.type(ctrlD)
+    await user.ended
     assert.equal(nowhere.requests.length, 0)
   })
 })
@@ -328,7 +328,7 @@ describe('a history file', () => {
 
   it('has a size limit', () => {
     const path = join(folder, 'long')
-    const lines = Array.from({ length: 2 * historyLinesMax + 1 }, (_, place) => `line ${place}`)
+    const lines = Array.from({ length: 2 * historyLinesMax + 1 }, (_, index) => `line ${index}`)
     writeFileSync(path, `${lines.join('\n')}\n`)
     assert.equal(new HistoryFile(path).load()[0], `line ${2 * historyLinesMax}`)
     assert.equal(readFileSync(path, 'utf8').trimEnd().split('\n').length, historyLinesMax)

@@ -23,13 +23,13 @@ import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { MapResponse, StatsResponse } from '../../../src/gen/roundhouse/v1/admin.ts'
 import {
   count,
-  type FakeAnswers,
   type FakeNode,
+  type FakeResponses,
   fakeNode,
   fakeShell,
   nil,
   rebalanceOf,
-  refusal,
+  rejection,
   statusOf,
   success,
   value,
@@ -52,8 +52,8 @@ after(() => {
   for (const each of open) each.close()
 })
 
-async function start(answers: FakeAnswers): Promise<FakeNode> {
-  const node = await fakeNode(answers)
+async function start(responses: FakeResponses): Promise<FakeNode> {
+  const node = await fakeNode(responses)
   open.push(node)
   return node
 }
@@ -133,7 +133,7 @@ describe('set and get', () => {
   it('round-trip any bytes from a file or standard input', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'roundhouse-set-'))
     try {
-      const bytes = Uint8Array.from({ length: 70_000 }, (_, place) => place % 251)
+      const bytes = Uint8Array.from({ length: 70_000 }, (_, index) => index % 251)
       writeFileSync(join(folder, 'value'), bytes)
       const node = await start({
         command: ({ command }) => (command === 'SET' ? success(true) : value(Uint8Array.of(0x41))),
@@ -154,10 +154,10 @@ describe('set and get', () => {
   it('keep UTF-16 byte for byte and say so, and turn it into UTF-8 with --text', async () => {
     const node = await start({ command: () => success(true) })
     const saved = Buffer.from('\ufeffgr\u00fc\u00dfe\r\n', 'utf16le')
-    const kept = await withInput(saved, [node], 'set', 'k', '-')
+    const retained = await withInput(saved, [node], 'set', 'k', '-')
     const turned = await withInput(saved, [node], 'set', 'k', '-', '--text')
-    assert.match(kept.err, /^warning: .* UTF-16.*--text/)
-    assert.deepEqual([kept.code, turned.code, turned.err], [0, 0, ''])
+    assert.match(retained.err, /^warning: .* UTF-16.*--text/)
+    assert.deepEqual([retained.code, turned.code, turned.err], [0, 0, ''])
     const stored = node.requests.map(({ args }) => Buffer.from(args[0]!))
     assert.deepEqual(stored, [saved, Buffer.from('gr\u00fc\u00dfe\n')])
     const none = await withInput(Buffer.from('\u00fc', 'latin1'), [node], 'set', 'k', '-', '--text')
@@ -221,7 +221,7 @@ describe('run', () => {
   it('suggests the closest match for an unknown command', async () => {
     const node = await start({
       command: ({ command }) =>
-        refusal(
+        rejection(
           status.INVALID_ARGUMENT,
           'UNKNOWN_COMMAND',
           `ERR unknown command '${command}': known are A B`,
@@ -237,7 +237,7 @@ describe('run', () => {
 
   it('prints the error message and exits with 1 if the command is rejected', async () => {
     const node = await start({
-      command: () => refusal(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE it is a hash'),
+      command: () => rejection(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE it is a hash'),
     })
     const { code, err } = await roundhouse([node], 'run', 'INCR', 'user')
     assert.equal(code, 1)
@@ -251,7 +251,9 @@ describe('run', () => {
   })
 
   it('tries another node when one is overloaded, and exits with 75 when all are', async () => {
-    const overloaded = { command: () => refusal(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED queue') }
+    const overloaded = {
+      command: () => rejection(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED queue'),
+    }
     const [one, two] = [await start(overloaded), await start(overloaded)]
     const other = await start({ command: () => count(1n) })
     assert.equal((await roundhouse([one, other], 'run', 'INCR', 'n')).code, 0)
@@ -292,13 +294,13 @@ describe('a CLI call to a failing cluster', () => {
       /^error: cannot reach nohost\.invalid:8080: .*the name nohost\.invalid cannot be resolved \(/,
     )
     assert.doesNotMatch(one.err, /npm start/)
-    const there = await nowhere()
-    const { err } = await roundhouse([{ address: 'nohost.invalid:8080' }, there], 'get', 'k')
+    const existing = await nowhere()
+    const { err } = await roundhouse([{ address: 'nohost.invalid:8080' }, existing], 'get', 'k')
     assert.match(
       err,
-      new RegExp(`nohost\\.invalid:8080, ${there.address}; the name nohost\\.invalid cannot be resolved`),
+      new RegExp(`nohost\\.invalid:8080, ${existing.address}; the name nohost\\.invalid cannot be resolved`),
     )
-    assert.doesNotMatch((await roundhouse([there], 'get', 'k')).err, /resolved/)
+    assert.doesNotMatch((await roundhouse([existing], 'get', 'k')).err, /resolved/)
   })
 
   it('retries an interrupted write on another node in the same session', async () => {
@@ -315,28 +317,30 @@ describe('a CLI call to a failing cluster', () => {
   })
 
   it('is retried while there is no leader', async () => {
-    let asked = 0
+    let requested = 0
     const node = await start({
       command: () => {
-        asked += 1
-        return asked < 3 ? refusal(status.UNAVAILABLE, 'NO_LEADER', 'CLUSTERDOWN shard 1') : success(true)
+        requested += 1
+        return requested < 3
+          ? rejection(status.UNAVAILABLE, 'NO_LEADER', 'CLUSTERDOWN shard 1')
+          : success(true)
       },
     })
     assert.deepEqual(await pick(roundhouse([node], 'set', 'k', 'v')), [0, 'OK\n'])
-    assert.equal(asked, 3)
+    assert.equal(requested, 3)
   })
 
   it('never reports an unknown outcome as a failure', async () => {
     const silent = await start({ command: () => 'silence' })
     const { code, json } = await roundhouse([silent], 'set', 'k', 'v', '--timeout', '1s', '-o', 'json')
     assert.deepEqual([code, json().outcome], [75, 'unknown'])
-    let asked = 0
+    let requested = 0
     const undecided = await start({
       command: () => {
-        asked += 1
-        return asked === 1
-          ? refusal(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
-          : refusal(status.UNAVAILABLE, 'NO_LEADER', 'CLUSTERDOWN')
+        requested += 1
+        return requested === 1
+          ? rejection(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
+          : rejection(status.UNAVAILABLE, 'NO_LEADER', 'CLUSTERDOWN')
       },
     })
     const later = await roundhouse([undecided], 'set', 'k', 'v', '--timeout', '1500ms', '-o', 'json')
@@ -348,17 +352,17 @@ describe('a CLI call to a failing cluster', () => {
       [status.RESOURCE_EXHAUSTED, 'DISK_FULL'],
       [status.FAILED_PRECONDITION, 'SESSION_STALE'],
     ] as const) {
-      let asked = 0
+      let requested = 0
       const node = await start({
         command: () => {
-          asked += 1
-          return asked === 1
-            ? refusal(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
-            : refusal(kind, code, code)
+          requested += 1
+          return requested === 1
+            ? rejection(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
+            : rejection(kind, code, code)
         },
       })
       const { code: exit, json } = await roundhouse([node], 'set', 'k', 'v', '-o', 'json')
-      assert.deepEqual([exit, json().outcome, asked], [75, 'unknown', 2])
+      assert.deepEqual([exit, json().outcome, requested], [75, 'unknown', 2])
     }
   })
 
@@ -557,20 +561,23 @@ describe('rebalance', () => {
   })
 
   it('with --watch, prints a line on every change and exits when the cluster is balanced', async () => {
-    let asked = 0
+    let requested = 0
     const node = await start({
       status: () => {
-        asked += 1
+        requested += 1
         const running = rebalanceOf({
           state: 'running',
-          movesDone: Math.floor(asked / 2),
+          movesDone: Math.floor(requested / 2),
           movesTotal: 2,
           bytesTotal: 2048n,
           bytesPerSecond: 1024,
           etaS: 2,
           blockedBy: 'n2 is down',
         })
-        return statusOf({ n1: 'a:1' }, { rebalance: asked < 4 ? running : rebalanceOf({ state: 'idle' }) })
+        return statusOf(
+          { n1: 'a:1' },
+          { rebalance: requested < 4 ? running : rebalanceOf({ state: 'idle' }) },
+        )
       },
     })
     const { code, out } = await roundhouse([node], 'rebalance', '--watch')
@@ -611,7 +618,7 @@ describe('leave', () => {
     const node = await start({
       status: () => statusOf({ n1: '' }),
       leave: () =>
-        refusal(status.FAILED_PRECONDITION, 'LEAVE_REFUSED', 'node n1 cannot leave: two nodes would stay'),
+        rejection(status.FAILED_PRECONDITION, 'LEAVE_REFUSED', 'node n1 cannot leave: two nodes would stay'),
     })
     const { code, err } = await roundhouse([node], 'leave', 'n1')
     assert.equal(code, 1)

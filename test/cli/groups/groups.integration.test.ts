@@ -15,18 +15,18 @@ import { type FakeShell, fakeShell } from '../fake-cluster.ts'
 const subcommands = [...streamSubcommands, groupsSubcommand, produceSubcommand, consumeSubcommand]
 
 /** Runs group calls directly on a shard's state machine, without Raft. */
-function answerFrom(shard: Shard) {
+function respondFrom(shard: Shard) {
   return async ({ command: name, args }: Call): Promise<CallResult> => {
     shard.nowMs = Math.max(shard.nowMs, Date.now())
     const { command } = parseCall(name, args)
     if (command.access === 'read') {
       const result = shard.read(name, [...args], null)
-      if (result.kind === 'refused') throw result.error
+      if (result.kind === 'rejected') throw result.error
       if (result.kind === 'reply') return { reply: result.reply, revision: result.revision, lagMs: 0 }
       throw new Error(result.kind)
     }
     const applied = shard.applyOperations([shard.operation(name, ...args)])
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     return { reply: applied.replies[0]!, revision: applied.revision, lagMs: 0 }
   }
 }
@@ -36,21 +36,21 @@ describe('consumer groups in the CLI', () => {
   const shard = new Shard()
   before(async () => {
     h = await startServer()
-    h.service.onExecute = answerFrom(shard)
+    h.service.onExecute = respondFrom(shard)
     await run('stream create orders --partitions 4')
     for (const partition of [0, 1, 2, 3])
       await run(`produce orders --partition ${partition}`, `a${partition}\n`)
   })
   after(() => h.close())
 
-  function begin(line: string, input = ''): { shell: FakeShell; exit: Promise<number> } {
+  function start(line: string, input = ''): { shell: FakeShell; exit: Promise<number> } {
     const stdin = Readable.from(input === '' ? [] : [Buffer.from(input)])
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address }, false, stdin)
     return { shell, exit: runCli(line.split(' '), shell, subcommands) }
   }
 
   async function run(line: string, input = '') {
-    const { shell, exit } = begin(line, input)
+    const { shell, exit } = start(line, input)
     return { exit: await exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
 
@@ -61,7 +61,7 @@ describe('consumer groups in the CLI', () => {
     assert.match((await run('stream groups orders')).out, /^orders has no consumer groups/))
 
   it('read each record once, and resume at their committed offsets', async () => {
-    const first = begin('consume orders --group billing')
+    const first = start('consume orders --group billing')
     assert.equal(await first.exit, 0, first.shell.stderr.text())
     assert.equal(linesOf(first.shell), 'a0 a1 a2 a3')
     await run('produce orders --partition 2', 'b2\n')
@@ -76,7 +76,7 @@ describe('consumer groups in the CLI', () => {
         [1, 1],
       ],
     )
-    const second = begin('consume orders --group billing')
+    const second = start('consume orders --group billing')
     assert.equal(await second.exit, 0)
     assert.equal(linesOf(second.shell), 'b2')
     assert.match(
@@ -87,8 +87,8 @@ describe('consumer groups in the CLI', () => {
 
   it('share the partitions, and take over those of a member that leaves', async () => {
     const [one, two] = [
-      begin('consume orders --group pair --follow'),
-      begin('consume orders --group pair --follow'),
+      start('consume orders --group pair --follow'),
+      start('consume orders --group pair --follow'),
     ]
     await until('two members with partitions', async () => {
       const all: { group: string; state: string; members: object[] }[] =
@@ -124,7 +124,7 @@ describe('consumer groups in the CLI', () => {
 
   it('follow more partitions than one connection has concurrent calls', async () => {
     await run('stream create wide --partitions 1024')
-    const reader = begin('consume wide --group wide --follow --from earliest')
+    const reader = start('consume wide --group wide --follow --from earliest')
     try {
       await until('all are followed', () => h.service.streams.waiting === 1_024, 30_000)
       await run('produce wide --partition 1023', 'last\n')
@@ -140,14 +140,14 @@ describe('consumer groups in the CLI', () => {
     assert.equal(reset.lag, 9)
     await run('stream groups orders --group billing --reset latest --partition 3')
     assert.equal((await groupsOf('stream groups orders --group billing'))[0].partitions[3].lag, 0)
-    const reader = begin('consume orders --group billing --follow')
+    const reader = start('consume orders --group billing --follow')
     await until(
       'a member',
       async () => (await groupsOf('stream groups orders --group billing'))[0].members.length === 1,
     )
-    const refused = await run('stream groups orders --group billing --reset earliest')
-    assert.equal(refused.exit, 1)
-    assert.match(refused.err, /group "billing" has active members \(1\)/)
+    const rejected = await run('stream groups orders --group billing --reset earliest')
+    assert.equal(rejected.exit, 1)
+    assert.match(rejected.err, /group "billing" has active members \(1\)/)
     reader.shell.controller.abort()
     await reader.exit
   })
@@ -157,10 +157,10 @@ describe('consumer groups in the CLI', () => {
     await run('produce uneven --partition 0', '0:0\n0:1\n0:2\n')
     await run('produce uneven --partition 1', '1:0\n')
     const short = 'partition 1: nothing from 2 on, its next record gets 1\n'
-    const all = begin('consume uneven --group at-once --from 2')
+    const all = start('consume uneven --group at-once --from 2')
     assert.equal(await all.exit, 0)
     assert.deepEqual([all.shell.stdout.text(), all.shell.stderr.text()], ['0:2\n', short])
-    const { shell, exit } = begin('consume uneven --group waiting --from 2 --follow')
+    const { shell, exit } = start('consume uneven --group waiting --from 2 --follow')
     await until('both wait', () => h.service.streams.waiting === 2)
     await run('produce uneven --partition 1', '1:1\n1:2\n')
     await until('it came', () => shell.stdout.text().includes('1:2'))

@@ -46,7 +46,7 @@ describe('run --atomic', () => {
   }
 
   /** Returns the key, stream ID and partition number of each append. */
-  const places = ({ args }: Call) =>
+  const positions = ({ args }: Call) =>
     operationsOf(args).flatMap(each =>
       each.command === 'STREAM.APPEND' ? [each.args.slice(0, 3).map(toUtf8)] : [],
     )
@@ -64,7 +64,7 @@ describe('run --atomic', () => {
     assert.equal(code, 0)
     const expected = keys.map(key => partitionOfKey(text => h64(text), fromUtf8(key), { partitions: 8 }))
     assert.ok(new Set(expected).size > 2)
-    assert.deepEqual(places(h.service.calls[0]!), [
+    assert.deepEqual(positions(h.service.calls[0]!), [
       ['many{u}/5', '2', '5'],
       ['one{u}/0', '1', '0'],
       ...expected.map(partition => [`many{u}/${partition}`, '2', String(partition)]),
@@ -87,10 +87,10 @@ describe('run --atomic', () => {
   })
 
   it('falls back to a single attempt without a session if the session table is full', async () => {
-    const answer = h.service.onExecute
+    const respond = h.service.onExecute
     h.service.onExecute = async call => {
       if (call.session !== null) throw new RoundhouseError('SESSION_FULL', { what: 'sessions', max: 1 })
-      return answer(call)
+      return respond(call)
     }
     assert.equal((await run('SET {u}a 1')).code, 0)
     assert.deepEqual(
@@ -128,7 +128,7 @@ describe('run --atomic', () => {
   })
 
   it('reports the number of an invalid line', () => {
-    for (const [text, said] of [
+    for (const [text, output] of [
       ['', /the file contains no commands/],
       ['# nothing', /the file contains no commands/],
       ['SET a b\nSET "a', /f, line 2: unclosed "/],
@@ -138,7 +138,7 @@ describe('run --atomic', () => {
     ] as const)
       assert.throws(
         () => parseLines(text, 'f'),
-        (error: Error) => error instanceof UsageError && said.test(error.message),
+        (error: Error) => error instanceof UsageError && output.test(error.message),
         text,
       )
   })

@@ -12,13 +12,13 @@ import { type LogFields, type RootLogger, silentLogger } from '../../../src/lib/
 import { freePort } from '../../lib/cluster-node.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
-interface Line {
+interface LogLine {
   readonly level: string
   readonly message: string
   readonly fields: LogFields | undefined
 }
 
-function recorder(lines: Line[]): RootLogger {
+function recorder(lines: LogLine[]): RootLogger {
   const at = (level: string) => (message: string, fields?: LogFields) => {
     lines.push({ level, message, fields })
   }
@@ -35,7 +35,7 @@ function recorder(lines: Line[]): RootLogger {
 
 function serve(startNode: StartNode, ...args: string[]) {
   const shell = fakeShell()
-  const lines: Line[] = []
+  const lines: LogLine[] = []
   const ended = runCli(['serve', '--node-id', 'n1', ...args], shell, [
     serveSubcommand(startNode, () => recorder(lines)),
   ])
@@ -85,14 +85,14 @@ describe('serve', () => {
       () => Promise.resolve(node),
       ...['--after-leave', 'stay', '--host', '127.0.0.1', '--port', `${port}`],
     )
-    const ask = async (path: string): Promise<[number, string]> => {
+    const call = async (path: string): Promise<[number, string]> => {
       const response = await fetch(`http://127.0.0.1:${port}${path}`).catch(() => null)
-      return response === null ? await ask(path) : [response.status, await response.text()]
+      return response === null ? await call(path) : [response.status, await response.text()]
     }
-    assert.deepEqual(await ask('/livez'), [200, 'ok\n'])
-    const [status, why] = await ask('/readyz')
+    assert.deepEqual(await call('/livez'), [200, 'ok\n'])
+    const [status, reason] = await call('/readyz')
     assert.equal(status, 503)
-    assert.match(why, /it has left the cluster/)
+    assert.match(reason, /it has left the cluster/)
     shell.controller.abort()
     assert.equal(await ended, 0)
   })

@@ -18,15 +18,15 @@ import { type Harness, startServer, until } from '../../wire/grpc/harness.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
 describe('mirror', () => {
-  let there: Harness
+  let existing: Harness
   let here: Harness
   beforeEach(async () => {
-    there = await startServer()
+    existing = await startServer()
     here = await startServer()
   })
-  afterEach(() => Promise.all([there.close(), here.close()]))
+  afterEach(() => Promise.all([existing.close(), here.close()]))
 
-  const begin = (line: string, from = there.address) => {
+  const start = (line: string, from = existing.address) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: here.address })
     const args = [...`mirror --from ${from} ${line}`.trim().split(' '), '--timeout', '5s']
     const ended = runCli(args, shell, [mirrorSubcommand]).then(exit => ({
@@ -36,7 +36,7 @@ describe('mirror', () => {
     }))
     return { shell, ended }
   }
-  const run = (line: string, from?: string) => begin(line, from).ended
+  const run = (line: string, from?: string) => start(line, from).ended
 
   const produce = (h: Harness, stream: string, partition: number, ...values: string[]) =>
     h.service.streams.produce({
@@ -47,53 +47,53 @@ describe('mirror', () => {
       })),
     })
 
-  async function make(h: Harness, name: string, partitions: number): Promise<void> {
+  async function create(h: Harness, name: string, partitions: number): Promise<void> {
     const retention = { retentionMs: 60_000, retentionBytes: null }
     await h.service.streams.create({ name, partitions, ...retention, ifMissing: false })
   }
 
   async function held(h: Harness, stream: string, partition = 0) {
-    const place = await h.service.streams.find(stream, partition)
-    const { start, end } = await h.service.streams.rangeOf(place)
+    const location = await h.service.streams.find(stream, partition)
+    const { start, end } = await h.service.streams.rangeOf(location)
     const options = { bytesMax: 1 << 20, isLinearizable: true, timeoutMs: 1_000 }
-    const { stored } = await h.service.streams.read(place, start, options)
+    const { stored } = await h.service.streams.read(location, start, options)
     return { start, end, records: stored.map(each => ({ ...decodeStored(each), term: 0 })) }
   }
   const values = async (h: Harness, stream: string) =>
     (await held(h, stream)).records.map(({ value }) => toUtf8(value))
 
   it('copies the matching streams with their partitions, retention, offsets, times, keys and headers', async () => {
-    await make(there, 'orders', 2)
-    await make(there, 'audit', 1)
-    await produce(there, 'orders', 0, 'a', 'b')
-    await produce(there, 'orders', 1, 'c')
+    await create(existing, 'orders', 2)
+    await create(existing, 'audit', 1)
+    await produce(existing, 'orders', 0, 'a', 'b')
+    await produce(existing, 'orders', 1, 'c')
     const { exit, out, err } = await run('--streams ord* --once')
     assert.deepEqual([exit, out], [0, '3 records copied, 1 stream, 2 partitions\n'], err)
     for (const partition of [0, 1])
-      assert.deepEqual(await held(here, 'orders', partition), await held(there, 'orders', partition))
+      assert.deepEqual(await held(here, 'orders', partition), await held(existing, 'orders', partition))
     const [only, ...more] = here.service.streams.list()
     assert.deepEqual([only?.name, only?.retentionMs, more.length], ['orders', 60_000, 0])
   })
 
   it('describes a stream once on each side, however many partitions it has', async () => {
-    await make(there, 'wide', 64)
-    for (let partition = 0; partition < 64; partition++) await produce(there, 'wide', partition, 'a')
-    const asked = { there: 0, here: 0 }
-    for (const [side, { service }] of Object.entries({ there, here }))
+    await create(existing, 'wide', 64)
+    for (let partition = 0; partition < 64; partition++) await produce(existing, 'wide', partition, 'a')
+    const requested = { there: 0, here: 0 }
+    for (const [side, { service }] of Object.entries({ there: existing, here }))
       service.streams.describe = async name => {
-        asked[side as keyof typeof asked]++
+        requested[side as keyof typeof requested]++
         return await FakeStreams.prototype.describe.call(service.streams, name)
       }
     const { exit, out, err } = await run('--once')
     assert.deepEqual([exit, out], [0, '64 records copied, 1 stream, 64 partitions\n'], err)
-    assert.deepEqual(asked, { there: 1, here: 1 })
+    assert.deepEqual(requested, { there: 1, here: 1 })
   })
 
   it('resumes where it stopped and copies nothing twice, even with two instances at once', async () => {
-    await make(there, 'orders', 1)
-    await produce(there, 'orders', 0, 'a', 'b')
+    await create(existing, 'orders', 1)
+    await produce(existing, 'orders', 0, 'a', 'b')
     await run('--once')
-    await produce(there, 'orders', 0, 'c')
+    await produce(existing, 'orders', 0, 'c')
     const runs = await Promise.all([run('--once'), run('--once')])
     assert.deepEqual(
       runs.map(({ exit }) => exit),
@@ -104,11 +104,11 @@ describe('mirror', () => {
   })
 
   it('follows new records until it is stopped', async () => {
-    await make(there, 'orders', 1)
-    await produce(there, 'orders', 0, 'a')
-    const { shell, ended } = begin('-o json')
+    await create(existing, 'orders', 1)
+    await produce(existing, 'orders', 0, 'a')
+    const { shell, ended } = start('-o json')
     await until('the first is there', async () => (await values(here, 'orders').catch(() => [])).length === 1)
-    await produce(there, 'orders', 0, 'b')
+    await produce(existing, 'orders', 0, 'b')
     await until('the second is there', async () => (await values(here, 'orders')).length === 2)
     shell.controller.abort()
     const { exit, out } = await ended
@@ -117,17 +117,17 @@ describe('mirror', () => {
   })
 
   it('starts at the first offset of the source, and rejects a later gap or skips it on request', async () => {
-    await make(there, 'orders', 1)
-    await produce(there, 'orders', 0, 'a', 'b', 'c')
-    await there.service.streams.truncate('orders', 0, 2)
+    await create(existing, 'orders', 1)
+    await produce(existing, 'orders', 0, 'a', 'b', 'c')
+    await existing.service.streams.truncate('orders', 0, 2)
     assert.equal((await run('--once')).exit, 0)
     assert.deepEqual([(await held(here, 'orders')).start, await values(here, 'orders')], [2, ['c']])
-    await produce(there, 'orders', 0, 'd', 'e')
-    await there.service.streams.truncate('orders', 0, 4)
-    const refused = await run('--once')
-    assert.equal(refused.exit, 1)
+    await produce(existing, 'orders', 0, 'd', 'e')
+    await existing.service.streams.truncate('orders', 0, 4)
+    const rejected = await run('--once')
+    assert.equal(rejected.exit, 1)
     assert.match(
-      refused.err,
+      rejected.err,
       /orders\/0 cannot be mirrored: the source deleted records 3 to 3 before.*--skip-gaps/,
     )
     assert.deepEqual(await values(here, 'orders'), ['c'])
@@ -137,23 +137,23 @@ describe('mirror', () => {
   })
 
   it('does not touch a stream that is not a copy of the source', async () => {
-    await make(there, 'orders', 1)
-    await make(here, 'orders', 1)
-    await produce(there, 'orders', 0, 'a', 'b')
+    await create(existing, 'orders', 1)
+    await create(here, 'orders', 1)
+    await produce(existing, 'orders', 0, 'a', 'b')
     await produce(here, 'orders', 0, 'x')
     assert.match((await run('--once')).err, /orders\/0 cannot be mirrored:.*record 0 differs/)
     await produce(here, 'orders', 0, 'y', 'z')
     assert.match((await run('--once')).err, /it ends at 3 here but at 2 at the source/)
-    await make(here, 'audit', 2)
-    await make(there, 'audit', 1)
+    await create(here, 'audit', 2)
+    await create(existing, 'audit', 1)
     assert.match((await run('--once --streams audit')).err, /2 partitions here but 1 at the source/)
     assert.equal((await held(here, 'orders')).end, 3)
   })
 
   it('stops if the source stream is recreated under the same name', async () => {
-    await make(there, 'orders', 1)
-    await produce(there, 'orders', 0, 'a')
-    const { streams } = there.service
+    await create(existing, 'orders', 1)
+    await produce(existing, 'orders', 0, 'a')
+    const { streams } = existing.service
     const { find } = streams
     // The stream is recreated before any call that refers to it by ID.
     streams.find = async (name, partition, id = 0) => await find.call(streams, name, partition, id && id + 1)
@@ -193,10 +193,10 @@ describe('mirror', () => {
     const { streams } = here.service
     const { copy } = FakeStreams.prototype
     let calls = 0
-    streams.copy = async (...wish) => {
+    streams.copy = async (...request) => {
       // This is longer than the idle time that marks the end of a legacy log.
       if (++calls === 1) await new Promise(resolve => setTimeout(resolve, 1_200))
-      return copy.apply(streams, wish)
+      return copy.apply(streams, request)
     }
     try {
       const { exit, out, err } = await run('--once --streams default', plain.address)

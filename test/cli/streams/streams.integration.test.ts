@@ -38,8 +38,8 @@ describe('the stream subcommands', () => {
   }
 
   it('create, list and describe streams', async () => {
-    const made = await run('stream create orders --partitions 2 --retention 7d --retention-bytes 1GiB')
-    assert.deepEqual(made, {
+    const created = await run('stream create orders --partitions 2 --retention 7d --retention-bytes 1GiB')
+    assert.deepEqual(created, {
       exit: 0,
       out: 'orders: id 1, 2 partitions, kept for 168h, up to 1GiB per partition\n',
       err: '',
@@ -157,19 +157,19 @@ describe('the stream subcommands', () => {
     const [long, behind] = ['x'.repeat(2_000_000), '{"value":"behind"}\n']
     const tooLarge =
       /^2500 records were acknowledged before that\nerror: line 2501 is too large \(2,000,\d+ bytes; at most 1,04/
-    for (const [line, input, code, said] of [
+    for (const [line, input, code, output] of [
       ['--json', `${json}{"key":"k"}\n${behind}`, 2, /^2500 records .*\nerror: line 2501: it has no value/],
       ['--json', `${json}{"value":"${long}"}\n${behind}`, 1, tooLarge],
       ['--key k', `${numbers.join('')}${long}\nbehind\n`, 1, tooLarge],
     ] as const) {
       const { exit, err } = await run(`produce mistaken ${line}`, input)
-      assert.deepEqual([exit, said.test(err)], [code, true], err)
+      assert.deepEqual([exit, output.test(err)], [code, true], err)
     }
     const { out } = await run('consume mistaken')
     assert.equal(out, [...numbers, ...numbers, ...numbers].join(''))
-    const told = JSON.parse((await run('produce mistaken -o json', `a\n${long}\nbehind\n`)).out)
+    const reported = JSON.parse((await run('produce mistaken -o json', `a\n${long}\nbehind\n`)).out)
     assert.deepEqual(
-      [told.error.code, told.outcome, told.records, told.line],
+      [reported.error.code, reported.outcome, reported.records, reported.line],
       ['TOO_LARGE', 'partly_applied', 1, 2],
     )
   })
@@ -177,9 +177,9 @@ describe('the stream subcommands', () => {
   it('accept a line of the maximum record size, and not one byte more', async () => {
     await run('stream create large')
     const { err } = await run('produce large --key k --headers a=b', 'x'.repeat(2 ** 20))
-    const most = Number(/at most ([\d,]+)\)/.exec(err)![1]!.replaceAll(',', ''))
-    assert.equal((await run('produce large --key k --headers a=b', 'x'.repeat(most))).exit, 0)
-    assert.equal((await run('produce large --key k --headers a=b', 'x'.repeat(most + 1))).exit, 1)
+    const max = Number(/at most ([\d,]+)\)/.exec(err)![1]!.replaceAll(',', ''))
+    assert.equal((await run('produce large --key k --headers a=b', 'x'.repeat(max))).exit, 0)
+    assert.equal((await run('produce large --key k --headers a=b', 'x'.repeat(max + 1))).exit, 1)
   })
 
   it('produce only whole records when Ctrl-C interrupts the input', async () => {
@@ -198,8 +198,8 @@ describe('the stream subcommands', () => {
   it('create and delete at most once, and report a missing response as an unknown outcome', async () => {
     const { streams } = h.service
     const { create, delete: remove } = FakeStreams.prototype
-    streams.create = async wish => {
-      await create.call(streams, wish)
+    streams.create = async request => {
+      await create.call(streams, request)
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'of the test' })
     }
     streams.delete = async name => {
@@ -247,14 +247,14 @@ describe('the stream subcommands', () => {
     const keys = Array.from({ length: 40 }, (_, i) => JSON.stringify({ value: `${i}`, key: `k${i % 10}` }))
     const { out } = await run('produce keyed --json', keys.join('\n'))
     assert.match(out, /in keyed\/\d/)
-    const places = new Map<string, Set<number | null>>()
+    const positions = new Map<string, Set<number | null>>()
     for (const { stream, partition, records } of h.service.streams.batches)
       for (const { key } of stream === 'keyed' ? records : []) {
         const name = Buffer.from(key!).toString()
-        places.set(name, (places.get(name) ?? new Set()).add(partition))
+        positions.set(name, (positions.get(name) ?? new Set()).add(partition))
       }
-    assert.ok([...places.values()].every(each => each.size === 1))
-    assert.ok(new Set([...places.values()].flatMap(each => [...each])).size > 1)
+    assert.ok([...positions.values()].every(each => each.size === 1))
+    assert.ok(new Set([...positions.values()].flatMap(each => [...each])).size > 1)
   })
 
   it('produce each record once even if calls are interrupted', async () => {
@@ -362,17 +362,17 @@ describe('the stream subcommands', () => {
     })
     const cases = [
       [{ code: 'DISK_FULL', facts: { shard: 1 } }, 'partly_applied', 0],
-      [{ code: 'OUTCOME_UNKNOWN', facts: { why: 'of the test' } }, 'unknown', 500],
+      [{ code: 'OUTCOME_UNKNOWN', facts: { reason: 'of the test' } }, 'unknown', 500],
     ] as const
     const calls = new Map<string, number>()
     h.service.streams.onProduce = ({ stream }) => {
       calls.set(stream, (calls.get(stream) ?? 0) + 1)
-      const refused = cases.find(([{ code }]) => stream.startsWith(code))
-      if (calls.get(stream)! > 2) throw new RoundhouseError(refused![0].code, refused![0].facts as never)
+      const rejected = cases.find(([{ code }]) => stream.startsWith(code))
+      if (calls.get(stream)! > 2) throw new RoundhouseError(rejected![0].code, rejected![0].facts as never)
     }
     const lines = 'x\n'.repeat(2_500)
     // Run the cases concurrently, because an unknown outcome is retried until its timeout.
-    const tellings = cases.flatMap(([{ code }, outcome, unknown]) => [
+    const reports = cases.flatMap(([{ code }, outcome, unknown]) => [
       async () => {
         await run(`stream create ${code}.json`)
         const { exit, out, err } = await run(`produce ${code}.json --timeout 4s -o json`, lines)
@@ -388,11 +388,11 @@ describe('the stream subcommands', () => {
         assert.deepEqual([exit, out, err.slice(0, start.length)], [75, '', start])
       },
     ])
-    await Promise.all(tellings.map(tell => tell()))
+    await Promise.all(reports.map(report => report()))
     h.service.streams.onProduce = () => {}
-    const nobody = await run('produce told --timeout 300ms -o json', 'x\n', '127.0.0.1:1')
-    const { error, ...rest } = JSON.parse(nobody.out)
-    assert.deepEqual([nobody.exit, error.code], [75, 'UNREACHABLE'])
+    const unreachable = await run('produce told --timeout 300ms -o json', 'x\n', '127.0.0.1:1')
+    const { error, ...rest } = JSON.parse(unreachable.out)
+    assert.deepEqual([unreachable.exit, error.code], [75, 'UNREACHABLE'])
     assert.deepEqual(rest, { outcome: 'not_applied', stream: 'told', records: 0, partitions: [], unknown: 0 })
   })
 
@@ -447,9 +447,12 @@ describe('the stream subcommands', () => {
     }
     await run('stream truncate uneven --partition 2 --before 4')
     const sorted = (text: string) => text.trim().split('\n').sort()
-    const told = ['partition 1: nothing from 3 on, its next record gets 1', 'partition 2: 3 to 3 are gone']
+    const reported = [
+      'partition 1: nothing from 3 on, its next record gets 1',
+      'partition 2: 3 to 3 are gone',
+    ]
     const { exit, out, err } = await run('consume uneven --from 3')
-    assert.deepEqual([exit, sorted(out), sorted(err)], [0, ['0:3', '0:4', '2:4'], told])
+    assert.deepEqual([exit, sorted(out), sorted(err)], [0, ['0:3', '0:4', '2:4'], reported])
 
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address })
     const running = runCli(['consume', 'uneven', '--from', '3', '--follow'], shell, subcommands)
@@ -459,15 +462,15 @@ describe('the stream subcommands', () => {
     shell.controller.abort()
     assert.equal(await running, 0)
     assert.deepEqual(sorted(shell.stdout.text()), ['0:3', '0:4', '1:3', '2:4'])
-    assert.deepEqual(sorted(shell.stderr.text()), told)
+    assert.deepEqual(sorted(shell.stderr.text()), reported)
   })
 
   it('report an offset that is in no partition, or not in the given one', async () => {
     const nowhere = await run('consume uneven --from 99')
     assert.deepEqual([nowhere.exit, nowhere.out], [1, ''])
     assert.match(nowhere.err, /\nerror: ERR offset out of range: 99; uneven\/\d holds /)
-    for (const place of ['--partition 1 --from 9', '--partition 2 --from 3']) {
-      const { exit, err } = await run(`consume uneven ${place}`)
+    for (const location of ['--partition 1 --from 9', '--partition 2 --from 3']) {
+      const { exit, err } = await run(`consume uneven ${location}`)
       assert.deepEqual([exit, err.startsWith('error: ERR offset out of range')], [1, true], err)
     }
   })

@@ -10,9 +10,9 @@ import type { WatchRequest, WatchResponse } from '../../../src/gen/roundhouse/v1
 import type { WatchResult } from '../../../src/node/watch/ports.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { count, FakeNodes } from '../../client/fake-nodes.ts'
-import { changed, told } from '../../client/watch-messages.ts'
+import { changed, reported } from '../../client/watch-messages.ts'
 import { until } from '../../wire/grpc/harness.ts'
-import { fakeNode, fakeShell, refusal } from '../fake-cluster.ts'
+import { fakeNode, fakeShell, rejection } from '../fake-cluster.ts'
 
 describe('watch in the CLI', () => {
   let cluster: Cluster
@@ -27,7 +27,7 @@ describe('watch in the CLI', () => {
   })
 
   /** Starts a subcommand. `end` sends Ctrl-C. */
-  function begin(...args: string[]) {
+  function start(...args: string[]) {
     const controller = new AbortController()
     const fake = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses.join(',') }, false, Readable.from([]))
     const shell = { ...fake, signal: controller.signal }
@@ -41,40 +41,40 @@ describe('watch in the CLI', () => {
 
   /** Starts a watch and waits until it has printed its first change. */
   async function watching(key: string, ...args: string[]) {
-    const begun = begin(...args)
-    for (let i = 0; begun.out() === ''; i++) {
+    const started = start(...args)
+    for (let i = 0; started.out() === ''; i++) {
       await client.set(key, `try ${i}`)
       await new Promise(resolve => setTimeout(resolve, 20))
     }
-    return begun
+    return started
   }
 
   it('prints changes as they arrive, and the resume cursor on Ctrl-C', async () => {
-    const begun = await watching('user:first', '--prefix', 'user:')
+    const started = await watching('user:first', '--prefix', 'user:')
     await client.set('user:1', 'Ada "A"\n')
     await client.hset('user:2', { f: 1 })
     await client.del('user:2')
-    await until('it is printed', () => begun.out().includes('delete'))
-    assert.equal(await begun.end(), 0)
+    await until('it is printed', () => started.out().includes('delete'))
+    assert.equal(await started.end(), 0)
     const time = String.raw`\d{4}-\d\d-\d\dT[\d:.]+Z`
-    assert.match(begun.out(), new RegExp(`^${time}  set     "user:first" "try \\d+"$`, 'm'))
-    assert.match(begun.out(), new RegExp(String.raw`^${time}  set     "user:1" "Ada \\"A\\"\\n"$`, 'm'))
-    assert.match(begun.out(), new RegExp(String.raw`^${time}  set     "user:2" \(hash\)$`, 'm'))
-    assert.match(begun.out(), new RegExp(String.raw`^${time}  delete  "user:2" \(hash\)$`, 'm'))
-    const [, cursor] = /^resume with: --from ([0-9:,]+)\n$/.exec(begun.err()) ?? []
-    assert.ok(cursor, begun.err())
+    assert.match(started.out(), new RegExp(`^${time}  set     "user:first" "try \\d+"$`, 'm'))
+    assert.match(started.out(), new RegExp(String.raw`^${time}  set     "user:1" "Ada \\"A\\"\\n"$`, 'm'))
+    assert.match(started.out(), new RegExp(String.raw`^${time}  set     "user:2" \(hash\)$`, 'm'))
+    assert.match(started.out(), new RegExp(String.raw`^${time}  delete  "user:2" \(hash\)$`, 'm'))
+    const [, cursor] = /^resume with: --from ([0-9:,]+)\n$/.exec(started.err()) ?? []
+    assert.ok(cursor, started.err())
     await client.set('user:3', 'later')
-    const next = begin('--prefix', 'user:', '--from', cursor, '--max', '1')
+    const next = start('--prefix', 'user:', '--from', cursor, '--max', '1')
     assert.equal(await next.finished, 0)
     assert.match(next.out(), /set {5}"user:3" "later"\n$/)
   })
 
   it('prints JSON lines, with the cursor in the last one', async () => {
-    const begun = await watching('one', 'one', '-o', 'json')
+    const started = await watching('one', 'one', '-o', 'json')
     await client.del('one')
-    await until('it is printed', () => begun.out().includes('delete'))
-    await begun.end()
-    const lines = begun
+    await until('it is printed', () => started.out().includes('delete'))
+    await started.end()
+    const lines = started
       .out()
       .trim()
       .split('\n')
@@ -83,18 +83,18 @@ describe('watch in the CLI', () => {
     assert.deepEqual(rest, { kind: 'delete', key: 'one', type: 'string', number: 0 })
     assert.deepEqual(lines.at(-1), { cursor: `${shard}:${revision}` })
     assert.ok(Date.parse(String(timestamp)) > 0)
-    assert.equal(begun.err(), '')
+    assert.equal(started.err(), '')
   })
 
   it('resumes after a node outage, and reports if the missed changes are gone', async () => {
-    const begun = await watching('away:a', '--prefix', 'away:')
+    const started = await watching('away:a', '--prefix', 'away:')
     await cluster.nodes[0]!.stop()
     await cluster.nodes[0]!.start()
     await client.set('away:b', 'after')
-    await until('it is printed', () => begun.out().includes('after'))
-    await begun.end()
-    assert.equal(begun.out().split('after').length, 2)
-    const old = begin('--prefix', 'away:', '--from', '0:1,1:1,2:1,3:1,4:1,5:1,6:1,7:1')
+    await until('it is printed', () => started.out().includes('after'))
+    await started.end()
+    assert.equal(started.out().split('after').length, 2)
+    const old = start('--prefix', 'away:', '--from', '0:1,1:1,2:1,3:1,4:1,5:1,6:1,7:1')
     assert.equal(await old.finished, 1)
     assert.match(old.err(), /^resume with: --from 0:\d+,1:\d+.*\nerror: COMPACTED changes after entry 1/)
   })
@@ -106,14 +106,14 @@ describe('watch in the CLI', () => {
       [['a', '--from', 'now'], /"now" is not a cursor/],
       [['a', '--max', '0'], /--max/],
     ] as const) {
-      const { finished, err } = begin(...args)
+      const { finished, err } = start(...args)
       assert.equal(await finished, 2)
       assert.match(err(), text)
     }
-    const elsewhere = begin('a', '--from', '99:1')
+    const elsewhere = start('a', '--from', '99:1')
     assert.equal(await elsewhere.finished, 1)
     assert.match(elsewhere.err(), /^error: .*(shards 0 to 7|cursor without shard)/)
-    const forTools = begin('a', '--from', '99:1', '-o', 'json')
+    const forTools = start('a', '--from', '99:1', '-o', 'json')
     assert.equal(await forTools.finished, 1)
     assert.deepEqual(
       forTools
@@ -128,16 +128,16 @@ describe('watch in the CLI', () => {
 
 describe('a CLI watch that fell behind', () => {
   const change = (index: number) => changed(index, 'hash')
-  const overtaken = refusal(status.OUT_OF_RANGE, 'COMPACTED', 'COMPACTED changes after entry 5')
-  const once = refusal(status.INVALID_ARGUMENT, 'INVALID_ARGUMENT', 'ERR asked once more')
+  const overtaken = rejection(status.OUT_OF_RANGE, 'COMPACTED', 'COMPACTED changes after entry 5')
+  const once = rejection(status.INVALID_ARGUMENT, 'INVALID_ARGUMENT', 'ERR asked once more')
   type Script = readonly [messages: readonly WatchResponse[], end: ServiceError | null]
 
   /** Runs a watch against a sequence of scripted calls, and returns its output and its requests. */
   async function ran(calls: readonly Script[], ...args: readonly string[]) {
-    const asked: WatchRequest['cursor'][] = []
+    const requested: WatchRequest['cursor'][] = []
     const node = await fakeNode({
       watch: async call => {
-        const [messages, end] = calls[asked.push(call.request.cursor) - 1] ?? [[], once]
+        const [messages, end] = calls[requested.push(call.request.cursor) - 1] ?? [[], once]
         for (const message of messages) call.write(message)
         if (end === null) return
         // If the error status arrives earlier, grpc-js drops the unread messages.
@@ -148,7 +148,7 @@ describe('a CLI watch that fell behind', () => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: node.address })
     try {
       const code = await runCli(['watch', '--prefix', '', ...args], shell, [watchSubcommand])
-      return { code, asked, out: shell.stdout.text(), err: shell.stderr.text() }
+      return { code, requested, out: shell.stdout.text(), err: shell.stderr.text() }
     } finally {
       node.close()
     }
@@ -157,15 +157,15 @@ describe('a CLI watch that fell behind', () => {
   it('does not offer a rejected cursor for resuming, but offers the last valid one', async () => {
     const from = ['--from', '0:3,1:3'] as const
     assert.equal((await ran([[[], once]], ...from)).err, 'error: ERR asked once more\n')
-    const later = await ran([[[told('created', 3, 3), change(5)], once]], ...from)
+    const later = await ran([[[reported('created', 3, 3), change(5)], once]], ...from)
     assert.equal(later.err, 'resume with: --from 0:5,1:3\nerror: ERR asked once more\n')
   })
 
   it('prints the cursor of a restarted watch, even if --from was too old from the start', async () => {
-    const { code, asked, out } = await ran(
+    const { code, requested, out } = await ran(
       [
         [[], overtaken],
-        [[told('created', 11, 4)], null],
+        [[reported('created', 11, 4)], null],
       ],
       ...['--from', '0:1,1:2', '-o', 'json'],
     )
@@ -173,7 +173,7 @@ describe('a CLI watch that fell behind', () => {
     const [cursor, error] = out.split('\n')
     assert.deepEqual(JSON.parse(cursor!), { cursor: '0:11,1:4' })
     assert.equal(JSON.parse(error!).error.code, 'COMPACTED')
-    assert.deepEqual(asked, [{ 0: 1n, 1: 2n }, {}])
+    assert.deepEqual(requested, [{ 0: 1n, 1: 2n }, {}])
   })
 
   it('prints a new cursor, however many messages are buffered for a slow terminal', async () => {
@@ -188,11 +188,11 @@ describe('a CLI watch that fell behind', () => {
     watches.onNext = (): WatchResult | Error | null => {
       if (watches.opened.length > 1) return null
       if (index === last) {
-        watches.place = 100
+        watches.position = 100
         return new RoundhouseError('COMPACTED', { shard: 0, after: last, start: 80, cursor: '0:100' })
       }
       const entry = { index: ++index, number: 0, key: 'a', kind: 'set', type: 'hash', timeMs: 5 } as const
-      return { kind: 'changes', shard: 0, place: index, changes: [{ ...entry, value: null }] }
+      return { kind: 'changes', shard: 0, position: index, changes: [{ ...entry, value: null }] }
     }
     const shell = fakeShell({ ROUNDHOUSE_NODE: address })
     shell.stdout.drained = async () => {

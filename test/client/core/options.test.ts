@@ -62,9 +62,9 @@ describe('the argument of connect', () => {
       ],
       [{ addresses: 'a', timeout: '6m' }, /^connect: timeout: expected an integer from 1 to 300000/],
     ] as const) {
-      const beganMs = performance.now()
+      const startedMs = performance.now()
       await assert.rejects(connect(given as never), { name: 'TypeError', message })
-      assert.ok(performance.now() - beganMs < 1_000)
+      assert.ok(performance.now() - startedMs < 1_000)
     }
   })
 

@@ -16,7 +16,7 @@ const mapOf = (leader: string, epoch = 1, states: readonly string[] = ['alive', 
     clusterId: 'c1',
     epoch: BigInt(epoch),
     shardCount: 2,
-    nodes: ['a', 'b', 'c'].map((name, place) => node(name, states[place])),
+    nodes: ['a', 'b', 'c'].map((name, shard) => node(name, states[shard])),
     leaders: [leader, leader],
   })
 
@@ -25,7 +25,7 @@ describe("the client's shard map", () => {
     const map = new ShardMap(['a.outside:1'])
     assert.equal(map.isKnown, false)
     assert.deepEqual(map.addresses(), ['a.outside:1'])
-    const slot = map.placeOf(key)
+    const slot = map.shardOf(key)
     assert.equal(slot, 7_629)
     assert.equal(map.leaderOf(slot), null)
     map.learn(slot, 'b.outside:1')
@@ -36,7 +36,7 @@ describe("the client's shard map", () => {
     for (const kind of ['inside', 'outside']) {
       const map = new ShardMap([`a.${kind}:1`])
       assert.equal(map.take(mapOf('b'), map.mark()), true)
-      assert.equal(map.leaderOf(map.placeOf(key)), `b.${kind}:1`)
+      assert.equal(map.leaderOf(map.shardOf(key)), `b.${kind}:1`)
       assert.equal(map.learn(0, 'c.outside:1'), `c.${kind}:1`)
       assert.deepEqual(
         map.addresses(),
@@ -48,14 +48,14 @@ describe("the client's shard map", () => {
   it('keeps a hint that is newer than a map in flight', () => {
     const map = new ShardMap(['a.outside:1'])
     map.take(mapOf('a'), map.mark())
-    const place = map.placeOf(key)
-    map.learn(place, 'b.outside:1')
-    const askedAt = map.mark()
-    map.take(mapOf('a'), askedAt)
-    assert.equal(map.leaderOf(place), 'a.outside:1')
-    map.learn(place, 'c.outside:1')
-    map.take(mapOf('a'), askedAt)
-    assert.equal(map.leaderOf(place), 'c.outside:1')
+    const shard = map.shardOf(key)
+    map.learn(shard, 'b.outside:1')
+    const requestedAt = map.mark()
+    map.take(mapOf('a'), requestedAt)
+    assert.equal(map.leaderOf(shard), 'a.outside:1')
+    map.learn(shard, 'c.outside:1')
+    map.take(mapOf('a'), requestedAt)
+    assert.equal(map.leaderOf(shard), 'c.outside:1')
   })
 
   it('rejects a map from an earlier epoch or from a node that has not joined', () => {
@@ -63,18 +63,18 @@ describe("the client's shard map", () => {
     map.take(mapOf('b', 5), 0)
     assert.equal(map.take(mapOf('a', 4), 0), false)
     assert.equal(map.take(MapResponse.fromPartial({ epoch: 9n, shardCount: 0 }), 0), false)
-    assert.equal(map.leaderOf(map.placeOf(key)), 'b.outside:1')
+    assert.equal(map.leaderOf(map.shardOf(key)), 'b.outside:1')
   })
 
   it('forgets only the leader that turned out to be stale', () => {
     const map = new ShardMap(['a.outside:1'])
     map.take(mapOf('b'), 0)
-    const place = map.placeOf(key)
-    map.forget(place, 'a.outside:1')
-    assert.equal(map.leaderOf(place), 'b.outside:1')
-    map.forget(place, 'b.outside:1')
-    assert.equal(map.leaderOf(place), null)
-    assert.equal(map.leaderOf(1 - place), 'b.outside:1')
+    const shard = map.shardOf(key)
+    map.forget(shard, 'a.outside:1')
+    assert.equal(map.leaderOf(shard), 'b.outside:1')
+    map.forget(shard, 'b.outside:1')
+    assert.equal(map.leaderOf(shard), null)
+    assert.equal(map.leaderOf(1 - shard), 'b.outside:1')
   })
 
   it('does not query nodes that are gone', () => {

@@ -8,7 +8,7 @@ import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { sharedSequence } from '../../../src/client/core/shared-session.ts'
 import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { createdAt, SessionTable } from '../../../src/keyspace/sessions.ts'
-import { count, type FakeAnswers, fakeNode, fakeShell, refusal, success } from '../../cli/fake-cluster.ts'
+import { count, type FakeResponses, fakeNode, fakeShell, rejection, success } from '../../cli/fake-cluster.ts'
 
 const minute = 60_000
 /** The start of a half hour. */
@@ -18,7 +18,7 @@ const start = 1_800_000_000_000
 function write(table: SessionTable, number: SequenceNumber, logNowMs: number): string {
   const use = { id: number.id, sequence: number.sequence, ackedBelow: number.ackedBelow() }
   const check = table.check(use, logNowMs, 4)
-  if (check.kind === 'refused') return check.error.code
+  if (check.kind === 'rejected') return check.error.code
   if (check.kind === 'new') table.keep(use, logNowMs, 4, Buffer.from('done'))
   return check.kind
 }
@@ -72,8 +72,8 @@ describe('the shared session for one-off writes', () => {
   })
 })
 
-async function roundhouse(answers: FakeAnswers, ...args: string[]) {
-  const node = await fakeNode(answers)
+async function roundhouse(responses: FakeResponses, ...args: string[]) {
+  const node = await fakeNode(responses)
   try {
     const shell = fakeShell({ ROUNDHOUSE_NODE: node.address })
     const code = await runCli([...args, '-o', 'json'], shell, [setSubcommand, runSubcommand])
@@ -84,7 +84,7 @@ async function roundhouse(answers: FakeAnswers, ...args: string[]) {
 }
 
 describe('a one-off write', () => {
-  const full = refusal(status.RESOURCE_EXHAUSTED, 'SESSION_FULL', 'SESSION_FULL sessions in this shard')
+  const full = rejection(status.RESOURCE_EXHAUSTED, 'SESSION_FULL', 'SESSION_FULL sessions in this shard')
   const withoutSession = ({ session }: { readonly session: Buffer }) => session.length === 0
 
   it('uses the shared session, or its own if it may be retried for a long time', async () => {
@@ -111,7 +111,7 @@ describe('a one-off write', () => {
   })
 
   it('is not retried if its attempt without a session has an unknown outcome', async () => {
-    const undecided = refusal(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
+    const undecided = rejection(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
     const { code, json, requests } = await roundhouse(
       { command: request => (withoutSession(request) ? undecided : full) },
       'run',

@@ -49,7 +49,7 @@ describe('geo files in the client', () => {
       /nothing was saved: line 4: invalid latitude "north"/,
     )
     assert.equal(saved.size, 0)
-    const { mistakes } = await geo.import('n', file, { id: 'plate', skipBad: true })
-    assert.deepEqual([[...saved], mistakes.length], [[['a', '33.5 -112.2']], 1])
+    const { mistakes: errors } = await geo.import('n', file, { id: 'plate', skipBad: true })
+    assert.deepEqual([[...saved], errors.length], [[['a', '33.5 -112.2']], 1])
   })
 })

@@ -75,7 +75,7 @@ describe('locks on real nodes', () => {
       const progress = (target = increments + 10) =>
         Promise.race([working, eventually('holders take turns', timeoutMs, () => increments >= target)])
       try {
-        const lasting = await first!.lock('{shared}lasting', { ttl: '1m' })
+        const persistent = await first!.lock('{shared}lasting', { ttl: '1m' })
         const shard = shardOfSlot(slotOf(Buffer.from('{shared}')), shardCount)
         for (let round = 0; round < 2; round++) {
           await progress()
@@ -88,7 +88,7 @@ describe('locks on real nodes', () => {
         isRunning = false
         await working
         assert.equal(Number(await first!.get('{shared}count')), increments)
-        assert.ok(lasting.isHeld, 'a lease that is longer than the failover survives it')
+        assert.ok(persistent.isHeld, 'a lease that is longer than the failover survives it')
         assert.equal(await first!.tryLock('{shared}lasting'), null)
       } finally {
         isRunning = false

@@ -82,10 +82,10 @@ describe('client.lock', { concurrency: true }, () => {
     const other = await open()
     const lock = await other.lock('closing', { ttl: '1m' })
     await assert.rejects(client.lock('closing', { signal: AbortSignal.timeout(50) }), { code: 'ABORTED' })
-    const refusals = ['closing', 'in flight'].map(name =>
+    const rejections = ['closing', 'in flight'].map(name =>
       assert.rejects(other.lock(name), { code: 'CLOSED' }),
     )
-    await Promise.all([other.close(), ...refusals])
+    await Promise.all([other.close(), ...rejections])
     assert.equal(lock.isHeld, false)
     assert.deepEqual(await client.mget('lock:closing', 'lock:in flight'), [null, null])
   })

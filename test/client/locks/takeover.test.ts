@@ -44,8 +44,8 @@ describe('a waiter takes over within 0.5 s of the end of a lease, if a call take
     hangs: () => new Promise<void>(() => {}),
     fails: () => Promise.reject(new Error('no node serves the watch')),
   }
-  for (const [what, ready] of Object.entries(watches))
-    it(`even if its watch ${what}`, async t => {
+  for (const [description, ready] of Object.entries(watches))
+    it(`even if its watch ${description}`, async t => {
       t.mock.timers.enable({ apis: ['setTimeout', 'Date'] })
       t.mock.method(performance, 'now', () => Date.now())
       t.mock.method(Watcher.prototype, 'ready', ready)

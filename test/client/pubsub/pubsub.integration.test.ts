@@ -28,8 +28,8 @@ p, anonymous, key:readonly, read
 const revocable = 'p, anonymous, channel:revoked, read\n'
 const waitMs = 20_000
 
-const home = mkdtempSync(join(tmpdir(), 'roundhouse-pubsub-'))
-const file = (name: string) => join(home, name)
+const directory = mkdtempSync(join(tmpdir(), 'roundhouse-pubsub-'))
+const file = (name: string) => join(directory, name)
 let cluster: Cluster
 let client: Client
 const open = () => connect({ addresses: cluster.addresses, timeout: waitMs })
@@ -68,7 +68,7 @@ before(async () => {
 after(async () => {
   await client.destroy()
   await cluster.stop()
-  rmSync(home, { recursive: true, force: true })
+  rmSync(directory, { recursive: true, force: true })
 })
 
 describe('channels', () => {

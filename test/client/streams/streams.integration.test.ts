@@ -38,12 +38,12 @@ describe('streams in the client', () => {
 
   it('are created, listed, described, changed, truncated and deleted', async () => {
     const { streams } = client
-    const made = await streams.create('made', { partitions: 2, retentionMs: 60_000 })
+    const created = await streams.create('made', { partitions: 2, retentionMs: 60_000 })
     assert.deepEqual(
-      [made.name, made.partitions, made.retentionMs, made.retentionBytes],
+      [created.name, created.partitions, created.retentionMs, created.retentionBytes],
       ['made', 2, 60_000, null],
     )
-    assert.equal((await streams.create('made', { partitions: 2, ifMissing: true })).id, made.id)
+    assert.equal((await streams.create('made', { partitions: 2, ifMissing: true })).id, created.id)
     await assert.rejects(streams.create('made'), { code: 'STREAM_EXISTS', outcome: 'refused' })
     assert.deepEqual(
       (await streams.list()).map(({ name }) => name),
@@ -68,8 +68,8 @@ describe('streams in the client', () => {
 
   it('return each record with all of its fields, as text or bytes', async () => {
     await client.streams.create('whole')
-    const beganMs = Date.now()
-    const place = await client.produce('whole', {
+    const startedMs = Date.now()
+    const location = await client.produce('whole', {
       value: Buffer.from([0xff]),
       key: 'k',
       headers: [
@@ -78,10 +78,10 @@ describe('streams in the client', () => {
       ],
       type: 7,
     })
-    assert.deepEqual(place, { partition: 0, offset: 0 })
+    assert.deepEqual(location, { partition: 0, offset: 0 })
     await client.produce('whole', '')
     for await (const { timestampMs, ...record } of client.buffers.consume('whole')) {
-      assert.ok(Math.abs(timestampMs - beganMs) < 60_000)
+      assert.ok(Math.abs(timestampMs - startedMs) < 60_000)
       if (record.offset === 1) {
         assert.deepEqual([record.value, record.key, record.headers], [Buffer.alloc(0), null, []])
         continue
@@ -98,9 +98,9 @@ describe('streams in the client', () => {
 
   it('append unawaited calls in order, in few batches', async () => {
     await client.streams.create('ordered')
-    const places = await Promise.all(numbers(5_000).map(value => client.produce('ordered', value)))
+    const results = await Promise.all(numbers(5_000).map(value => client.produce('ordered', value)))
     assert.deepEqual(
-      places.map(({ offset }) => offset),
+      results.map(({ offset }) => offset),
       Array.from({ length: 5_000 }, (_, i) => i),
     )
     const records = await read('ordered')

@@ -19,7 +19,7 @@ import type { WatchResult } from '../../../src/node/watch/ports.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { until } from '../../wire/grpc/harness.ts'
 import { count, FakeNodes } from '../fake-nodes.ts'
-import { changed, told } from '../watch-messages.ts'
+import { changed, reported } from '../watch-messages.ts'
 
 const text = ({ kind, key, value }: WatchEvent<string>) =>
   `${kind} ${key}${value === null ? '' : `=${value}`}`
@@ -35,12 +35,16 @@ async function take(watcher: Watcher<string>, count: number): Promise<string[]> 
 }
 
 describe('the receive buffer of a watch', () => {
-  const changes = (place: number, isCut: boolean, ...indexes: readonly [index: number, number: number][]) =>
+  const changes = (
+    position: number,
+    isPartial: boolean,
+    ...indexes: readonly [index: number, number: number][]
+  ) =>
     WatchResponse.fromPartial({
       news: {
         $case: 'changes',
         value: {
-          ...{ shard: 1, place: BigInt(place), isCut },
+          ...{ shard: 1, place: BigInt(position), isCut: isPartial },
           changes: indexes.map(([index, number]) =>
             WatchChange.fromPartial({ index: BigInt(index), number }),
           ),
@@ -48,7 +52,7 @@ describe('the receive buffer of a watch', () => {
       },
     })
   const shown = (state: WatchState, message: WatchResponse) =>
-    state.take(message).map(({ index, number, place }) => `${index}.${number} ${place}`)
+    state.take(message).map(({ index, number, position }) => `${index}.${number} ${position}`)
 
   it('yields whole entries, each with the position after it', () => {
     const state = new WatchState({ 1: 3, 2: 7 })
@@ -102,7 +106,7 @@ describe('a watch that fell behind', () => {
   const change = (index: number) => changed(index, 'string')
   const compacted = new RoundhouseError('COMPACTED', { shard: 0, after: 5, start: 8, cursor: '0:9,1:4' })
   const stopped = new RoundhouseError('SHUTTING_DOWN', {})
-  const asked = (requests: readonly WatchRequest[]) =>
+  const requested = (requests: readonly WatchRequest[]) =>
     requests.map(({ cursor, revision }) => revision ?? cursor)
   /** Returns the events of the watch and the error that ended it. */
   const endOf = async (watcher: Watcher<string>) => {
@@ -120,20 +124,20 @@ describe('a watch that fell behind', () => {
 
   it('ends with the cursor of its last message', async () => {
     const { requests, watcher } = scripted([
-      [[told('created', 3, 3), change(5), told('compacted', 9, 4)], compacted],
+      [[reported('created', 3, 3), change(5), reported('compacted', 9, 4)], compacted],
     ])
     assert.deepEqual(await endOf(watcher(null)), { given: ['5 set a'], cursor: { 0: 9, 1: 4 } })
-    assert.deepEqual(asked(requests), [{}])
+    assert.deepEqual(requested(requests), [{}])
   })
 
   it('requests a resume cursor if the last message was lost before the status', async () => {
     const { requests, watcher } = scripted([
-      [[told('created', 3, 3), change(5)], compacted],
+      [[reported('created', 3, 3), change(5)], compacted],
       [[], stopped],
-      [[told('created', 11, 4)], stopped],
+      [[reported('created', 11, 4)], stopped],
     ])
     assert.deepEqual(await endOf(watcher(null)), { given: ['5 set a'], cursor: { 0: 11, 1: 4 } })
-    assert.deepEqual(asked(requests), [{}, {}, {}])
+    assert.deepEqual(requested(requests), [{}, {}, {}])
   })
 
   it('also requests one if its starting cursor or revision was already too old', async () => {
@@ -146,19 +150,19 @@ describe('a watch that fell behind', () => {
     ] as const) {
       const { requests, watcher } = scripted([
         [[], compacted],
-        [[told('created', 11, 4), told('progress', 12)], stopped],
+        [[reported('created', 11, 4), reported('progress', 12)], stopped],
       ])
       assert.deepEqual(await endOf(watcher(from)), { given: [], cursor: { 0: 11, 1: 4 } })
-      assert.deepEqual(asked(requests), [first, {}])
+      assert.deepEqual(requested(requests), [first, {}])
     }
   })
 
   it('gets the error if its node fails between the message and the status', async () => {
     const { requests, watcher } = scripted([
-      [[told('created', 3, 3), change(5), told('compacted', 9, 4)], stopped],
+      [[reported('created', 3, 3), change(5), reported('compacted', 9, 4)], stopped],
     ])
     assert.deepEqual(await endOf(watcher(null)), { given: ['5 set a'], cursor: { 0: 9, 1: 4 } })
-    assert.deepEqual(asked(requests), [{}])
+    assert.deepEqual(requested(requests), [{}])
   })
 
   it('gets the error however many messages are buffered for its reader', async () => {
@@ -173,11 +177,11 @@ describe('a watch that fell behind', () => {
       watches.onNext = (): WatchResult | Error | null => {
         if (watches.opened.length > 1) return null
         if (index === last) {
-          watches.place = 100
+          watches.position = 100
           return compacted
         }
         const entry = { index: ++index, number: 0, key: 'a', kind: 'set', type: 'string', timeMs: 5 } as const
-        return { kind: 'changes', shard: 0, place: index, changes: [{ ...entry, value: null }] }
+        return { kind: 'changes', shard: 0, position: index, changes: [{ ...entry, value: null }] }
       }
       const watcher = client.watch({ prefix: '' })
       await watcher.ready()
@@ -230,8 +234,8 @@ describe('a watch in the client', () => {
       'set a=2',
       'set a=3',
     ])
-    const [[shard, place]] = Object.entries(next.cursor) as [[string, number]]
-    assert.deepEqual(await take(client.watch({ key: 'a', from: `${shard}:${place}` }), 1), ['set a=2'])
+    const [[shard, position]] = Object.entries(next.cursor) as [[string, number]]
+    assert.deepEqual(await take(client.watch({ key: 'a', from: `${shard}:${position}` }), 1), ['set a=2'])
     await client.set('a', '4')
     assert.deepEqual(await take(client.watch({ key: 'a', from: revision }), 1), ['set a=4'])
   })

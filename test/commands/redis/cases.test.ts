@@ -5,7 +5,7 @@ import { inOneSlot, redisCases, runCase, wordsOf } from './cases.ts'
 import { PureRedis } from './door.ts'
 
 /** Commands that a connection or a node handles, rather than a shard, need a real server. */
-const isHere = (line: string) => commands.get(wordsOf(line)[0]!.toUpperCase())?.redis !== undefined
+const isLocal = (line: string) => commands.get(wordsOf(line)[0]!.toUpperCase())?.redis !== undefined
 
 const isMove = (line: string) => inOneSlot.includes(wordsOf(line)[0]!.toUpperCase())
 const isScript = (line: string) => /^(eval|script)/i.test(line)
@@ -20,7 +20,7 @@ for (const [mode, shardCount] of [
       it('are not on this machine', { skip: 'set ROUNDHOUSE_REFERENCE to their folder' }, () => {})
       return
     }
-    for (const each of cases.filter(({ command }) => command.every(isHere)))
+    for (const each of cases.filter(({ command }) => command.every(isLocal)))
       if (mode === 'cluster' || !(each.tags === mode && each.command.some(isMove)))
         it(each.name, () =>
           runCase(new (each.command.some(isScript) ? ScriptedNode : PureRedis)(shardCount), each),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { RedisDoor, Seen } from './door.ts'
+import type { RedisTarget, Seen } from './door.ts'
 
 /**
  * The test cases of resp-compatibility (MIT): commands and their expected replies. They are not in this repository, and
@@ -34,12 +34,12 @@ export function redisCases(mode: 'cluster' | 'standalone'): RedisCase[] | null {
 }
 
 /** Throws if a reply differs from the expected one. The database must be empty. */
-export async function runCase(door: RedisDoor, { command, result, ...rules }: RedisCase): Promise<void> {
+export async function runCase(target: RedisTarget, { command, result, ...rules }: RedisCase): Promise<void> {
   for (const [i, line] of command.entries()) {
     const words = wordsOf(line, rules.command_binary === true)
-    const reply = await door.call(words)
-    const comparable = (answer: Seen) =>
-      JSON.stringify(rules.sort_result ? sorted(answer) : rules.float_result ? rounded(answer) : answer)
+    const reply = await target.call(words)
+    const comparable = (response: Seen) =>
+      JSON.stringify(rules.sort_result ? sorted(response) : rules.float_result ? rounded(response) : response)
     assert.equal(comparable(reply), comparable(result[i]!), line)
   }
 }
@@ -62,11 +62,13 @@ function unescaped(code: string): string {
   return escapes[code] ?? code
 }
 
-function sorted(answer: Seen): Seen {
-  return Array.isArray(answer) ? answer.map(sorted).sort() : answer
+function sorted(response: Seen): Seen {
+  return Array.isArray(response) ? response.map(sorted).sort() : response
 }
 
-function rounded(answer: Seen): Seen {
-  if (Array.isArray(answer)) return answer.map(rounded)
-  return typeof answer === 'string' && /^-?\d+\.\d+$/.test(answer) ? Number(answer).toFixed(4) : answer
+function rounded(response: Seen): Seen {
+  if (Array.isArray(response)) return response.map(rounded)
+  return typeof response === 'string' && /^-?\d+\.\d+$/.test(response)
+    ? Number(response).toFixed(4)
+    : response
 }

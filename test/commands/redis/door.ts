@@ -22,7 +22,7 @@ import { Shard } from '../shard.ts'
 export type Seen = null | string | number | readonly Seen[]
 
 /** A target for Redis commands: either the pure state machine or a connection. */
-export interface RedisDoor {
+export interface RedisTarget {
   call(words: readonly string[]): Promise<Seen> | Seen
 }
 
@@ -30,7 +30,7 @@ export interface RedisDoor {
  * Runs calls on the state machines of one or more shards, routing them and merging their replies as the RESP server and
  * the node's router do.
  */
-export class PureRedis implements RedisDoor {
+export class PureRedis implements RedisTarget {
   readonly shards: readonly Shard[]
   private readonly random = new Prng(7)
 
@@ -59,13 +59,13 @@ export class PureRedis implements RedisDoor {
     const { length } = this.shards
     if (command.plan !== undefined) return this.follow(command, command.plan(args, length, this.random))
     const keys = keysOf(command, args)
-    const places = keys.map(key => shardOfSlot(slotOf(key), length))
+    const shardIndexes = keys.map(key => shardOfSlot(slotOf(key), length))
     const shards =
-      command.keys === 'every-shard' ? this.shards.map((_, shard) => shard) : [...new Set(places)]
+      command.keys === 'every-shard' ? this.shards.map((_, shard) => shard) : [...new Set(shardIndexes)]
     if (shards.length <= 1) return this.runOn(shards[0] ?? 0, command, args)
     if (command.across !== undefined) return this.follow(command, planAcross(command, args, length))
     const parts = shards.map(shard => {
-      const positions = keys.flatMap((_, i) => (places[i] === shard ? [i] : []))
+      const positions = keys.flatMap((_, i) => (shardIndexes[i] === shard ? [i] : []))
       const part = command.keys === 'every-shard' ? args : argsOfPart(command, args, positions)
       return { positions, reply: this.runOn(shard, command, part) }
     })
@@ -74,8 +74,8 @@ export class PureRedis implements RedisDoor {
 
   private follow(command: Command, plan: Plan): Reply {
     let step: Plan | Reply = plan
-    while ('ask' in step) {
-      const replies = step.ask.map(({ shard, command: name, args }) => {
+    while ('request' in step) {
+      const replies = step.request.map(({ shard, command: name, args }) => {
         const part = name === undefined ? { command, args } : parseCall(name, args)
         return this.runOn(shard, part.command, part.args)
       })
@@ -99,11 +99,11 @@ export class PureRedis implements RedisDoor {
         level: supportedLevel,
       }
       const applied = shard.apply(encodeEnvelope(envelope))
-      if (applied.kind === 'refused') throw applied.error
+      if (applied.kind === 'rejected') throw applied.error
       return applied.replies[0]!
     }
     const result = shard.machine.read(command, args, { wallNowMs: shard.nowMs })
-    if (result.kind === 'refused') throw result.error
+    if (result.kind === 'rejected') throw result.error
     if (result.kind === 'reply') return result.reply
     shard.apply(encodeEnvelope(clockEnvelope(shard.nowMs)))
     return this.runOn(number, command, args)

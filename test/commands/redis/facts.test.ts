@@ -4,7 +4,7 @@ import { categoriesOf, redisInfo } from '../../../src/commands/redis/facts.ts'
 import { commands } from '../../../src/commands/table.ts'
 
 /** The output of COMMAND in Redis 7.0.15 (8.8.0 for later commands and options): name, arity, first key, last key, step, flags. */
-const told = `
+const reported = `
 append 3 1 1 1 denyoom fast write
 bitcount -2 1 1 1 readonly
 bitfield -2 1 1 1 denyoom write
@@ -208,7 +208,7 @@ const families = ['OBJECT', 'MEMORY', 'XGROUP', 'XINFO', 'SCRIPT']
 
 describe('the output of COMMAND', () => {
   const lines = new Map(
-    told
+    reported
       .trim()
       .split('\n')
       .map(line => [line.split(' ')[0], line]),

@@ -50,7 +50,7 @@ async function main(): Promise<number> {
     return 0
   }
   const real = await RedisConnection.open(server.port)
-  const wire = values.port === undefined ? null : await RedisConnection.open(Number(values.port))
+  const connection = values.port === undefined ? null : await RedisConnection.open(Number(values.port))
   const only = values.only?.toUpperCase().split(',')
   const served = new Set(((await real.call(['COMMAND', 'LIST'])) as string[]).map(name => name.toUpperCase()))
   const isRedis = (name: string) => commands.get(name)?.redis !== undefined
@@ -59,7 +59,7 @@ async function main(): Promise<number> {
     console.log(`not compared, because this redis-server lacks them: ${lacking.join(' ')}`)
   if (only?.every(name => !served.has(name))) {
     real.close()
-    wire?.close()
+    connection?.close()
     await server.stop()
     return 1
   }
@@ -91,7 +91,7 @@ async function main(): Promise<number> {
     }
   } finally {
     real.close()
-    wire?.close()
+    connection?.close()
     await server.stop()
   }
   console.log(`${run} calls, ${seen.size} commands differ; seed ${seed}`)
@@ -118,7 +118,7 @@ async function main(): Promise<number> {
     sequence: readonly (readonly string[])[],
   ): Promise<{ at: number; text: string } | null> {
     await real.call(['FLUSHALL'])
-    await wire?.call(['FLUSHALL'])
+    await connection?.call(['FLUSHALL'])
     const pure = new PureRedis(values.slots ? 64 : 1)
     const theirs = sequence.map(call => {
       const reply = real.call(call)
@@ -127,9 +127,9 @@ async function main(): Promise<number> {
     })
     for (const [at, call] of sequence.entries()) {
       pure.nowMs = Date.now()
-      const [ours, redis] = [await (wire ?? pure).call(call), await theirs[at]!]
+      const [ours, redis] = [await (connection ?? pure).call(call), await theirs[at]!]
       // SPOP is random, so the remaining members differ between the two sides.
-      if (call[0] === 'SPOP') await (wire ?? pure).call(['DEL', call[1]!])
+      if (call[0] === 'SPOP') await (connection ?? pure).call(['DEL', call[1]!])
       if (differs(call, ours, redis))
         return { at, text: `  ours   ${JSON.stringify(ours)}\n  Redis  ${JSON.stringify(redis)}` }
     }
@@ -138,17 +138,17 @@ async function main(): Promise<number> {
 
   /** Removes the calls that are not needed to reproduce the difference. */
   async function shortened(sequence: (readonly string[])[]): Promise<string> {
-    let kept = sequence
-    for (let i = kept.length - 2; i >= 0; i--) {
-      const fewer = kept.filter((_, at) => at !== i)
+    let retained = sequence
+    for (let i = retained.length - 2; i >= 0; i--) {
+      const fewer = retained.filter((_, at) => at !== i)
       const found = await firstDifference(fewer)
-      if (found !== null && fewer[found.at]![0] === kept.at(-1)![0]) {
-        kept = fewer.slice(0, found.at + 1)
-        i = Math.min(i, kept.length - 1)
+      if (found !== null && fewer[found.at]![0] === retained.at(-1)![0]) {
+        retained = fewer.slice(0, found.at + 1)
+        i = Math.min(i, retained.length - 1)
       }
     }
-    const found = await firstDifference(kept)
-    const lines = kept.map(
+    const found = await firstDifference(retained)
+    const lines = retained.map(
       call => `  ${call.map(word => (/^[\w{}.+(:[-]+$/.test(word) ? word : JSON.stringify(word))).join(' ')}`,
     )
     return [...lines, found?.text ?? '  (it comes and goes)'].join('\n')

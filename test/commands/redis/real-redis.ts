@@ -6,10 +6,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { ErrorReply, type RedisReply, ReplyParser } from '../../../src/backup/redis-import/replies.ts'
-import type { RedisDoor, Seen } from './door.ts'
+import type { RedisTarget, Seen } from './door.ts'
 
 /** A RESP2 connection. Replies arrive in request order. */
-export class RedisConnection implements RedisDoor {
+export class RedisConnection implements RedisTarget {
   private readonly socket: Socket
   // A reply without a waiting call is a channel message or an additional reply to SUBSCRIBE.
   private readonly replies = new ReplyParser(reply => this.waiting.shift()?.resolve(seenOf(reply)))

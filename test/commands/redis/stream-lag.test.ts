@@ -11,7 +11,7 @@ function open(level: number) {
     const operations = [shard.operation(...(line.split(' ') as [string]))]
     const envelope = { timestampMs: shard.nowMs, session: null, operations, level: state.level }
     const applied = shard.apply(encodeEnvelope(envelope))
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     return plain(applied.replies[0]!)
   }
   const read = (count = 100) => write(`XREADGROUP GROUP g c COUNT ${count} STREAMS s >`)

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { PureRedis } from './door.ts'
 
 /** Sequences of calls, each with the reply of Redis 7.0.15. */
-const told: Readonly<Record<string, readonly (readonly [call: string, answer: unknown])[]>> = {
+const reported: Readonly<Record<string, readonly (readonly [call: string, response: unknown])[]>> = {
   'EXPIRE rejects a time that overflows 64 bits, and accepts one in the past': [
     ['SET k v', 'OK'],
     ['EXPIRE k -9223372036854776', "-ERR invalid expire time in 'expire' command"],
@@ -34,9 +34,9 @@ const told: Readonly<Record<string, readonly (readonly [call: string, answer: un
 }
 
 describe('Redis error messages and limits', () => {
-  for (const [fact, calls] of Object.entries(told))
+  for (const [fact, calls] of Object.entries(reported))
     it(fact, () => {
       const redis = new PureRedis()
-      for (const [call, answer] of calls) assert.deepEqual(redis.call(call.split(' ')), answer, call)
+      for (const [call, response] of calls) assert.deepEqual(redis.call(call.split(' ')), response, call)
     })
 })

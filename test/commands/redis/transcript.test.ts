@@ -47,10 +47,10 @@ describe('random calls', () => {
       redis.nowMs = Number(writtenMs)
       const before: string[] = []
       for (const line of sequence.split('\n')) {
-        const [call, answer] = JSON.parse(line) as [string[], Seen]
+        const [call, response] = JSON.parse(line) as [string[], Seen]
         before.push(call.join(' '))
         const ours = redis.call(call)
-        if (differs(call, ours, answer)) assert.deepEqual(ours, answer, before.join('\n'))
+        if (differs(call, ours, response)) assert.deepEqual(ours, response, before.join('\n'))
       }
     }
   })

@@ -1,11 +1,11 @@
 import type { Prng } from '../../../src/lib/prng.ts'
 import { randomParse } from '../../fuzz/script-families.ts'
-import type { RedisDoor } from '../redis/door.ts'
+import type { RedisTarget } from '../redis/door.ts'
 import { scriptCases } from './cases.ts'
 import { ScriptedNode } from './harness.ts'
 
 /** Runs the fixed scripts and some random inputs for the libraries here and in Redis, and describes each difference. */
-export async function scriptDifferences(redis: RedisDoor, random: Prng, inputs: number): Promise<string[]> {
+export async function scriptDifferences(redis: RedisTarget, random: Prng, inputs: number): Promise<string[]> {
   const node = new ScriptedNode()
   const fixed = scriptCases.flatMap(words => [['FLUSHALL'], words])
   const differences: string[] = []

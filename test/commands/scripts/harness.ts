@@ -21,10 +21,10 @@ import type { ClusterMetadata } from '../../../src/metadata/metadata.ts'
 import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
 import { Scripts, type ScriptsOptions } from '../../../src/node/scripts/scripts.ts'
 import type { Interaction } from '../../../src/node/transactions/transactions.ts'
-import { type RedisDoor, type Seen, seen } from '../redis/door.ts'
+import { type RedisTarget, type Seen, seen } from '../redis/door.ts'
 import { Shard } from '../shard.ts'
 
-export class ScriptedNode implements RedisDoor {
+export class ScriptedNode implements RedisTarget {
   readonly shards: readonly Shard[]
   /** Each as `channel message`. */
   readonly published: string[] = []
@@ -103,9 +103,9 @@ export class ScriptedNode implements RedisDoor {
       return { reply: this.runOn(this.shards[shard]!, command, call), revision: 0, lagMs: 0 }
     }
     let step: Plan | Reply = command.plan(args, length, this.random)
-    while ('ask' in step)
+    while ('request' in step)
       step = step.next(
-        step.ask.map(
+        step.request.map(
           part =>
             this.route({ ...plainCall(part.command ?? command.name, part.args, 0), shard: part.shard }).reply,
         ),
@@ -117,7 +117,7 @@ export class ScriptedNode implements RedisDoor {
     const { args, session, database = 0 } = call
     if (command.access === 'read') {
       const result = shard.machine.read(command, args, { wallNowMs: shard.nowMs, database })
-      if (result.kind === 'refused') throw result.error
+      if (result.kind === 'rejected') throw result.error
       if (result.kind === 'reply') return result.reply
       shard.apply(encodeEnvelope(clockEnvelope(shard.nowMs)))
       return this.runOn(shard, command, call)
@@ -136,7 +136,7 @@ export class ScriptedNode implements RedisDoor {
         isIndependent,
       }),
     )
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     return command.operations === undefined ? applied.replies[0]! : atomicReply(applied.replies)
   }
 }

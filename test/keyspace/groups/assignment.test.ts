@@ -12,7 +12,7 @@ function problemOf(members: number, streams: readonly (readonly [number, readonl
   }
 }
 
-const nobody = (problem: AssignmentProblem) => problem.streams.map(() => -1)
+const unassigned = (problem: AssignmentProblem) => problem.streams.map(() => -1)
 const all = (members: number) => Array.from({ length: members }, (_, member) => member)
 
 function loadsOf(problem: AssignmentProblem, owners: readonly number[]): number[] {
@@ -157,8 +157,8 @@ describe('sticky assignment', () => {
           // share.
           const fewest = had
             .sort((a, b) => b - a)
-            .map((load, place) =>
-              Math.max(0, load - Math.floor(total / members) - (place < total % members ? 1 : 0)),
+            .map((load, index) =>
+              Math.max(0, load - Math.floor(total / members) - (index < total % members ? 1 : 0)),
             )
             .reduce((sum, moves) => sum + moves, 0)
           assert.equal(movesOf(before, after), fewest)
@@ -182,7 +182,7 @@ describe('sticky assignment', () => {
 
   it('makes the minimum number of moves for members with 1,000 partitions', () => {
     const problem = problemOf(256, [[4_096, all(256)]])
-    const before = assign('sticky', problem, nobody(problem))
+    const before = assign('sticky', problem, unassigned(problem))
     const joined = problemOf(257, [[4_096, all(257)]])
     assert.equal(movesOf(before, assign('sticky', joined, before)), 15)
   })

@@ -131,18 +131,18 @@ describe('a counted tree', () => {
     const entry = (i: number): Entry => ({ score: i, member: `${i}`.padEnd(20, '.') })
     for (let round = 0; round < 4; round++) {
       const fixture = new Fixture()
-      const there = new Set<number>()
+      const existing = new Set<number>()
       const set = (tree: CountedTree, i: number, isWanted: boolean) => {
-        if (there.has(i) === isWanted) return
+        if (existing.has(i) === isWanted) return
         if (isWanted) tree.insert(entry(i))
         else tree.remove(entry(i))
-        if (isWanted) there.add(i)
-        else there.delete(i)
+        if (isWanted) existing.add(i)
+        else existing.delete(i)
       }
       fixture.change(tree => {
         for (let i = 0; i < count; i++) set(tree, i, true)
       })
-      while (there.size > 100) {
+      while (existing.size > 100) {
         fixture.change(tree => {
           const from = random.below(count)
           const to = Math.min(count, from + 20 + random.below(200))
@@ -152,11 +152,11 @@ describe('a counted tree', () => {
         })
         fixture.check()
       }
-      const sorted = [...there].sort((a, b) => a - b).map(entry)
+      const sorted = [...existing].sort((a, b) => a - b).map(entry)
       assert.deepEqual(fixture.open().slice(0, count), sorted)
       for (const [rank, entry] of sorted.entries()) assert.equal(fixture.open().countBefore(entry), rank)
       fixture.change(tree => {
-        for (const i of [...there]) set(tree, i, false)
+        for (const i of [...existing]) set(tree, i, false)
       })
       assert.deepEqual(fixture.nodes(), [])
     }
@@ -193,7 +193,7 @@ describe('a counted tree', () => {
   })
 
   it('builds the same rows if it is told that each entry is the highest', () => {
-    const [searched, told] = [false, true].map(isHighest => {
+    const [searched, reported] = [false, true].map(isHighest => {
       const fixture = new Fixture()
       fixture.change(tree => {
         for (let i = 0; i < 2_000; i++)
@@ -201,7 +201,7 @@ describe('a counted tree', () => {
       })
       return fixture.nodes()
     })
-    assert.deepEqual(told, searched)
+    assert.deepEqual(reported, searched)
   })
 
   it('reads and writes a single root-to-leaf path for an entry', () => {

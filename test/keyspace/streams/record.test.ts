@@ -29,24 +29,24 @@ describe('a record', () => {
       fc.property(records, fc.maxSafeNat(), fc.nat(), (record, timestampMs, term) => {
         const encoded = encodeRecord(record)
         assert.deepEqual(plain(decodeRecord(encoded)), plain(record))
-        const kept = keepRecord(encoded, recordStamp(timestampMs, term))
-        assert.deepEqual(plain(decodeStored(kept)), plain({ timestampMs, term, ...record }))
-        assert.equal(timestampOf(kept), timestampMs)
+        const retained = keepRecord(encoded, recordStamp(timestampMs, term))
+        assert.deepEqual(plain(decodeStored(retained)), plain({ timestampMs, term, ...record }))
+        assert.equal(timestampOf(retained), timestampMs)
       }),
     ))
 
   it('has its parts at the documented offsets', () =>
     fc.assert(
       fc.property(records, fc.maxSafeNat(), fc.nat(), (record, timestampMs, term) => {
-        const kept = keepRecord(encodeRecord(record), recordStamp(timestampMs, term))
-        const at = new RecordPositions().of(kept)
+        const retained = keepRecord(encodeRecord(record), recordStamp(timestampMs, term))
+        const at = new RecordPositions().of(retained)
         const { value, key, headers, type } = record
         assert.deepEqual([at.timestampMs, at.term, at.type], [timestampMs, term, type])
-        assert.deepEqual(plain(kept.subarray(at.value, at.valueEnd)), plain(value))
-        assert.deepEqual(at.key < 0 ? null : plain(kept.subarray(at.key, at.keyEnd)), plain({ key }.key!))
+        assert.deepEqual(plain(retained.subarray(at.value, at.valueEnd)), plain(value))
+        assert.deepEqual(at.key < 0 ? null : plain(retained.subarray(at.key, at.keyEnd)), plain({ key }.key!))
         assert.equal(at.headerCount, headers.length)
         assert.throws(
-          () => new RecordPositions().of(kept.subarray(0, at.headers - 1)),
+          () => new RecordPositions().of(retained.subarray(0, at.headers - 1)),
           error => isError(error, 'CORRUPT'),
         )
       }),

@@ -11,7 +11,7 @@ const rows = new MemoryRows()
 
 /** An entry that sets these keys. */
 function set(ring: ChangeRing, index: number, keys: readonly string[], valueBytes = 1): void {
-  ring.begin(index, 1_000 + index, false)
+  ring.startOperation(index, 1_000 + index, false)
   for (const key of keys) {
     const value = new Uint8Array(valueBytes).fill(index)
     const header = encodeHeader({ type: 'string', revision: index, expiresAtMs: null, value })
@@ -161,7 +161,7 @@ describe('a change ring', () => {
 
   it('records only writes to header rows', () => {
     const ring = new ChangeRing()
-    ring.begin(9, 1, false)
+    ring.startOperation(9, 1, false)
     for (const row of ['ckeys', 'ekey', 'fkey', 'skey']) ring.note(row, fromUtf8('x'), rows)
     assert.equal(ring.size, 0)
   })

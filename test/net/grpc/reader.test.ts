@@ -4,16 +4,16 @@ import fc from 'fast-check'
 import { grpcFrame } from '../../../src/net/grpc/frame.ts'
 import { GrpcReader, type Unreadable } from '../../../src/net/grpc/reader.ts'
 
-class Refused extends Error {
-  readonly why: Unreadable
+class Rejected extends Error {
+  readonly explanation: Unreadable
 
-  constructor(why: Unreadable) {
+  constructor(reason: Unreadable) {
     super('refused')
-    this.why = why
+    this.explanation = reason
   }
 }
 
-const reader = (bytesMax = 100_000) => new GrpcReader(bytesMax, why => new Refused(why))
+const reader = (bytesMax = 100_000) => new GrpcReader(bytesMax, reason => new Rejected(reason))
 
 /** Splits `bytes` into chunks, cycling through `lengths`. */
 function* pieces(bytes: Buffer, lengths: readonly number[]): Generator<Buffer> {
@@ -38,15 +38,15 @@ describe('gRPC messages', () => {
           const all = Buffer.concat(messages.map(each => grpcFrame(each)))
           const read = reader()
           const found: Buffer[] = []
-          const look = () => {
+          const check = () => {
             for (let next = read.next(); next !== null; next = read.next()) found.push(next)
           }
           let count = 0
           for (const piece of pieces(all, lengths)) {
             read.push(piece)
-            if (++count % every === 0) look()
+            if (++count % every === 0) check()
           }
-          look()
+          check()
           assert.deepEqual(
             found.map(each => each.toString('hex')),
             messages.map(each => Buffer.from(each).toString('hex')),
@@ -60,10 +60,10 @@ describe('gRPC messages', () => {
   it('are rejected as soon as their prefix is invalid', () => {
     const large = reader(10)
     large.push(grpcFrame(Buffer.alloc(11)).subarray(0, 5))
-    assert.throws(() => large.next(), { why: { bytes: 11, max: 10 } })
+    assert.throws(() => large.next(), { reason: { bytes: 11, max: 10 } })
     const compressed = reader()
     compressed.push(Buffer.from([1, 0, 0, 0, 9]))
-    assert.throws(() => compressed.next(), { why: 'compressed' })
+    assert.throws(() => compressed.next(), { reason: 'compressed' })
   })
 
   it('take about their own length in memory, even if they arrive byte by byte', () => {

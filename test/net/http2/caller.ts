@@ -111,7 +111,7 @@ export function framesOf(bytes: Buffer): { readonly frames: Frame[]; readonly re
 }
 
 /** Describes a frame as text, for comparisons. */
-export function told({ type, flags, stream, payload }: Frame): string {
+export function reported({ type, flags, stream, payload }: Frame): string {
   switch (type) {
     case types.data:
       return `data ${stream} ${payload.byteLength}${flags & endStream ? ' end' : ''}`
@@ -136,7 +136,7 @@ export function told({ type, flags, stream, payload }: Frame): string {
 export const turn = () => new Promise<void>(resolve => setImmediate(resolve))
 
 /** The server's socket. `come` delivers the client's bytes, and `went` holds the server's. */
-export class Wire extends Duplex {
+export class FakeSocket extends Duplex {
   isEnded = false
   /** Whether the client has stopped reading. */
   isStuck = false
@@ -180,7 +180,7 @@ export class Served implements StreamReceiver {
   readonly chunks: Buffer[] = []
   completed = 0
   /** How often it was notified that all output was handed to the operating system. */
-  takings = 0
+  flushCount = 0
   /** The argument of each `closed` call. */
   readonly closings: boolean[] = []
 
@@ -206,28 +206,28 @@ export class Served implements StreamReceiver {
   }
 
   taken(): void {
-    this.takings++
+    this.flushCount++
   }
 
-  closed(wasCut: boolean): void {
-    this.closings.push(wasCut)
+  closed(wasAborted: boolean): void {
+    this.closings.push(wasAborted)
   }
 }
 
 export interface CallerOptions extends Partial<ServerConnectionOptions> {
   /** Called when each call starts. */
   readonly onCall?: (call: Served) => void
-  readonly make?: (stream: Stream, headers: HeaderList) => Served
+  readonly create?: (stream: Stream, headers: HeaderList) => Served
 }
 
 export function connectionOf(socket: Duplex, options: CallerOptions): ServerConnection {
-  const make = options.make ?? ((stream, headers) => new Served(stream, headers))
+  const create = options.create ?? ((stream, headers) => new Served(stream, headers))
   return new ServerConnection(socket, {
     receiveWindowBytes: 128 * 1024,
     streamsMax: 5,
     lingeringMax: 7,
     open: (stream, headers) => {
-      const call = make(stream, headers)
+      const call = create(stream, headers)
       options.onCall?.(call)
       return call
     },
@@ -241,22 +241,22 @@ export const okBlock = block(':status', '200')
 export const endBlock = block('grpc-status', '0')
 
 export class Caller {
-  readonly wire = new Wire()
+  readonly socket = new FakeSocket()
   readonly connection: ServerConnection
   readonly served: Served[] = []
   readonly closings: (string | null)[] = []
-  settingsHeard = 0
+  receivedSettings = 0
   private rest: Buffer = Buffer.alloc(0)
 
   constructor(options: CallerOptions = {}) {
-    this.connection = connectionOf(this.wire as Duplex, {
+    this.connection = connectionOf(this.socket as Duplex, {
       ...options,
       onCall: call => {
         this.served.push(call)
         options.onCall?.(call)
       },
-      onSettings: () => this.settingsHeard++,
-      onClosed: why => this.closings.push(why),
+      onSettings: () => this.receivedSettings++,
+      onClosed: reason => this.closings.push(reason),
     })
   }
 
@@ -272,21 +272,21 @@ export class Caller {
 
   /** Sends frames and returns those received since the last call. */
   async send(...frames: readonly Buffer[]): Promise<Frame[]> {
-    this.wire.come(Buffer.concat(frames))
-    return this.heard()
+    this.socket.come(Buffer.concat(frames))
+    return this.received()
   }
 
-  async heard(): Promise<Frame[]> {
+  async received(): Promise<Frame[]> {
     await turn()
     await turn()
-    const { frames, rest } = framesOf(Buffer.concat([this.rest, this.wire.written()]))
+    const { frames, rest } = framesOf(Buffer.concat([this.rest, this.socket.written()]))
     this.rest = rest
     return frames
   }
 
   /** Like `send`, but returns the frames as text. */
-  async tells(...frames: readonly Buffer[]): Promise<string[]> {
-    return (await this.send(...frames)).map(told)
+  async exchange(...frames: readonly Buffer[]): Promise<string[]> {
+    return (await this.send(...frames)).map(reported)
   }
 }
 

@@ -23,21 +23,21 @@ import {
   endBlock,
   endHeaders,
   endStream,
+  FakeSocket,
   type Frame,
   frame,
   framesOf,
   okBlock,
   pingFrame,
   preface,
+  reported,
   requestOf,
   resetFrame,
   Served,
   settingsFrame,
-  told,
   turn,
   types,
   uint32,
-  Wire,
   windowFrame,
 } from './caller.ts'
 
@@ -45,12 +45,12 @@ const receiveWindowBytes = 128 * 1024
 const streamsMax = 5
 
 /** A call as its caller sees it. */
-class Made implements StreamReceiver {
+class RecordedCall implements StreamReceiver {
   stream!: Stream
   readonly lists: HeaderList[] = []
   readonly chunks: Buffer[] = []
   completed = 0
-  takings = 0
+  flushes = 0
   readonly closings: boolean[] = []
 
   get body(): Buffer {
@@ -74,20 +74,20 @@ class Made implements StreamReceiver {
   }
 
   taken(): void {
-    this.takings++
+    this.flushes++
   }
 
-  closed(wasCut: boolean): void {
-    this.closings.push(wasCut)
+  closed(wasAborted: boolean): void {
+    this.closings.push(wasAborted)
   }
 }
 
-function make(connection: ClientConnection, path: string): Made {
-  const made = new Made()
-  const stream = connection.request(requestOf(path), made)
+function create(connection: ClientConnection, path: string): RecordedCall {
+  const created = new RecordedCall()
+  const stream = connection.request(requestOf(path), created)
   assert.ok(stream !== null)
-  made.stream = stream
-  return made
+  created.stream = stream
+  return created
 }
 
 /** Depending on the path, the servers below echo the request or reset the call at its first byte. */
@@ -158,7 +158,7 @@ const callees: Record<string, () => Callee> = {
       connection = connectionOf(socket, {
         receiveWindowBytes,
         streamsMax,
-        make: (stream, headers) => new DirectEcho(stream, headers),
+        create: (stream, headers) => new DirectEcho(stream, headers),
       })
     })
     return { server, drain: () => connection.drain(), destroy: code => connection.destroy(code) }
@@ -185,7 +185,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       const connection = new ClientConnection(socket, {
         receiveWindowBytes,
         onSettings: () => settings++,
-        onClosed: why => closed.push(why),
+        onClosed: reason => closed.push(reason),
       })
       await until('it has shown itself', () => settings === 1)
       return connection
@@ -197,7 +197,7 @@ for (const [name, calleeOf] of Object.entries(callees))
 
     it('gets the response when its request ends, headers first and trailers last', async () => {
       const connection = await dial()
-      const call = make(connection, echoPath)
+      const call = create(connection, echoPath)
       call.stream.write(Buffer.from('one '))
       await until('a part comes back', () => call.body.byteLength === 4)
       assert.deepEqual(
@@ -208,7 +208,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       call.stream.finish(null)
       await until('it is over', () => call.closings.length > 0)
       assert.deepEqual([call.body.toString(), call.trailer, call.lists.length], ['one and two', '11', 2])
-      assert.deepEqual([call.completed, call.takings, call.closings], [1, 1, [false]])
+      assert.deepEqual([call.completed, call.flushes, call.closings], [1, 1, [false]])
       assert.deepEqual([connection.openStreams, connection.availableStreams], [0, streamsMax])
     })
 
@@ -216,7 +216,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       const connection = await dial()
       const bodies = [bodyOf(5 * 1024 * 1024, 1), bodyOf(5 * 1024 * 1024, 2)]
       const calls = bodies.map(body => {
-        const call = make(connection, echoPath)
+        const call = create(connection, echoPath)
         call.stream.write(body)
         call.stream.finish(null)
         return call
@@ -230,7 +230,7 @@ for (const [name, calleeOf] of Object.entries(callees))
 
     it('keeps calls open indefinitely and reports when each part has been sent', async () => {
       const connection = await dial()
-      const calls = [make(connection, echoPath), make(connection, echoPath)]
+      const calls = [create(connection, echoPath), create(connection, echoPath)]
       let left = 0
       for (let i = 0; i < 50; i++) {
         for (const call of calls) call.stream.write(Buffer.from(`part ${i};`), () => left++)
@@ -252,14 +252,14 @@ for (const [name, calleeOf] of Object.entries(callees))
     it('starts no more calls than the stream limit allows', async () => {
       const connection = await dial()
       assert.equal(connection.availableStreams, streamsMax)
-      const calls = Array.from({ length: streamsMax }, () => make(connection, echoPath))
+      const calls = Array.from({ length: streamsMax }, () => create(connection, echoPath))
       assert.equal(connection.availableStreams, 0)
-      assert.equal(connection.request(requestOf(echoPath), new Made()), null)
+      assert.equal(connection.request(requestOf(echoPath), new RecordedCall()), null)
       calls[0]!.stream.finish(null)
       await until('there is room', () => connection.availableStreams === 1)
       calls[1]!.stream.reset(codes.cancel)
       assert.deepEqual([connection.availableStreams, calls[1]!.closings], [2, [true]])
-      const more = [make(connection, echoPath), make(connection, echoPath)]
+      const more = [create(connection, echoPath), create(connection, echoPath)]
       for (const call of more) call.stream.finish(null)
       await until('they are answered', () => more.every(each => each.closings.length === 1))
       assert.deepEqual(
@@ -270,8 +270,8 @@ for (const [name, calleeOf] of Object.entries(callees))
 
     it('is notified of a call that the server resets, and continues the others', async () => {
       const connection = await dial()
-      const other = make(connection, echoPath)
-      const call = make(connection, resetPath)
+      const other = create(connection, echoPath)
+      const call = create(connection, resetPath)
       call.stream.write(Buffer.from('x'))
       await until('it is over', () => call.closings.length > 0)
       assert.deepEqual([call.closings, call.completed], [[true], 0])
@@ -283,12 +283,12 @@ for (const [name, calleeOf] of Object.entries(callees))
 
     it('finishes its open calls after a graceful GOAWAY and starts no new ones', async () => {
       const connection = await dial()
-      const call = make(connection, echoPath)
+      const call = create(connection, echoPath)
       call.stream.write(Buffer.from('x'))
       await until('it is begun', () => call.body.byteLength === 1)
       callee.drain()
       await until('it knows', () => connection.availableStreams === 0)
-      assert.equal(connection.request(requestOf(echoPath), new Made()), null)
+      assert.equal(connection.request(requestOf(echoPath), new RecordedCall()), null)
       call.stream.write(Buffer.from('y'))
       call.stream.finish(null)
       await until('the connection is over', () => closings.length > 0)
@@ -297,7 +297,7 @@ for (const [name, calleeOf] of Object.entries(callees))
 
     it('closes at once after a GOAWAY with an error', async () => {
       const connection = await dial()
-      const call = make(connection, echoPath)
+      const call = create(connection, echoPath)
       call.stream.write(Buffer.from('x'))
       await until('it is begun', () => call.body.byteLength === 1)
       callee.destroy(codes.enhanceYourCalm)
@@ -308,75 +308,75 @@ for (const [name, calleeOf] of Object.entries(callees))
   })
 
 /** A server whose frames the test writes. */
-class HandServer {
-  readonly wire = new Wire()
+class ManualServer {
+  readonly socket = new FakeSocket()
   readonly closings: (string | null)[] = []
   readonly connection: ClientConnection
 
   constructor() {
-    this.connection = new ClientConnection(this.wire as Duplex, {
+    this.connection = new ClientConnection(this.socket as Duplex, {
       receiveWindowBytes,
       onSettings: () => {},
-      onClosed: why => this.closings.push(why),
+      onClosed: reason => this.closings.push(reason),
     })
   }
 
-  static async greeted(...values: readonly (readonly [id: number, value: number])[]): Promise<HandServer> {
-    const server = new HandServer()
+  static async greeted(...values: readonly (readonly [id: number, value: number])[]): Promise<ManualServer> {
+    const server = new ManualServer()
     await turn()
-    assert.deepEqual(server.wire.written().subarray(0, preface.byteLength), preface)
-    assert.deepEqual(await server.tells(settingsFrame(...values), frame(types.settings, ack, 0)), [
+    assert.deepEqual(server.socket.written().subarray(0, preface.byteLength), preface)
+    assert.deepEqual(await server.exchange(settingsFrame(...values), frame(types.settings, ack, 0)), [
       'settings ack',
     ])
     return server
   }
 
   async send(...frames: readonly Buffer[]): Promise<Frame[]> {
-    this.wire.come(Buffer.concat(frames))
+    this.socket.come(Buffer.concat(frames))
     await turn()
     await turn()
-    return framesOf(this.wire.written()).frames
+    return framesOf(this.socket.written()).frames
   }
 
-  async tells(...frames: readonly Buffer[]): Promise<string[]> {
-    return (await this.send(...frames)).map(told)
+  async exchange(...frames: readonly Buffer[]): Promise<string[]> {
+    return (await this.send(...frames)).map(reported)
   }
 }
 
 describe('a client', () => {
-  const answer = (stream: number, flags = 0) => frame(types.headers, endHeaders | flags, stream, okBlock)
+  const respond = (stream: number, flags = 0) => frame(types.headers, endHeaders | flags, stream, okBlock)
   const trailers = (stream: number) => frame(types.headers, endHeaders | endStream, stream, endBlock)
 
   it('sends its preface and settings at once, and disables push', async () => {
-    const { wire } = new HandServer()
+    const { socket } = new ManualServer()
     await turn()
-    const bytes = wire.written()
+    const bytes = socket.written()
     assert.deepEqual(bytes.subarray(0, preface.byteLength), preface)
     const { frames } = framesOf(bytes.subarray(preface.byteLength))
-    assert.deepEqual(frames.map(told), ['settings', 'window 0 65537'])
+    assert.deepEqual(frames.map(reported), ['settings', 'window 0 65537'])
     assert.deepEqual(frames[0]!.payload.subarray(0, 6), Buffer.from([0, 2, 0, 0, 0, 0]))
   })
 
   it('closes the connection after a connection error by the server', async () => {
     const wrong: readonly (readonly [code: number, frames: Buffer[]])[] = [
-      [codes.protocol, [answer(3)]],
-      [codes.protocol, [answer(2)]],
+      [codes.protocol, [respond(3)]],
+      [codes.protocol, [respond(2)]],
       [codes.protocol, [dataFrame(3, 'x')]],
       [codes.protocol, [resetFrame(3)]],
       [codes.protocol, [frame(types.pushPromise, endHeaders, 1, Buffer.alloc(4))]],
       [codes.compression, [frame(types.headers, endHeaders, 1, [0x80])]],
     ]
     for (const [code, frames] of wrong) {
-      const server = await HandServer.greeted()
-      const call = make(server.connection, '/')
-      const heard = await server.tells(...frames)
-      assert.equal(heard.at(-1), `goaway 0 ${code}`)
+      const server = await ManualServer.greeted()
+      const call = create(server.connection, '/')
+      const received = await server.exchange(...frames)
+      assert.equal(received.at(-1), `goaway 0 ${code}`)
       assert.deepEqual(
         [call.closings, server.closings.length, server.connection.availableStreams],
         [[true], 1, 0],
       )
       assert.ok(call.lists.length + call.completed <= 3 && call.chunks.length === 0)
-      server.wire.destroy()
+      server.socket.destroy()
     }
   })
 
@@ -384,79 +384,88 @@ describe('a client', () => {
     const wrong: readonly (readonly [code: number, frames: Buffer[]])[] = [
       [codes.protocol, [windowFrame(1, 0)]],
       [codes.flowControl, [windowFrame(1, 2 ** 31 - 1)]],
-      [codes.streamClosed, [answer(1, endStream), dataFrame(1, 'x')]],
-      [codes.streamClosed, [answer(1, endStream), answer(1)]],
-      [codes.streamClosed, [answer(1), trailers(1), trailers(1)]],
+      [codes.streamClosed, [respond(1, endStream), dataFrame(1, 'x')]],
+      [codes.streamClosed, [respond(1, endStream), respond(1)]],
+      [codes.streamClosed, [respond(1), trailers(1), trailers(1)]],
     ]
     for (const [code, frames] of wrong) {
-      const server = await HandServer.greeted()
-      const [call, other] = [make(server.connection, '/'), make(server.connection, '/')]
-      const heard = await server.tells(...frames)
-      assert.equal(heard.at(-1), `reset 1 ${code}`)
+      const server = await ManualServer.greeted()
+      const [call, other] = [create(server.connection, '/'), create(server.connection, '/')]
+      const received = await server.exchange(...frames)
+      assert.equal(received.at(-1), `reset 1 ${code}`)
       assert.deepEqual([call.closings, other.closings, server.closings], [[true], [], []])
-      server.wire.destroy()
+      server.socket.destroy()
     }
   })
 
   it('abandons calls after the last one that a GOAWAY names, and finishes the earlier ones', async () => {
-    const server = await HandServer.greeted()
-    const calls = [1, 3, 5].map(() => make(server.connection, '/'))
+    const server = await ManualServer.greeted()
+    const calls = [1, 3, 5].map(() => create(server.connection, '/'))
     for (const { stream } of calls) stream.finish(null)
-    await server.tells(frame(types.goAway, 0, 0, Buffer.concat([uint32(3), uint32(codes.none)])))
+    await server.exchange(frame(types.goAway, 0, 0, Buffer.concat([uint32(3), uint32(codes.none)])))
     assert.deepEqual(
       calls.map(each => each.closings),
       [[], [], [true]],
     )
-    await server.tells(answer(1), trailers(1), answer(3, endStream))
+    await server.exchange(respond(1), trailers(1), respond(3, endStream))
     assert.deepEqual(
       calls.map(each => each.closings),
       [[false], [false], [true]],
     )
-    assert.ok(server.wire.isEnded)
+    assert.ok(server.socket.isEnded)
   })
 
   it('keeps the response if the server declines the rest of the request', async () => {
-    const server = await HandServer.greeted()
-    const call = make(server.connection, '/')
+    const server = await ManualServer.greeted()
+    const call = create(server.connection, '/')
     call.stream.write(Buffer.alloc(200_000))
-    const heard = await server.tells(answer(1), dataFrame(1, 'no'), trailers(1), resetFrame(1, codes.none))
-    assert.ok(heard.every(each => each.startsWith('headers 1') || each.startsWith('data 1 ')))
+    const received = await server.exchange(
+      respond(1),
+      dataFrame(1, 'no'),
+      trailers(1),
+      resetFrame(1, codes.none),
+    )
+    assert.ok(received.every(each => each.startsWith('headers 1') || each.startsWith('data 1 ')))
     assert.deepEqual([call.body.toString(), call.lists.length, call.completed], ['no', 2, 1])
     assert.deepEqual([call.closings, server.connection.openStreams], [[true], 0])
-    assert.deepEqual(await server.tells(windowFrame(0, 500_000), windowFrame(1, 500_000)), [])
+    assert.deepEqual(await server.exchange(windowFrame(0, 500_000), windowFrame(1, 500_000)), [])
   })
 
   it('gets no further events for a call that it cancels, even if data is still being sent', async () => {
-    const server = await HandServer.greeted()
-    server.wire.isStuck = true
-    const call = make(server.connection, '/')
+    const server = await ManualServer.greeted()
+    server.socket.isStuck = true
+    const call = create(server.connection, '/')
     call.stream.finish(null)
     await turn()
     call.stream.reset(codes.cancel)
-    server.wire.isStuck = false
-    server.wire.unstick()
-    assert.deepEqual(await server.tells(), ['headers 1', 'data 1 0 end', 'reset 1 8'])
-    assert.deepEqual([call.takings, call.closings], [0, [true]])
+    server.socket.isStuck = false
+    server.socket.unstick()
+    assert.deepEqual(await server.exchange(), ['headers 1', 'data 1 0 end', 'reset 1 8'])
+    assert.deepEqual([call.flushes, call.closings], [0, [true]])
   })
 
   it('tolerates any number of resets by the server', async () => {
-    const server = await HandServer.greeted()
+    const server = await ManualServer.greeted()
     for (let i = 0; i < 30; i++) {
-      const calls = Array.from({ length: 100 }, () => make(server.connection, '/'))
+      const calls = Array.from({ length: 100 }, () => create(server.connection, '/'))
       await server.send(...calls.map(each => resetFrame(each.stream.id, codes.refused)))
       for (const { closings } of calls) assert.deepEqual(closings, [true])
     }
     assert.deepEqual(server.closings, [])
-    assert.equal((await server.tells(pingFrame())).at(-1), 'ping ack pingpong')
+    assert.equal((await server.exchange(pingFrame())).at(-1), 'ping ack pingpong')
   })
 
   it('ends only the call whose headers exceed the limit', async () => {
-    const server = await HandServer.greeted()
-    const calls = [make(server.connection, '/'), make(server.connection, '/')]
+    const server = await ManualServer.greeted()
+    const calls = [create(server.connection, '/'), create(server.connection, '/')]
     const entry = Buffer.concat([Buffer.from('4001617f811d', 'hex'), Buffer.alloc(3840, 'x')])
     const many = Buffer.concat([okBlock, entry, Buffer.alloc(20, 0xbe)])
-    const heard = await server.tells(frame(types.headers, endHeaders, 1, many), answer(3), dataFrame(1, 'x'))
-    assert.deepEqual(heard, ['headers 1', 'headers 3', 'reset 1 8'])
+    const received = await server.exchange(
+      frame(types.headers, endHeaders, 1, many),
+      respond(3),
+      dataFrame(1, 'x'),
+    )
+    assert.deepEqual(received, ['headers 1', 'headers 3', 'reset 1 8'])
     assert.deepEqual(
       calls.map(each => [each.lists.length, each.closings]),
       [
@@ -467,21 +476,21 @@ describe('a client', () => {
   })
 
   it('accepts headers in several frames, and announces an empty table when required', async () => {
-    const server = await HandServer.greeted([1, 0])
-    const call = make(server.connection, '/')
+    const server = await ManualServer.greeted([1, 0])
+    const call = create(server.connection, '/')
     const list = block(':status', '200', 'x-long', 'x'.repeat(20_000))
-    const heard = await server.send(
+    const received = await server.send(
       frame(types.headers, 0, 1, list.subarray(0, 10_000)),
       frame(types.continuation, endHeaders, 1, list.subarray(10_000)),
     )
-    assert.deepEqual(heard[0]!.payload, Buffer.concat([Buffer.of(0x20), requestOf('/')]))
+    assert.deepEqual(received[0]!.payload, Buffer.concat([Buffer.of(0x20), requestOf('/')]))
     assert.equal(headerOf(call.lists[0]!, 'x-long')?.length, 20_000)
   })
 
   it('pings a silent server and closes if it stays silent', async () => {
-    const server = await HandServer.greeted()
-    const call = make(server.connection, '/')
-    await server.tells()
+    const server = await ManualServer.greeted()
+    const call = create(server.connection, '/')
+    await server.exchange()
     for (let i = 0; i < 4; i++) {
       server.connection.tick()
       server.connection.tick()
@@ -491,6 +500,6 @@ describe('a client', () => {
     }
     for (let i = 0; i < 3; i++) server.connection.tick()
     await turn()
-    assert.deepEqual([call.closings, server.closings, server.wire.destroyed], [[true], [null], true])
+    assert.deepEqual([call.closings, server.closings, server.socket.destroyed], [[true], [null], true])
   })
 })

@@ -22,16 +22,16 @@ import {
   pingFrame,
   preface,
   prioritized,
+  reported,
   resetFrame,
   settingsFrame,
-  told,
   types,
   uint32,
   windowFrame,
 } from './caller.ts'
 
-/** The steps are frames to send and descriptions of the frames to await in between. See `hears`. */
-type Row = readonly [cases: string, what: string, ...steps: (Buffer | string)[]]
+/** The steps are frames to send and descriptions of the frames to await in between. See `receives`. */
+type Row = readonly [cases: string, description: string, ...steps: (Buffer | string)[]]
 
 const { headers, data, priority, continuation } = types
 const whole = endHeaders | endStream
@@ -49,7 +49,7 @@ const put = (id: number, ...more: string[]) => frame(headers, endHeaders, id, li
 const fields = (...all: string[]) => frame(headers, whole, 1, block(...all))
 /** A CONTINUATION frame with more fields. */
 const more = (id: number, flags = 0) => frame(continuation, flags, id, block('x', 'y'))
-const begun = frame(headers, endStream, 1, list('GET'))
+const started = frame(headers, endStream, 1, list('GET'))
 /** `on` is the stream that this one depends on. */
 const priorityOf = (id: number, on = 0, weight = 255) =>
   frame(priority, 0, id, Buffer.concat([uint32(on), Buffer.of(weight)]))
@@ -63,7 +63,7 @@ const goAway = (code: number) => frame(types.goAway, 0, 0, Buffer.concat([uint32
 const unknown = frame(22, 0, 0, 'whatever')
 const pong = 'ping ack pingpong'
 /** A graceful shutdown: the server announces it and names the last call one round trip later. */
-const farewell = ['ping farewell', frame(types.ping, ack, 0, 'farewell'), 'goaway 0', 'closed'] as const
+const shutdownFrames = ['ping farewell', frame(types.ping, ack, 0, 'farewell'), 'goaway 0', 'closed'] as const
 
 const accepted: readonly Row[] = [
   ['generic/1/1 3.5/1', 'a preface'],
@@ -97,12 +97,12 @@ const accepted: readonly Row[] = [
     'settings ack',
   ],
   ['generic/3.7/1 6.7/1', 'a ping', pingFrame(), pong],
-  ['generic/3.8/1', 'a farewell', goAway(codes.none), ...farewell],
-  ['7/1', 'a farewell with an unknown code', goAway(255), ...farewell],
+  ['generic/3.8/1', 'a farewell', goAway(codes.none), ...shutdownFrames],
+  ['7/1', 'a farewell with an unknown code', goAway(255), ...shutdownFrames],
   ['generic/3.9/1', 'a window of the connection', windowFrame(0, 1), pingFrame(), pong],
   ['generic/3.9/2', 'a window of a call', get(1), windowFrame(1, 1), 'headers 1'],
-  ['generic/3.10/1', 'headers in two frames', begun, more(1, endHeaders), 'headers 1'],
-  ['generic/3.10/2 6.10/1', 'headers in three', begun, more(1), more(1, endHeaders), 'headers 1'],
+  ['generic/3.10/1', 'headers in two frames', started, more(1, endHeaders), 'headers 1'],
+  ['generic/3.10/2 6.10/1', 'headers in three', started, more(1), more(1, endHeaders), 'headers 1'],
   ['generic/4/2', 'HEAD', frame(headers, whole, 1, list('HEAD')), 'headers 1 end'],
   ['generic/4/4', 'trailers', put(1, 'trailer', 'x'), someData, fields('x', 'y'), 'headers 1'],
   ['generic/5/1', 'a field of the static table', get(1, 'ba'), 'headers 1'],
@@ -196,8 +196,8 @@ const endConnection: readonly Row[] = [
   ['4.2/2', 'data of 16,385 bytes', put(1), dataFrame(1, Buffer.alloc(16_385)), 'goaway 6'],
   ['4.2/3', 'headers of 16,385 bytes', frame(headers, whole, 1, Buffer.alloc(16_385)), 'goaway 6'],
   ['4.3/1', 'headers that break off', frame(headers, whole, 1, [0x40]), 'goaway 9'],
-  ['4.3/2 6.2/1', 'a priority amid headers', begun, priorityOf(1), 'goaway 1'],
-  ['4.3/3 6.2/2', 'another call amid headers', begun, get(3), 'goaway 1'],
+  ['4.3/2 6.2/1', 'a priority amid headers', started, priorityOf(1), 'goaway 1'],
+  ['4.3/3 6.2/2', 'another call amid headers', started, get(3), 'goaway 1'],
   ['5.1/1', 'data of a call to come', lastData, 'goaway 1'],
   ['5.1/2 6.4/2', 'a reset of a call to come', resetFrame(1), 'goaway 1'],
   ['5.1/3', 'a window of a call to come', windowFrame(1, 100), 'goaway 1'],
@@ -210,7 +210,7 @@ const endConnection: readonly Row[] = [
   ['5.1.1/1', 'a call with an even number', get(2), 'goaway 1'],
   ['5.1.1/2', 'a call with a lower number', get(5), get(3), 'goaway 1'],
   ['5.4.1/1 5.4.1/2 6.7/3', 'a ping of a call', frame(types.ping, 0, 3, 'pingpong'), 'goaway 1'],
-  ['5.5/2', 'an unknown frame amid headers', begun, unknown, 'goaway 1'],
+  ['5.5/2', 'an unknown frame amid headers', started, unknown, 'goaway 1'],
   ['6.1/1', 'data of no call', dataFrame(0, 'test', endStream), 'goaway 1'],
   ['6.1/3', 'more padding than data', put(1), dataFrame(1, '\x06test', padded), 'goaway 1'],
   ['6.2/3', 'headers of no call', get(0), 'goaway 1'],
@@ -231,17 +231,17 @@ const endConnection: readonly Row[] = [
   ['6.9/1', 'a window that grows by nothing', windowFrame(0, 0), 'goaway 1'],
   ['6.9/3', 'a window of 3 bytes', frame(types.windowUpdate, 0, 0, [0, 0, 1]), 'goaway 6'],
   ['6.9.1/2', 'a window that is too large', windowFrame(0, windowMax), 'goaway 3'],
-  ['6.10/2', 'data amid headers', begun, more(1), lastData, 'goaway 1'],
-  ['6.10/3', 'more headers of no call', begun, more(0, endHeaders), 'goaway 1'],
+  ['6.10/2', 'data amid headers', started, more(1), lastData, 'goaway 1'],
+  ['6.10/3', 'more headers of no call', started, more(0, endHeaders), 'goaway 1'],
   [
     '6.10/5',
     'more headers after their last part',
-    begun,
+    started,
     more(1, endHeaders),
     more(1, endHeaders),
     'goaway 1',
   ],
-  ['6.10/6', 'data before the rest of headers', begun, frame(data, endStream, 1), more(1), 'goaway 1'],
+  ['6.10/6', 'data before the rest of headers', started, frame(data, endStream, 1), more(1), 'goaway 1'],
   ['8.2/1', 'a promise', frame(types.pushPromise, endHeaders, 1, [0, 0, 0, 3]), 'goaway 1'],
   ['hpack/2.3.3/1', 'an index beyond the tables', get(1, 'c6'), 'goaway 9'],
   ['hpack/4.2/1', 'a new size of the table after fields', get(1, '21'), 'goaway 9'],
@@ -253,7 +253,7 @@ const endConnection: readonly Row[] = [
 ]
 
 /** Cases in which h2spec expects the different response of RFC 7540. docs/guides/grpc.md has the reasons. */
-const answeredOtherwise: readonly Row[] = [
+const respondedOtherwise: readonly Row[] = [
   ['5.1/11', 'data of a call that is over ends no connection', get(1), '1 end', someData, 'reset 1 5'],
   [
     '5.3.1/1',
@@ -272,16 +272,16 @@ describe('a node’s port with an HTTP/2 client', () => {
   after(() => h.close())
 
   /** Sends and awaits frames in turn. An unexpected RST_STREAM, GOAWAY or PING fails the test. */
-  async function hears(
+  async function receives(
     steps: readonly (Buffer | string)[],
-    greeting = [preface, settingsFrame()],
+    handshake = [preface, settingsFrame()],
   ): Promise<void> {
     const socket = connect(h.port, '127.0.0.1')
-    const heard: string[] = []
+    const received: string[] = []
     let [rest, seen]: [Buffer, number] = [Buffer.alloc(0), 0]
     let changed = () => {}
     const note = (...more: string[]) => {
-      heard.push(...more)
+      received.push(...more)
       changed()
     }
     socket.on('error', () => {})
@@ -290,21 +290,21 @@ describe('a node’s port with an HTTP/2 client', () => {
       const { frames, rest: left } = framesOf(Buffer.concat([rest, bytes]))
       rest = left
       // Only the error code of a GOAWAY is compared.
-      note(...frames.map(each => told(each).replace(/^goaway \d+/, 'goaway')))
+      note(...frames.map(each => reported(each).replace(/^goaway \d+/, 'goaway')))
     })
     const timer = setTimeout(() => note('nothing more within 3 s'), 3_000)
     try {
-      for (const step of [...greeting, ...steps])
+      for (const step of [...handshake, ...steps])
         if (typeof step !== 'string') socket.write(step)
         else
           for (const words = new RegExp(`\\b${step.replaceAll(' ', '\\b.*\\b')}\\b`); ; ) {
-            while (seen === heard.length)
+            while (seen === received.length)
               await new Promise<void>(resolve => {
                 changed = resolve
               })
-            const next = heard[seen++]!
+            const next = received[seen++]!
             if (words.test(next)) break
-            assert.doesNotMatch(next, /^(reset|goaway [^0]|ping|closed|nothing)/, `${step}: ${heard}`)
+            assert.doesNotMatch(next, /^(reset|goaway [^0]|ping|closed|nothing)/, `${step}: ${received}`)
           }
     } finally {
       clearTimeout(timer)
@@ -313,34 +313,34 @@ describe('a node’s port with an HTTP/2 client', () => {
   }
   const greeted = ['settings', 'settings ack']
   const all = (rows: readonly Row[], ...then: (Buffer | string)[]) => {
-    for (const [cases, what, ...steps] of rows)
-      it(`${what} (${cases})`, () => hears([...greeted, ...steps, ...then]))
+    for (const [cases, description, ...steps] of rows)
+      it(`${description} (${cases})`, () => receives([...greeted, ...steps, ...then]))
   }
 
   describe('accepts', () => all(accepted))
   describe('ends only the call after', () => all(endCall, pingFrame(), pong))
   describe('closes the connection after', () => all(endConnection, 'closed'))
-  describe('differs from h2spec:', () => all(answeredOtherwise))
+  describe('differs from h2spec:', () => all(respondedOtherwise))
 
   it('treats a line of text as a Redis command, since the port also serves Redis (3.5/2)', async () => {
     const socket = connect(h.port, '127.0.0.1').on('error', () => {})
     socket.write('NO PREFACE\r\n\r\n')
-    const [answer] = await once(socket, 'data', { signal: AbortSignal.timeout(3_000) })
+    const [response] = await once(socket, 'data', { signal: AbortSignal.timeout(3_000) })
     socket.destroy()
-    assert.match(String(answer), /^-ERR unknown command/)
+    assert.match(String(response), /^-ERR unknown command/)
   })
 
   it('closes a connection whose preface continues incorrectly', () =>
-    hears(['settings', 'goaway 1', 'closed'], [Buffer.from('PRI * HTTP/2.0\r\n\r\nNO\r\n\r\n')]))
+    receives(['settings', 'goaway 1', 'closed'], [Buffer.from('PRI * HTTP/2.0\r\n\r\nNO\r\n\r\n')]))
 
   it('refuses a call beyond its stream limit (5.1.2/1)', () => {
     const calls = Array.from({ length: grpcLimits.concurrentStreamsMax + 1 }, (_, i) => get(2 * i + 1))
     const last = 2 * grpcLimits.concurrentStreamsMax + 1
-    return hears([...greeted, shut, Buffer.concat(calls), `reset ${last} 7`])
+    return receives([...greeted, shut, Buffer.concat(calls), `reset ${last} 7`])
   })
 
   it('is tested with all 147 cases', () => {
-    const rows = [...accepted, ...endCall, ...endConnection, ...answeredOtherwise]
+    const rows = [...accepted, ...endCall, ...endConnection, ...respondedOtherwise]
     const cases = ['3.5/2', '5.1.2/1', ...rows.flatMap(([names]) => names.split(' '))]
     assert.deepEqual([cases.length, new Set(cases).size], [147, 147])
   })

@@ -50,7 +50,7 @@ interface Response {
   readonly code: number
 }
 
-function answerOf(stream: ClientHttp2Stream): Promise<Response> {
+function responseOf(stream: ClientHttp2Stream): Promise<Response> {
   return new Promise(resolve => {
     const chunks: Buffer[] = []
     let status = 0
@@ -79,7 +79,7 @@ describe('calls', { timeout: 30_000 }, () => {
       connectionOf(socket, {
         ...{ receiveWindowBytes, streamsMax: 300 },
         onCall: call => served.push(call),
-        make: (stream, headers) => new serve(stream, headers),
+        create: (stream, headers) => new serve(stream, headers),
       })
     })
     server.listen(0, '127.0.0.1')
@@ -100,9 +100,9 @@ describe('calls', { timeout: 30_000 }, () => {
   const post = (session: ClientHttp2Session) => session.request({ ':method': 'POST', ':path': '/' })
   const echoed = async (session: ClientHttp2Session, body: Buffer) => {
     const stream = post(session)
-    const answer = answerOf(stream)
+    const response = responseOf(stream)
     stream.end(body)
-    const { status, body: back, trailers, code } = await answer
+    const { status, body: back, trailers, code } = await response
     assert.deepEqual([status, code, trailers['x-bytes']], [200, 0, `${body.byteLength}`])
     assert.ok(back.equals(body))
   }
@@ -152,7 +152,7 @@ describe('calls', { timeout: 30_000 }, () => {
     other.write('x')
     await once(other, 'data')
     served[1]!.stream.reset(codes.internal)
-    assert.equal((await answerOf(other)).code, codes.internal)
+    assert.equal((await responseOf(other)).code, codes.internal)
     assert.deepEqual(
       served.map(each => each.closings),
       [[true], [true]],
@@ -173,11 +173,11 @@ describe('calls', { timeout: 30_000 }, () => {
           continue
         }
         const stream = post(session)
-        const answer = answerOf(stream)
+        const response = responseOf(stream)
         stream.write(body)
         if (random.below(2) === 0) await turn()
         stream.close(codes.cancel)
-        await answer
+        await response
       }
     }
     await Promise.all(Array.from({ length: 200 }, worker))

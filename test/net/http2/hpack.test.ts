@@ -19,7 +19,7 @@ const hex = (text: string) => Buffer.from(text.replaceAll(/\s/g, ''), 'hex')
 const decoder = (listBytesMax = 65_535) => new HeaderDecoder({ listBytesMax })
 
 /** Returns the code of the connection error that the block causes. */
-function refusal(bytes: Buffer, by = decoder()): number {
+function rejection(bytes: Buffer, by = decoder()): number {
   try {
     by.decode(bytes)
   } catch (error) {
@@ -124,7 +124,7 @@ describe('RFC 7541, appendix C', () => {
     by.decode(Buffer.concat([hex('3f9a0a'), long]))
     assert.deepEqual(by.decode(hex('be')), ['a', 'x'.repeat(1000)])
     by.decode(hex('2a'))
-    assert.equal(refusal(hex('be'), by), compression)
+    assert.equal(rejection(hex('be'), by), compression)
   })
 })
 
@@ -211,7 +211,8 @@ describe('a header block', () => {
       'a change of the table’s size among fields': '8220',
       'the same at the end of two fields': '828420',
     }
-    for (const [what, bytes] of Object.entries(broken)) assert.equal(refusal(hex(bytes)), compression, what)
+    for (const [description, bytes] of Object.entries(broken))
+      assert.equal(rejection(hex(bytes)), compression, description)
   })
 
   it('may start with table size updates of up to 4096 bytes', () => {
@@ -222,7 +223,7 @@ describe('a header block', () => {
     const by = decoder()
     for (let i = 0; i < 3; i++) by.decode(Buffer.concat([hex('400161'), Buffer.of(1, 0x61 + i)]))
     assert.deepEqual(by.decode(hex('bebfc0bd')), ['a', 'c', 'a', 'b', 'a', 'a', 'www-authenticate', ''])
-    assert.equal(refusal(hex('c1'), by), compression)
+    assert.equal(rejection(hex('c1'), by), compression)
   })
 
   it('empties the table with an entry that is larger than the table', () => {
@@ -230,7 +231,7 @@ describe('a header block', () => {
     by.decode(hex('4001610162'))
     const large = Buffer.concat([hex('4001637f811f'), Buffer.alloc(4096, 'x')])
     assert.deepEqual(by.decode(large), ['c', 'x'.repeat(4096)])
-    assert.equal(refusal(hex('be'), by), compression)
+    assert.equal(rejection(hex('be'), by), compression)
   })
 
   it('may take an entry’s name from the entry that it evicts', () => {
@@ -238,7 +239,7 @@ describe('a header block', () => {
     by.decode(hex('3f05 4001610162')) // A table of 36 bytes, an entry of 34.
     assert.deepEqual(by.decode(hex('7e0163')), ['a', 'c'])
     assert.deepEqual(by.decode(hex('be')), ['a', 'c'])
-    assert.equal(refusal(hex('bf'), by), compression)
+    assert.equal(rejection(hex('bf'), by), compression)
   })
 
   it('is dropped if it expands beyond the limit, however short it is, but still updates the table', () => {
@@ -264,7 +265,7 @@ describe('a header block', () => {
     assert.deepEqual(by.decode(hex('bebfc0')), ['a', 'b', 'c', 'd', 'a', 'b'])
     // A size update alone also changes the table.
     by.decode(hex('20'))
-    assert.equal(refusal(hex('be'), by), compression)
+    assert.equal(rejection(hex('be'), by), compression)
   })
 
   it('decodes the same after ten thousand others', () => {
@@ -440,14 +441,14 @@ describe('HPACK with nghttp2', () => {
 
   it('writes blocks that it decodes, whatever came between them', async () => {
     const random = new Prng(7542)
-    const answers = new Map<number, Record<string, unknown>>()
+    const responses = new Map<number, Record<string, unknown>>()
     raw.onFrame = ({ type, stream }) => {
       if (type !== types.headers) return
       const list = [':status', '200']
       for (let i = random.below(10); i > 0; i--)
         list.push(`${names[random.below(names.length)]!}-${i}`, someText(random))
       if (stream % 20 === 1) list.push('x-long', 'long'.repeat(6_000))
-      answers.set(
+      responses.set(
         stream,
         Object.fromEntries(list.flatMap((_, at) => (at % 2 === 0 ? [[list[at], list[at + 1]]] : []))),
       )
@@ -463,7 +464,7 @@ describe('HPACK with nghttp2', () => {
         stream.on('error', reject)
       })
       const read = Object.entries(headers).map(([name, value]) => [name, `${value}`])
-      assert.deepEqual(Object.fromEntries(read), answers.get(stream.id!))
+      assert.deepEqual(Object.fromEntries(read), responses.get(stream.id!))
     }
   })
 })

@@ -42,17 +42,17 @@ const malformed: Record<string, readonly string[]> = {
 }
 
 describe('a request', () => {
-  for (const [what, list] of Object.entries(malformed))
-    it(`with ${what} is malformed`, async () => {
+  for (const [description, list] of Object.entries(malformed))
+    it(`with ${description} is malformed`, async () => {
       const caller = await Caller.greeted()
-      const heard = await caller.tells(
+      const received = await caller.exchange(
         callFrame(1),
         frame(types.headers, endHeaders, 3, block(...list)),
         // This frame was still in transit.
         dataFrame(3, 'x', endStream),
         callFrame(5),
       )
-      assert.deepEqual(heard, ['reset 3 1'])
+      assert.deepEqual(received, ['reset 3 1'])
       assert.deepEqual(
         caller.served.map(({ closings }) => closings),
         [[], []],
@@ -72,36 +72,36 @@ describe('a request', () => {
     ]
     const caller = await Caller.greeted()
     assert.deepEqual(
-      await caller.tells(frame(types.headers, endHeaders, 1, block(...whole, ...more, 'x', ''))),
+      await caller.exchange(frame(types.headers, endHeaders, 1, block(...whole, ...more, 'x', ''))),
       [],
     )
     assert.equal(caller.served.length, 1)
   })
 
   it('must match its content-length', async () => {
-    const begin = (id: number, flags = 0) =>
+    const start = (id: number, flags = 0) =>
       frame(types.headers, endHeaders | flags, id, block(...whole, 'content-length', '3'))
     const trailers = (id: number) => frame(types.headers, endHeaders | endStream, id, block('x', 'y'))
     const caller = await Caller.greeted()
-    assert.deepEqual(await caller.tells(begin(1), dataFrame(1, 'a'), dataFrame(1, 'bc', endStream)), [])
+    assert.deepEqual(await caller.exchange(start(1), dataFrame(1, 'a'), dataFrame(1, 'bc', endStream)), [])
     assert.equal(caller.served[0]!.completed, 1)
-    assert.deepEqual(await caller.tells(begin(3, endStream)), ['reset 3 1'])
-    assert.deepEqual(await caller.tells(begin(5), dataFrame(5, 'ab', endStream)), ['reset 5 1'])
-    assert.deepEqual(await caller.tells(begin(7), dataFrame(7, 'ab'), dataFrame(7, 'cd', endStream)), [
+    assert.deepEqual(await caller.exchange(start(3, endStream)), ['reset 3 1'])
+    assert.deepEqual(await caller.exchange(start(5), dataFrame(5, 'ab', endStream)), ['reset 5 1'])
+    assert.deepEqual(await caller.exchange(start(7), dataFrame(7, 'ab'), dataFrame(7, 'cd', endStream)), [
       'reset 7 1',
     ])
-    assert.deepEqual(await caller.tells(begin(9), dataFrame(9, 'ab'), trailers(9)), ['reset 9 1'])
+    assert.deepEqual(await caller.exchange(start(9), dataFrame(9, 'ab'), trailers(9)), ['reset 9 1'])
     assert.deepEqual(
       caller.served.slice(1).map(({ completed, closings }) => [completed, closings]),
       [5, 7, 9].map(() => [0, [true]]),
     )
-    assert.deepEqual(await caller.tells(resetFrame(1)), [])
+    assert.deepEqual(await caller.exchange(resetFrame(1)), [])
   })
 
   it('has no pseudo-headers in its trailers', async () => {
     const caller = await Caller.greeted()
     const trailers = frame(types.headers, endHeaders | endStream, 1, block(':path', '/'))
-    assert.deepEqual(await caller.tells(callFrame(1), trailers), ['reset 1 1'])
+    assert.deepEqual(await caller.exchange(callFrame(1), trailers), ['reset 1 1'])
     assert.equal(caller.served[0]!.completed, 0)
   })
 })

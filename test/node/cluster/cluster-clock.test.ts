@@ -62,7 +62,7 @@ class Machines {
     for (const { node, clock, offMs, isUp } of this.all)
       for (const other of this.all)
         if (isUp && other.isUp && other.node !== node)
-          other.clock.receive(node, this.trueMs + offMs, clock.greetingMs)
+          other.clock.receive(node, this.trueMs + offMs, clock.heartbeatTimeMs)
   }
 
   pass(ms: number): void {
@@ -278,7 +278,7 @@ describe('the cluster time', () => {
     let sleptMs = 0
     let origin = Number.NaN
     const memory: ClockMemory = {
-      recall: () => (Number.isNaN(origin) ? null : origin + machines.passedMs + sleptMs),
+      load: () => (Number.isNaN(origin) ? null : origin + machines.passedMs + sleptMs),
       keep: clusterMs => {
         origin = clusterMs - machines.passedMs - sleptMs
       },

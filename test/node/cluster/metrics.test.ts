@@ -16,15 +16,15 @@ function start() {
     settings: { shardCount: 4, replicationFactor: 3, vNodeCount: 8 },
     nodes: ['n2', 'n1'].map(nodeId => ({ nodeId, state: 'member' })),
   } as unknown as ClusterMetadata
-  const asked: string[] = []
+  const requested: string[] = []
   const world = { timeMs: 1_000_500 }
   const metrics = new MetricsSampler({
     ...{ nodeId: 'n1', commands, router, metadata: () => metadata },
     host: { all: () => [] } as never,
     hash64: text => BigInt(text.length * 7_919 + text.charCodeAt(text.length - 1)) << 40n,
     peers: {
-      async ask(address: string, method: string, body: string) {
-        asked.push(`${address} ${method} ${body}`)
+      async call(address: string, method: string, body: string) {
+        requested.push(`${address} ${method} ${body}`)
         return '{"second":7,"rows":[],"heat":"","clockAheadMs":0,"stats":{}}'
       },
     } as never,
@@ -41,7 +41,7 @@ function start() {
     metrics.sample()
   }
   metrics.sample()
-  return { metrics, router, call, second, asked, world }
+  return { metrics, router, call, second, requested, world }
 }
 
 describe('a node’s metrics', () => {
@@ -103,9 +103,9 @@ describe('a node’s metrics', () => {
   })
 
   it('are fetched from that node if it is remote', async () => {
-    const { metrics, asked } = start()
+    const { metrics, requested } = start()
     assert.equal((await metrics.of('n2', 5)).second, 7)
-    assert.deepEqual(asked, ['two:1 figures {"after":5}'])
+    assert.deepEqual(requested, ['two:1 figures {"after":5}'])
     await assert.rejects(metrics.of('n3', 0), { code: 'UNREACHABLE' })
   })
 

@@ -15,11 +15,16 @@ async function move(atOld: (guard: ProcessGuard) => ProcessInfo, state: MemberSt
   const self = { nodeId: 'n1', storeId: 's1', peerAddress: 'new:1', clientAddress: 'new:1', zone: '' }
   const detector = new Detector({ ...self, incarnation: 2 }, defaultSettings(), new Prng(1), 0)
   const seen = { probes: 0, exits: 0, nowMs: 0 }
-  const ask = async () => {
+  const request = async () => {
     seen.probes++
     return JSON.stringify(atOld(guard))
   }
-  const ports = { peers: { ask }, clock: { now: () => seen.nowMs }, random: new Prng(2), log: silentLogger }
+  const ports = {
+    peers: { request },
+    clock: { now: () => seen.nowMs },
+    random: new Prng(2),
+    log: silentLogger,
+  }
   const guard: ProcessGuard = new ProcessGuard({
     node: { ...self, ...ports, clusterId: 'c', startCount: 2 } as unknown as NodeOptions,
     detector,
@@ -41,7 +46,7 @@ const timeout = failing(new RoundhouseError('DEADLINE', { afterMs: 1, what: 'no 
 const original: ProcessInfo = { storeId: 's1', id: 1, startCount: 1, isAdmitted: true }
 
 describe('a node that starts at a new address', () => {
-  for (const [what, atOld] of Object.entries({
+  for (const [description, atOld] of Object.entries({
     'refuses connections': failing(new RoundhouseError('UNREACHABLE', { address: 'old:1', why: 'refused' })),
     'drops packets': timeout,
     'belongs to a node of an earlier release': failing(new RemoteError('UNKNOWN_COMMAND', 'process', null)),
@@ -51,7 +56,7 @@ describe('a node that starts at a new address', () => {
       isAdmitted: true,
     }),
   }))
-    it(`is admitted if the old address ${what}`, async () => {
+    it(`is admitted if the old address ${description}`, async () => {
       const { guard, seen } = await move(atOld)
       assert.deepEqual([guard.mayAnnounce, seen.exits], [true, 0])
     })

@@ -7,7 +7,7 @@ import {
   type ShardRecord,
 } from '../../../src/metadata/metadata.ts'
 import { planRebalance, type RebalancePlan } from '../../../src/node/cluster/rebalancer.ts'
-import { foundRequest, hash64, MetaShard, settings } from '../cluster-register.ts'
+import { bootstrapRequest, hash64, MetaShard, settings } from '../cluster-register.ts'
 
 interface Around {
   readonly down?: readonly string[]
@@ -115,8 +115,8 @@ describe('the plan of a cluster', () => {
   })
 
   it('is the same on every node with the same cluster metadata', () => {
-    const make = () => plan(cluster(3).admit('node4', 'node5').metadata)
-    assert.deepEqual(make(), make())
+    const create = () => plan(cluster(3).admit('node4', 'node5').metadata)
+    assert.deepEqual(create(), create())
   })
 
   it('gives nothing to a node that is still joining', () => {
@@ -453,7 +453,7 @@ describe('a failed replica', () => {
 describe('zones', () => {
   it('hold one replica of each shard if there are as many zones as replicas, even after one node of each leaves', () => {
     const zones = new Map([1, 2, 3, 4, 5, 6].map(i => [`node${i}`, `zone${i % 3}`]))
-    const { node } = foundRequest()
+    const { node } = bootstrapRequest()
     const meta = new MetaShard().found({
       settings: { ...settings, shardCount: 64 },
       node: { ...node, zone: zones.get('node1')! },

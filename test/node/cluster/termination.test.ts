@@ -2,17 +2,18 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { Termination } from '../../../src/node/cluster/termination.ts'
-import { HandClock } from '../../lib/hand-clock.ts'
+import { ManualClock } from '../../lib/hand-clock.ts'
 
 /** The nodes in `old` run a release that lacks the method. */
 function cluster(names: readonly string[], old: readonly string[] = []) {
-  const clock = new HandClock()
-  const ask = async (address: string, command: string): Promise<string> => {
+  const clock = new ManualClock()
+  const request = async (address: string, command: string): Promise<string> => {
     if (old.includes(address)) throw new RoundhouseError('UNKNOWN_COMMAND', { command })
     return JSON.stringify({ isPending: nodes[names.indexOf(address)]!.isPending })
   }
   const nodes = names.map(
-    name => new Termination({ clock, peers: { ask }, others: () => names.filter(other => other !== name) }),
+    name =>
+      new Termination({ clock, peers: { request }, others: () => names.filter(other => other !== name) }),
   )
   return { clock, nodes }
 }

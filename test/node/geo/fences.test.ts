@@ -17,21 +17,21 @@ import type { Replica } from '../../../src/shard/replica.ts'
 import { MetaShard, settings } from '../cluster-register.ts'
 
 const { shardCount } = settings
-const refusal = (code: string) => ({ name: 'RoundhouseError', code })
+const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 
 /** A catalog, and shards that store the fences they receive. The shards in `down` are unreachable. */
 class Bench {
   readonly meta = new MetaShard()
   readonly down = new Set<number>()
   /** The version and the fences of each shard. */
-  readonly told = new Map<number, readonly [version: number, fences: readonly Fence[]]>()
+  readonly reported = new Map<number, readonly [version: number, fences: readonly Fence[]]>()
   readonly fences: Fences
 
   constructor() {
     this.meta.found()
     const replicaOf = (group: number) => ({
       ...{ group, isLeader: true },
-      peek: () => ({ kind: 'count', count: this.told.get(group)?.[0] ?? 0 }),
+      peek: () => ({ kind: 'count', count: this.reported.get(group)?.[0] ?? 0 }),
     })
     this.fences = new Fences({
       host: { all: () => [...Array(shardCount).keys()].map(replicaOf) as unknown as Iterable<Replica> },
@@ -43,7 +43,7 @@ class Bench {
         assert.equal(command, 'FENCE.SET')
         if (this.down.has(shard!)) throw new RoundhouseError('NO_LEADER', { shard: shard! })
         parseCall(command, args)
-        this.told.set(shard!, [Number(toUtf8(args[0]!)), JSON.parse(toUtf8(args[1]!))])
+        this.reported.set(shard!, [Number(toUtf8(args[0]!)), JSON.parse(toUtf8(args[1]!))])
         return { reply: { kind: 'count', count: 1 }, revision: 1, lagMs: 0 }
       },
     })
@@ -70,22 +70,22 @@ describe('the fence catalog', () => {
     const bench = new Bench()
     await bench.run(create)
     for (let shard = 0; shard < shardCount; shard++) {
-      const [version, [fence]] = bench.told.get(shard)!
+      const [version, [fence]] = bench.reported.get(shard)!
       assert.deepEqual([version, fence!.name, fence!.events.partition], [1, 'depot', shard])
       assert.equal(shardOfSlot(slotOf(fromUtf8(fence!.events.key)), shardCount), shard)
     }
     assert.deepEqual(await bench.run('GEO.FENCE.DELETE fleet depot'), { kind: 'count', count: 1 })
-    assert.deepEqual(bench.told.get(3), [2, []])
+    assert.deepEqual(bench.reported.get(3), [2, []])
   })
 
   it('names the unreachable shards, and updates them once they have a leader', async () => {
     const bench = new Bench()
     bench.down.add(5).add(2)
     await assert.rejects(bench.run(create), /fence depot has not reached shard 2, 5 yet/)
-    assert.deepEqual([bench.told.has(5), bench.told.get(4)![0]], [false, 1])
+    assert.deepEqual([bench.reported.has(5), bench.reported.get(4)![0]], [false, 1])
     bench.down.clear()
     await bench.fences.sweep()
-    assert.deepEqual([bench.told.size, bench.told.get(5)![0]], [shardCount, 1])
+    assert.deepEqual([bench.reported.size, bench.reported.get(5)![0]], [shardCount, 1])
     await bench.run(create)
     assert.equal(bench.meta.metadata.fences!.version, 1, 'the same again is no other fence')
   })
@@ -93,17 +93,17 @@ describe('the fence catalog', () => {
   it('rejects a different fence with the same name, too many fences, and the deletion of their stream', async () => {
     const bench = new Bench()
     await bench.run(create)
-    await assert.rejects(bench.run(`${create} DETECT exit`), refusal('FENCE_EXISTS'))
+    await assert.rejects(bench.run(`${create} DETECT exit`), rejection('FENCE_EXISTS'))
     await bench.run(create.replace('fleet', 'other'))
     const { id } = bench.stream('events')
     assert.throws(
       () => bench.meta.run('META.STREAM.DELETE', { name: 'events', id }),
-      refusal('STREAM_IN_USE'),
+      rejection('STREAM_IN_USE'),
     )
     const corners = Array.from({ length: 1_000 }, (_, i) => `${i / 7e3} ${i / 9e3}`).join(' ')
     await assert.rejects(async () => {
       for (let i = 0; i < fenceCatalogLimits.fencesMax; i++)
         await bench.run(`GEO.FENCE.CREATE fleet f${i} events POLYGON ${corners}`)
-    }, refusal('OVERLOADED'))
+    }, rejection('OVERLOADED'))
   })
 })

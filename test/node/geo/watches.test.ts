@@ -45,12 +45,14 @@ class Bench {
       },
       watches: {
         open: async ({ prefix, from }) => {
-          const place = (from as ReadonlyMap<number, number>).get(0)!
+          const position = (from as ReadonlyMap<number, number>).get(0)!
           const target = { kind: 'prefix', prefix: toLatin1(prefix!) } as const
           assert.equal(target.prefix, movementsOf('n'))
-          const { changes } = this.movements.read(place, this.machine.revision, target, 1e9)
-          const news: WatchResult[] = [{ kind: 'changes', shard: 0, changes, place: this.machine.revision }]
-          return { cursor: new Map(), close: () => {}, next: async () => news.shift() ?? { kind: 'idle' } }
+          const { changes } = this.movements.read(position, this.machine.revision, target, 1e9)
+          const update: WatchResult[] = [
+            { kind: 'changes', shard: 0, changes, position: this.machine.revision },
+          ]
+          return { cursor: new Map(), close: () => {}, next: async () => update.shift() ?? { kind: 'idle' } }
         },
       },
     })
@@ -61,9 +63,9 @@ class Bench {
         this.meanwhile()
       },
     })
-    const news = await watch.next(1e9, 0)
-    if (news.kind === 'changes')
-      for (const { key, type, value } of news.changes) seen.push(`${type} ${key} ${toLatin1(value!)}`)
+    const update = await watch.next(1e9, 0)
+    if (update.kind === 'changes')
+      for (const { key, type, value } of update.changes) seen.push(`${type} ${key} ${toLatin1(value!)}`)
     return seen
   }
 }

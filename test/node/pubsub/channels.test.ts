@@ -18,16 +18,16 @@ function cluster(...names: string[]) {
     return nodes.get(address)!.received(call)
   }
   const old = new Set<string>()
-  const ask: Peers['ask'] = async (address, method, body) => {
+  const request: Peers['request'] = async (address, method, body) => {
     if (down.has(address)) throw new RoundhouseError('UNREACHABLE', { address, why: 'it is down' })
     if (old.has(address)) throw new RoundhouseError('UNKNOWN_COMMAND', { command: method })
-    return JSON.stringify(nodes.get(address)!.countHere(parsePeerRequest('CHANNEL.COUNT', body)))
+    return JSON.stringify(nodes.get(address)!.countLocally(parsePeerRequest('CHANNEL.COUNT', body)))
   }
   const warnings: unknown[] = []
   const log = { ...silentLogger, warn: (_: string, facts?: unknown) => void warnings.push(facts) }
   for (const name of names) {
     const others = () => names.filter(each => each !== name)
-    nodes.set(name, new Channels({ others, peers: { execute, ask } as Peers, log }))
+    nodes.set(name, new Channels({ others, peers: { execute, request } as Peers, log }))
   }
   const publish = (name: string, channel: string, message: string, isSharded = false) =>
     nodes.get(name)!.publish(fromLatin1(channel), fromLatin1(message), isSharded)
@@ -37,15 +37,15 @@ function cluster(...names: string[]) {
 describe('channels', () => {
   it('deliver a message to subscribers on all nodes, by name and by pattern', async () => {
     const { node, publish } = cluster('a', 'b')
-    const heard: string[] = []
-    const hear = (who: string) => (channel: string, message: Uint8Array, pattern: string | null) =>
-      heard.push(`${who} ${channel} ${toLatin1(message)} ${pattern}`)
-    node('a').subscribe('channel', 'news', hear('1'))
-    node('b').subscribe('channel', 'news', hear('2'))
-    node('b').subscribe('pattern', 'n*', hear('3'))
-    node('b').subscribe('sharded', 'news', hear('4'))
+    const received: string[] = []
+    const receive = (caller: string) => (channel: string, message: Uint8Array, pattern: string | null) =>
+      received.push(`${caller} ${channel} ${toLatin1(message)} ${pattern}`)
+    node('a').subscribe('channel', 'news', receive('1'))
+    node('b').subscribe('channel', 'news', receive('2'))
+    node('b').subscribe('pattern', 'n*', receive('3'))
+    node('b').subscribe('sharded', 'news', receive('4'))
     assert.equal(await publish('a', 'news', 'hello'), 3)
-    assert.deepEqual(heard, ['1 news hello null', '2 news hello null', '3 news hello n*'])
+    assert.deepEqual(received, ['1 news hello null', '2 news hello null', '3 news hello n*'])
     assert.equal(await publish('a', 'news', 'x', true), 1)
     assert.equal(await publish('a', 'other', 'x'), 0)
   })
@@ -61,11 +61,11 @@ describe('channels', () => {
 
   it('preserve message order and batch waiting messages', async () => {
     const { node, publish, calls } = cluster('a', 'b')
-    const heard: string[] = []
-    node('b').subscribe('channel', 'c', (_, message) => heard.push(toLatin1(message)))
+    const received: string[] = []
+    node('b').subscribe('channel', 'c', (_, message) => received.push(toLatin1(message)))
     const numbers = Array.from({ length: 50 }, (_, i) => `${i}`)
     await Promise.all(numbers.map(each => publish('a', 'c', each)))
-    assert.deepEqual(heard, numbers)
+    assert.deepEqual(received, numbers)
     assert.deepEqual(calls, ['b 50'])
   })
 
@@ -117,11 +117,11 @@ describe('channels', () => {
 
   it('forget a subscriber that has disconnected', async () => {
     const { node, publish } = cluster('a')
-    const hear = () => {}
-    node('a').subscribe('pattern', '*', hear)
-    assert.deepEqual(node('a').countHere({ kind: 'pattern' }), [['*', 1]])
-    node('a').unsubscribe('pattern', '*', hear)
-    assert.deepEqual(node('a').countHere({ kind: 'pattern' }), [])
+    const receive = () => {}
+    node('a').subscribe('pattern', '*', receive)
+    assert.deepEqual(node('a').countLocally({ kind: 'pattern' }), [['*', 1]])
+    node('a').unsubscribe('pattern', '*', receive)
+    assert.deepEqual(node('a').countLocally({ kind: 'pattern' }), [])
     assert.equal(await publish('a', 'news', 'hello'), 0)
   })
 })

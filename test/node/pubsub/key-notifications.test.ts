@@ -9,7 +9,7 @@ import { Channels } from '../../../src/node/pubsub/channels.ts'
 import { KeyNotifications } from '../../../src/node/pubsub/key-notifications.ts'
 import { PromptExpiry } from '../../../src/node/pubsub/prompt-expiry.ts'
 import type { OpenWatch, WatchResult, WatchService } from '../../../src/node/watch/ports.ts'
-import { HandClock } from '../../lib/hand-clock.ts'
+import { ManualClock } from '../../lib/hand-clock.ts'
 
 /** One shard: all of its entries, and how many of them have reached this node. */
 class Keys implements WatchService {
@@ -17,27 +17,27 @@ class Keys implements WatchService {
   arrived = 0
   open_ = 0
   failure: RoundhouseError | null = null
-  private readonly clock: HandClock
+  private readonly clock: ManualClock
 
-  constructor(clock: HandClock) {
+  constructor(clock: ManualClock) {
     this.clock = clock
   }
 
   async open(): Promise<OpenWatch> {
-    let place = this.entries.length
+    let position = this.entries.length
     this.open_++
     return {
       get cursor() {
-        return new Map([[0, place]])
+        return new Map([[0, position]])
       },
       next: async (_, waitMs): Promise<WatchResult> => {
         const { failure } = this
         this.failure = null
         if (failure !== null) throw failure
-        if (place < this.arrived) {
-          const [key, ...events] = this.entries[place++]!.split(' ')
+        if (position < this.arrived) {
+          const [key, ...events] = this.entries[position++]!.split(' ')
           const change = { key: key!, events: events.join(' ') } as Change
-          return { kind: 'changes', shard: 0, changes: [change], place }
+          return { kind: 'changes', shard: 0, changes: [change], position }
         }
         await new Promise<void>(resolve => void this.clock.after(Math.min(waitMs, 10), resolve))
         return { kind: 'idle' }
@@ -48,20 +48,20 @@ class Keys implements WatchService {
 }
 
 class Bench {
-  readonly clock = new HandClock()
+  readonly clock = new ManualClock()
   readonly keys = new Keys(this.clock)
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
   readonly notifications = new KeyNotifications({
     ...{ watches: this.keys, clock: this.clock, channels: this.channels },
-    onBegin: () => {},
+    onStart: () => {},
   })
-  readonly heard: string[] = []
+  readonly received: string[] = []
 
   /** Resolves when the subscription is confirmed. */
-  subscribe(kind: 'channel' | 'pattern', name: string, who = name): Promise<void> {
+  subscribe(kind: 'channel' | 'pattern', name: string, caller = name): Promise<void> {
     return this.notifications.join(() =>
       this.channels.subscribe(kind, name, (channel, message) =>
-        this.heard.push(`${who}: ${channel} ${toLatin1(message)}`),
+        this.received.push(`${caller}: ${channel} ${toLatin1(message)}`),
       ),
     )
   }
@@ -89,7 +89,7 @@ describe('keyspace notifications', () => {
     await bench.passUntil(bench.subscribe('pattern', '__keyevent@*__:expire*', '2'))
     bench.channels.subscribe('pattern', '*', () => assert.fail('nobody has published anything'))
     for (const entry of ['a set expire', 'b lpop del', 'b expired', 'c']) await bench.write(entry)
-    assert.deepEqual(bench.heard, [
+    assert.deepEqual(bench.received, [
       '1: __keyspace@0__:a set',
       '1: __keyspace@0__:a expire',
       '2: __keyevent@0__:expire a',
@@ -108,7 +108,7 @@ describe('keyspace notifications', () => {
     await bench.passUntil(second)
     await bench.write('a del')
     assert.deepEqual(
-      bench.heard.map(line => line.replace(' __keyspace@0__:a', '')),
+      bench.received.map(line => line.replace(' __keyspace@0__:a', '')),
       ['first: set', 'first: del', 'second: del'],
     )
   })
@@ -120,7 +120,7 @@ describe('keyspace notifications', () => {
     await bench.clock.pass(100)
     assert.equal(bench.keys.failure, null)
     await bench.write('a set')
-    assert.equal(bench.heard.length, 1)
+    assert.equal(bench.received.length, 1)
   })
 
   it('cost nothing without subscribers', async () => {
@@ -140,12 +140,12 @@ describe('keyspace notifications', () => {
 
 describe('expired keys', () => {
   it('are deleted promptly by all nodes while any node has subscribers', async () => {
-    const clock = new HandClock()
+    const clock = new ManualClock()
     const swept = { a: 0, b: 0 }
     let hasListeners = true
     const nodes = new Map<string, PromptExpiry>()
-    const peers: Pick<Peers, 'ask'> = {
-      ask: async (address, method) => {
+    const peers: Pick<Peers, 'request'> = {
+      request: async (address, method) => {
         assert.equal(method, 'KEYS.HEARD')
         nodes.get(address)!.noteRemoteListeners()
         return '{}'

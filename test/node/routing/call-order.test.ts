@@ -15,7 +15,7 @@ async function settled(...promises: readonly (Promise<void> | null)[]): Promise<
 
 /** The number of shards that are tracked, which is zero when no call is in flight. */
 function remembered(order: CallOrder): number {
-  return (order as unknown as { readonly lines: ReadonlyMap<number, unknown> }).lines.size
+  return (order as unknown as { readonly queues: ReadonlyMap<number, unknown> }).queues.size
 }
 
 /** The kinds of call: a write to a locally led shard, and any other call. */

@@ -20,8 +20,8 @@ const shardCount = 4
 const fail = <Code extends ErrorCode>(code: Code, facts: FactsOf<Code>) => new RoundhouseError(code, facts)
 const notLeader = () => fail('NOT_LEADER', { shard: 0, leader: null, address: null })
 const unknown = () => fail('OUTCOME_UNKNOWN', { why: 'for the test' })
-const refused = (error: Error): Settled => ({ ok: false, error, isDefinite: true })
-const answered = (text: string, index = 1): Settled => ({
+const rejection = (error: Error): Settled => ({ ok: false, error, isDefinite: true })
+const responded = (text: string, index = 1): Settled => ({
   ok: true,
   replies: [{ kind: 'value', value: fromUtf8(text) }],
   index,
@@ -71,7 +71,7 @@ class Bench {
   readonly clock = new LeapingClock()
   /** The calls that local replicas and peers received. */
   readonly here: { readonly shard: number; readonly caller: Write | Read }[] = []
-  readonly there: { readonly address: string; readonly call: Call }[] = []
+  readonly existing: { readonly address: string; readonly call: Call }[] = []
   candidates: string[] = ['node2', 'node3']
   leaderTerm = 0
   hasQuorum = true
@@ -94,7 +94,7 @@ class Bench {
     }
     const peers: Pick<Peers, 'execute'> = {
       execute: (address, call) => {
-        this.there.push({ address, call })
+        this.existing.push({ address, call })
         return this.forwarded(address, call)
       },
     }
@@ -117,19 +117,19 @@ class Bench {
     })
   }
 
-  /** Makes this node the shard's leader. An `answer` that returns null leaves the caller waiting. */
-  lead(shard: number, answer: Response): this {
-    return this.hold(shard, { isLeader: true }, answer)
+  /** Makes this node the shard's leader. An `respond` that returns null leaves the caller waiting. */
+  lead(shard: number, respond: Response): this {
+    return this.hold(shard, { isLeader: true }, respond)
   }
 
   /** Gives this node a replica of the shard. */
-  hold(shard: number, replica: Partial<Replica>, answer: Response = () => null): this {
+  hold(shard: number, replica: Partial<Replica>, respond: Response = () => null): this {
     const enqueue = (caller: Write | Read) => {
       this.here.push({ shard, caller })
-      const settled = answer(caller)
+      const settled = respond(caller)
       if (settled !== null) caller.settle(settled)
     }
-    const made = {
+    const created = {
       halted: null,
       isLeader: false,
       raft: { term: 1 },
@@ -141,7 +141,7 @@ class Bench {
       enqueueRead: enqueue,
       ...replica,
     }
-    this.replicas.set(shard, made as unknown as Replica)
+    this.replicas.set(shard, created as unknown as Replica)
     return this
   }
 
@@ -161,9 +161,9 @@ class Bench {
 }
 
 /** Returns the responses in order, and then repeats the last one. */
-function inTurn<T>(...answers: readonly (() => T)[]): () => T {
+function inTurn<T>(...responses: readonly (() => T)[]): () => T {
   let at = 0
-  return () => answers[Math.min(at++, answers.length - 1)]!()
+  return () => responses[Math.min(at++, responses.length - 1)]!()
 }
 
 const session = { id: new Uint8Array(16), sequence: 1, ackedBelow: 0 }
@@ -175,7 +175,7 @@ describe('a command of a newer release', () => {
   })
 
   it('is not proposed below its feature level, and the error names the nodes that hold the level back', async () => {
-    const bench = new Bench().lead(shardOf('k'), () => answered('ok'))
+    const bench = new Bench().lead(shardOf('k'), () => responded('ok'))
     bench.nodes = [
       registered('n1', 2),
       registered('n2', 1),
@@ -191,7 +191,7 @@ describe('a command of a newer release', () => {
   })
 
   it('is not proposed inside an atomic entry either', async () => {
-    const bench = new Bench().lead(shardOf('k'), () => answered('ok'))
+    const bench = new Bench().lead(shardOf('k'), () => responded('ok'))
     bench.nodes = [registered('n1', 2)]
     await assert.rejects(bench.run('ATOMIC', ['k', 'SET', '2', 'k', 'v', 'SET2', '2', 'k', 'w']), {
       code: 'LEVEL_TOO_LOW',
@@ -210,14 +210,14 @@ describe('a command of a newer release', () => {
       return result('in the end')
     }
     assert.equal(text(await bench.run('SET2', ['k', 'v'])), 'in the end')
-    assert.equal(bench.there.length, 3)
+    assert.equal(bench.existing.length, 3)
     bench.level = 1
     late = 1
     await assert.rejects(bench.run('SET2', ['k', 'v']), { code: 'LEVEL_TOO_LOW' })
   })
 
   it('is proposed as soon as the cluster metadata has its level', async () => {
-    const bench = new Bench().lead(shardOf('k'), () => answered('ok'))
+    const bench = new Bench().lead(shardOf('k'), () => responded('ok'))
     bench.level = 2
     assert.equal(text(await bench.run('SET2', ['k', 'v'])), 'ok')
   })
@@ -232,17 +232,17 @@ describe('a call', () => {
   })
 
   it('goes to the local replica if it leads the shard', async () => {
-    const bench = new Bench().lead(2, () => answered('here', 9))
+    const bench = new Bench().lead(2, () => responded('here', 9))
     assert.deepEqual(await bench.run('GET', [keyOn(2)]), result('here', 9))
-    assert.deepEqual(bench.there, [])
+    assert.deepEqual(bench.existing, [])
   })
 
   it('is forwarded once to the likeliest leader', async () => {
-    const bench = new Bench().lead(2, () => answered('here'))
+    const bench = new Bench().lead(2, () => responded('here'))
     const key = keyOn(1)
     assert.equal(text(await bench.run('set', [key, 'v'])), 'there')
     assert.deepEqual(
-      bench.there.map(({ address, call: { command, args, shard, hops, forward } }) => ({
+      bench.existing.map(({ address, call: { command, args, shard, hops, forward } }) => ({
         address,
         command,
         args: args.map(toUtf8),
@@ -255,12 +255,12 @@ describe('a call', () => {
   })
 
   it('from another node runs in the shard that it names', async () => {
-    const bench = new Bench().lead(3, () => answered('3'))
+    const bench = new Bench().lead(3, () => responded('3'))
     assert.equal(text(await bench.run('DBSIZE', [], { shard: 3, hops: 1, forward: false })), '3')
   })
 
   it('is rejected if its shard or its session is invalid', async () => {
-    const bench = new Bench().lead(0, () => answered('v'))
+    const bench = new Bench().lead(0, () => responded('v'))
     await assert.rejects(bench.run('GET', ['k'], { shard: 4 }), { code: 'INVALID_ARGUMENT' })
     const key = keyOn(0)
     for (const broken of [
@@ -292,7 +292,7 @@ describe('a submitted call', () => {
   it('is delivered after it was submitted, and is in flight until then', async () => {
     const error = new RoundhouseError('WRONG_TYPE', { actual: 'set', wanted: 'string' })
     const bench = new Bench()
-      .lead(0, () => answered('here'))
+      .lead(0, () => responded('here'))
       .lead(2, () => ({ ok: false, error, isDefinite: true }))
     const outcomes: string[] = []
     for (const shard of [0, 1, 2]) assert.ok(submit(bench, outcomes, 'APPEND', keyOn(shard), 'v'))
@@ -304,7 +304,7 @@ describe('a submitted call', () => {
   })
 
   it('does not start if it is invalid or is not a Redis command on one key', () => {
-    const bench = new Bench().lead(0, () => answered('here'))
+    const bench = new Bench().lead(0, () => responded('here'))
     assert.throws(() => submit(bench, [], 'SET', keyOn(0)), { code: 'WRONG_ARITY' })
     for (const command of ['DEL', 'DBSIZE', 'EVAL', 'GEO.GET', 'NOSUCH'])
       assert.equal(submit(bench, [], command, keyOn(0)), false)
@@ -337,7 +337,7 @@ describe('a call for several shards', () => {
 
   it('is not split if its keys share a hash tag', async () => {
     const bench = new Bench()
-    bench.lead(shardOfSlot(slotOf(fromUtf8('{t}')), shardCount), () => answered('OK'))
+    bench.lead(shardOfSlot(slotOf(fromUtf8('{t}')), shardCount), () => responded('OK'))
     assert.equal(text(await bench.run('MSET', ['{t}a', '1', '{t}b', '2'])), 'OK')
     assert.equal(bench.here.length, 1)
   })
@@ -356,20 +356,20 @@ describe('a call for several shards', () => {
     const { reply, revision } = await bench.run('DBSIZE', [])
     assert.deepEqual([reply, revision], [{ kind: 'count', count: 65 }, 7])
     assert.deepEqual(
-      bench.there.map(({ call }) => call.shard),
+      bench.existing.map(({ call }) => call.shard),
       [1, 2, 3],
     )
   })
 
   it('fails with the error of a failed part if it only reads', async () => {
-    const bench = new Bench().lead(0, () => answered('v'))
-    bench.lead(1, () => refused(fail('OVERLOADED', { what: 'x', max: 1 })))
+    const bench = new Bench().lead(0, () => responded('v'))
+    bench.lead(1, () => rejection(fail('OVERLOADED', { what: 'x', max: 1 })))
     await assert.rejects(bench.run('MGET', [keyOn(0), keyOn(1)]), { code: 'OVERLOADED' })
   })
 
   it('has an unknown outcome if it writes and a part fails, because another part may have been applied', async () => {
-    const bench = new Bench().lead(0, () => answered('OK'))
-    bench.lead(1, () => refused(fail('OVERLOADED', { what: 'x', max: 1 })))
+    const bench = new Bench().lead(0, () => responded('OK'))
+    bench.lead(1, () => rejection(fail('OVERLOADED', { what: 'x', max: 1 })))
     await assert.rejects(bench.run('MSET', [keyOn(0), '1', keyOn(1), '2']), { code: 'OUTCOME_UNKNOWN' })
   })
 })
@@ -381,13 +381,13 @@ describe('a read across shards', () => {
     index: 7,
   })
   const cursorOf = ({ reply }: CallResult) => (reply.kind === 'list' ? toUtf8(reply.cursor!) : reply.kind)
-  const asked = (bench: Bench) =>
+  const requested = (bench: Bench) =>
     bench.here.map(({ shard, caller }) => [shard, 'args' in caller && toUtf8(caller.args[0]!)])
 
   it('goes to the shard of its cursor, local or remote', async () => {
     const bench = new Bench().lead(2, () => page('2.YQ', 'a'))
     const full = await bench.run('SCAN', ['2.', 'COUNT', '1'])
-    assert.deepEqual([cursorOf(full), full.revision, asked(bench)], ['2.YQ', 7, [[2, '2.']]])
+    assert.deepEqual([cursorOf(full), full.revision, requested(bench)], ['2.YQ', 7, [[2, '2.']]])
     bench.forwarded = async () => ({
       reply: { kind: 'list', items: [], cursor: fromUtf8('1.Yg') },
       revision: 9,
@@ -395,7 +395,7 @@ describe('a read across shards', () => {
     })
     assert.equal(cursorOf(await bench.run('SCAN', ['1.YQ'])), '1.Yg')
     assert.deepEqual(
-      bench.there.map(({ call }) => [call.command, call.shard, toUtf8(call.args[0]!)]),
+      bench.existing.map(({ call }) => [call.command, call.shard, toUtf8(call.args[0]!)]),
       [['SCAN', 1, '1.YQ']],
     )
   })
@@ -410,7 +410,7 @@ describe('a read across shards', () => {
       [reply.items.map(({ key }) => toUtf8(key!)), toUtf8(reply.cursor!)],
       [['0', '1', '2', '3'], '0'],
     )
-    assert.deepEqual(asked(bench), [
+    assert.deepEqual(requested(bench), [
       [0, '0'],
       [1, '1.'],
       [2, '2.'],
@@ -437,7 +437,7 @@ describe('a read across shards', () => {
     const bench = new Bench()
     const none: Settled = { ok: true, replies: [{ kind: 'nil' }], index: 1 }
     for (let shard = 0; shard < shardCount; shard++)
-      bench.lead(shard, () => (shard === 2 ? answered('k') : none))
+      bench.lead(shard, () => (shard === 2 ? responded('k') : none))
     for (let turn = 0; turn < 20; turn++) assert.equal(text(await bench.run('RANDOMKEY', [])), 'k')
     assert.equal(bench.here.filter(({ shard }) => shard === 2).length, 20)
     assert.ok(bench.here.length < 80, 'not all of them each time')
@@ -448,24 +448,24 @@ describe('a read across shards', () => {
 
 describe('a call with two keys in one entry', () => {
   it('goes to the shard of their slot, and is rejected if their slots differ', async () => {
-    const bench = new Bench().lead(shardOfSlot(slotOf(fromUtf8('{t}')), shardCount), () => answered('OK'))
+    const bench = new Bench().lead(shardOfSlot(slotOf(fromUtf8('{t}')), shardCount), () => responded('OK'))
     assert.equal(text(await bench.run('RENAME', ['{t}a', '{t}b'])), 'OK')
     assert.equal(text(await bench.run('COPY', ['{t}a', '{t}b', 'REPLACE'])), 'OK')
     // Two slots of one shard: whether a call is rejected must not depend on the number of shards.
     const [a, b] = [keyOn(1), keyOn(1, 'x')]
     await assert.rejects(bench.run('RENAME', [a, b]), { code: 'CROSS_SHARD' })
-    assert.deepEqual([bench.here.length, bench.there.length], [2, 0])
+    assert.deepEqual([bench.here.length, bench.existing.length], [2, 0])
   })
 })
 
 describe('a rejection', () => {
   it('is retried if nothing was appended', async () => {
-    const answer = inTurn(
-      () => refused(notLeader()),
-      () => refused(fail('SHUTTING_DOWN', {})),
-      () => answered('OK'),
+    const respond = inTurn(
+      () => rejection(notLeader()),
+      () => rejection(fail('SHUTTING_DOWN', {})),
+      () => responded('OK'),
     )
-    const bench = new Bench().lead(0, answer)
+    const bench = new Bench().lead(0, respond)
     assert.equal(text(await bench.run('SET', [keyOn(0), 'v'])), 'OK')
     assert.deepEqual([bench.here.length, bench.router.counters.retried], [3, 2])
   })
@@ -478,7 +478,7 @@ describe('a rejection', () => {
     }
     assert.equal(text(await bench.run('SET', [keyOn(0), 'v'])), 'found')
     assert.deepEqual(
-      bench.there.map(({ address }) => address),
+      bench.existing.map(({ address }) => address),
       ['node2:peers', 'node3:peers'],
     )
   })
@@ -489,14 +489,14 @@ describe('a rejection', () => {
       fail('OVERLOADED', { what: 'x', max: 1 }),
       fail('SESSION_STALE', { sequence: 1, ackedBelow: 2 }),
     ]) {
-      const bench = new Bench().lead(0, () => refused(error))
+      const bench = new Bench().lead(0, () => rejection(error))
       await assert.rejects(bench.run('SET', [keyOn(0), 'v'], { session }), { code: error.code })
       assert.equal(bench.here.length, 1)
     }
   })
 
   it('that lasts until the timeout reports that the shard has no leader', async () => {
-    const bench = new Bench().lead(0, () => refused(notLeader()))
+    const bench = new Bench().lead(0, () => rejection(notLeader()))
     await assert.rejects(bench.run('SET', [keyOn(0), 'v']), {
       code: 'NO_LEADER',
       facts: { shard: 0, waitedMs: 1_000 },
@@ -509,7 +509,7 @@ describe('a rejection', () => {
     const abort = new AbortController()
     const bench = new Bench().lead(0, () => {
       abort.abort()
-      return refused(notLeader())
+      return rejection(notLeader())
     })
     await assert.rejects(bench.run('SET', [keyOn(0), 'v'], { signal: abort.signal }))
     assert.equal(bench.here.length, 1)
@@ -520,7 +520,10 @@ describe('a rejection', () => {
     bench.hasQuorum = false
     const error = await bench.run('GET', [keyOn(1)]).catch((each: RoundhouseError) => each)
     assert.match((error as Error).message, /^CLUSTERDOWN shard 1 has no leader that this node can reach/)
-    assert.deepEqual([(error as RoundhouseError).code, bench.there, bench.clock.now()], ['NO_LEADER', [], 0])
+    assert.deepEqual(
+      [(error as RoundhouseError).code, bench.existing, bench.clock.now()],
+      ['NO_LEADER', [], 0],
+    )
   })
 
   it('names the leader if the call must not be forwarded', async () => {
@@ -534,13 +537,13 @@ describe('a rejection', () => {
       code: 'NOT_LEADER',
       facts: { shard: 1, leader: null, address: null },
     })
-    assert.deepEqual(bench.there, [])
+    assert.deepEqual(bench.existing, [])
   })
 
   it('ends a call that was forwarded to a node that is not the leader', async () => {
     const bench = new Bench()
     await assert.rejects(bench.run('GET', [keyOn(1)], { hops: 1, forward: false }), { code: 'HOP_LIMIT' })
-    assert.deepEqual(bench.there, [])
+    assert.deepEqual(bench.existing, [])
   })
 
   it('from an unreachable peer reports that the shard has no leader, if no other node leads', async () => {
@@ -558,22 +561,22 @@ describe('an unknown outcome', () => {
   })
 
   it('of a write with a session is retried, because the session deduplicates it', async () => {
-    const answer = inTurn<Settled>(
+    const respond = inTurn<Settled>(
       () => ({ ok: false, error: unknown(), isDefinite: false }),
-      () => answered('OK'),
+      () => responded('OK'),
     )
-    const bench = new Bench().lead(0, answer)
+    const bench = new Bench().lead(0, respond)
     assert.equal(text(await bench.run('SET', [keyOn(0), 'v'], { session })), 'OK')
     assert.equal(bench.here.length, 2)
   })
 
   it('of a forwarded read is retried', async () => {
     const bench = new Bench()
-    const answer = inTurn<Promise<CallResult>>(
+    const respond = inTurn<Promise<CallResult>>(
       () => Promise.reject(fail('DEADLINE', { afterMs: 1, what: 'x' })),
       () => Promise.resolve(result('v')),
     )
-    bench.forwarded = answer
+    bench.forwarded = respond
     assert.equal(text(await bench.run('GET', [keyOn(0)])), 'v')
   })
 
@@ -581,7 +584,7 @@ describe('an unknown outcome', () => {
     const bench = new Bench()
     bench.forwarded = () => Promise.reject(fail('DEADLINE', { afterMs: 1, what: 'x' }))
     await assert.rejects(bench.run('SET', [keyOn(0), 'v']), { code: 'DEADLINE' })
-    assert.equal(bench.there.length, 1)
+    assert.equal(bench.existing.length, 1)
   })
 
   it('is not awaited once another node leads, and only repeatable calls go to the new leader', async () => {
@@ -601,12 +604,12 @@ describe('an unknown outcome', () => {
     bench.router.shards.forwarded.review()
     await new Promise<void>(resolve => void bench.clock.after(400, resolve))
     bench.router.shards.forwarded.review()
-    assert.equal(bench.there.length, 3)
+    assert.equal(bench.existing.length, 3)
     bench.candidates = ['node3', 'node2']
     bench.router.shards.forwarded.review()
     await Promise.all(calls.slice(0, 2))
     assert.deepEqual(
-      bench.there.slice(3).map(({ address, call: { command } }) => [address, command]),
+      bench.existing.slice(3).map(({ address, call: { command } }) => [address, command]),
       [
         ['node3:peers', 'GET'],
         ['node3:peers', 'SET'],
@@ -623,26 +626,26 @@ describe('an unknown outcome', () => {
     }
     const call = bench.run('GET', [keyOn(1)])
     const pass = (ms: number) => new Promise<void>(resolve => void bench.clock.after(ms, resolve))
-    for (let i = 0; i < 10 && bench.there.length < 2; i++) await pass(10)
+    for (let i = 0; i < 10 && bench.existing.length < 2; i++) await pass(10)
     await pass(400)
     bench.router.shards.forwarded.review()
     assert.deepEqual(
-      bench.there.map(({ address }) => address),
+      bench.existing.map(({ address }) => address),
       ['node2:peers', 'node3:peers'],
     )
     bench.leaderTerm = 2
     bench.router.shards.forwarded.review()
     assert.equal(text(await call), 'there')
-    assert.equal(bench.there.length, 3)
+    assert.equal(bench.existing.length, 3)
   })
 
   it('stays unknown if later attempts are rejected before they start', async () => {
     for (const later of [notLeader(), fail('OVERLOADED', { what: 'x', max: 1 }), fail('SHUTTING_DOWN', {})]) {
-      const answer = inTurn<Settled>(
+      const respond = inTurn<Settled>(
         () => ({ ok: false, error: unknown(), isDefinite: false }),
-        () => refused(later),
+        () => rejection(later),
       )
-      const bench = new Bench().lead(0, answer)
+      const bench = new Bench().lead(0, respond)
       await assert.rejects(
         bench.run('SET', [keyOn(0), 'v'], { session }),
         { code: 'OUTCOME_UNKNOWN' },
@@ -652,11 +655,11 @@ describe('an unknown outcome', () => {
   })
 
   it('becomes known when a later attempt gets the reply of the command itself', async () => {
-    const answer = inTurn<Settled>(
+    const respond = inTurn<Settled>(
       () => ({ ok: false, error: unknown(), isDefinite: false }),
-      () => refused(fail('WRONG_TYPE', { actual: 'hash', wanted: 'string' })),
+      () => rejection(fail('WRONG_TYPE', { actual: 'hash', wanted: 'string' })),
     )
-    const bench = new Bench().lead(0, answer)
+    const bench = new Bench().lead(0, respond)
     await assert.rejects(bench.run('SET', [keyOn(0), 'v'], { session }), { code: 'WRONG_TYPE' })
   })
 })
@@ -670,7 +673,7 @@ describe('a stale read', () => {
       ...result('old', 4),
       lagMs: 70,
     })
-    assert.deepEqual([bench.here, bench.there], [[], []])
+    assert.deepEqual([bench.here, bench.existing], [[], []])
   })
 
   it('waits for a replica that has just started', async () => {
@@ -708,10 +711,10 @@ describe('a node under load', () => {
     const key = keyOn(0)
     const waiting = Array.from({ length: 20_000 }, () => bench.run('GET', [key]))
     await assert.rejects(bench.run('GET', [key]), { code: 'OVERLOADED' })
-    assert.equal(bench.router.counters.refused, 1)
-    for (const { caller } of bench.here) caller.settle(answered('v'))
+    assert.equal(bench.router.counters.rejected, 1)
+    for (const { caller } of bench.here) caller.settle(responded('v'))
     await Promise.all(waiting)
-    bench.lead(0, () => answered('v'))
+    bench.lead(0, () => responded('v'))
     assert.equal(text(await bench.run('GET', [key])), 'v')
   })
 
@@ -723,12 +726,12 @@ describe('a node under load', () => {
       Promise.all([bench.run('SET', [keyOn(0), megabyte]), bench.run('SET', [keyOn(0), megabyte])]),
       { code: 'OVERLOADED' },
     )
-    for (const { caller } of bench.here) caller.settle(answered('OK'))
+    for (const { caller } of bench.here) caller.settle(responded('OK'))
     await Promise.all(waiting)
   })
 
   it('counts a failed call as completed', async () => {
-    const bench = new Bench().lead(0, () => refused(fail('WRONG_TYPE', { actual: 'a', wanted: 'b' })))
+    const bench = new Bench().lead(0, () => rejection(fail('WRONG_TYPE', { actual: 'a', wanted: 'b' })))
     for (let i = 0; i < 20_001; i++)
       await assert.rejects(bench.run('GET', [keyOn(0)]), { code: 'WRONG_TYPE' })
   })
@@ -746,7 +749,7 @@ describe('the calls of one stream', () => {
     const key = keyOn(1)
     const calls = [bench.run('SET', [key, '1'], { order }), bench.run('SET', [key, '2'], { order })]
     await new Promise<void>(resolve => setImmediate(resolve))
-    assert.equal(bench.there.length, 1)
+    assert.equal(bench.existing.length, 1)
     first.resolve(result('first'))
     assert.deepEqual((await Promise.all(calls)).map(text), ['first', 'second'])
   })
@@ -773,7 +776,7 @@ describe('the calls of one stream', () => {
       ['done', 'NOT_READY', 'NOT_READY', 'done'],
     )
     assert.deepEqual(
-      bench.there.map(({ call }) => toUtf8(call.args[1]!)),
+      bench.existing.map(({ call }) => toUtf8(call.args[1]!)),
       ['1', '4'],
     )
   })
@@ -786,7 +789,7 @@ describe('the calls of one stream', () => {
       return Promise.reject(notLeader())
     }
     await assert.rejects(bench.run('SET', [keyOn(1), 'v'], { signal: abort.signal }))
-    assert.equal(bench.there.length, 1)
+    assert.equal(bench.existing.length, 1)
   })
 
   it('are pipelined if this node leads, but a read waits for the writes before it', async () => {
@@ -800,10 +803,10 @@ describe('the calls of one stream', () => {
     ]
     await new Promise<void>(resolve => setImmediate(resolve))
     assert.equal(bench.here.length, 2)
-    for (const { caller } of bench.here) caller.settle(answered('OK'))
+    for (const { caller } of bench.here) caller.settle(responded('OK'))
     await new Promise<void>(resolve => setImmediate(resolve))
     assert.equal(bench.here.length, 3)
-    bench.here[2]!.caller.settle(answered('2'))
+    bench.here[2]!.caller.settle(responded('2'))
     assert.deepEqual((await Promise.all(calls)).map(text), ['OK', 'OK', '2'])
   })
 
@@ -815,9 +818,9 @@ describe('the calls of one stream', () => {
     bench.lead(0, caller => {
       const value = 'operations' in caller ? toUtf8(caller.operations[0]!.args[1]!) : ''
       // A leadership change rejects all later writes as well. Here it does so for a short time.
-      if (bench.clock.now() < 30) return refused(notLeader())
+      if (bench.clock.now() < 30) return rejection(notLeader())
       seen.push(value)
-      return answered(value)
+      return responded(value)
     })
     const calls = ['1', '2', '3', '4'].map(value => bench.run('SET', [key, value], { order }))
     await Promise.all(calls)
@@ -827,15 +830,15 @@ describe('the calls of one stream', () => {
 
 describe('writes of one stream and session to a shard with a remote leader', () => {
   /** Two nodes. The second one leads and records the values of the writes that it accepts. */
-  function pair(answer: (value: string) => Settled = answered) {
+  function pair(respond: (value: string) => Settled = responded) {
     const [bench, leader, order] = [new Bench(), new Bench(), new CallOrder()]
     bench.level = leader.level = 3
     const accepted: string[] = []
     leader.lead(1, caller => {
-      if (!('operations' in caller)) return answered(accepted.join(''))
+      if (!('operations' in caller)) return responded(accepted.join(''))
       if (withdraw(caller)) return null
       const value = toUtf8(caller.operations[0]!.args[1]!)
-      const settled = answer(value)
+      const settled = respond(value)
       if (settled.ok) accepted.push(value)
       return settled
     })
@@ -851,7 +854,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
           ).then(text, (error: RoundhouseError) => error.code),
         ),
       )
-    return { bench, accepted, deliver, send, sent: () => bench.there.map(({ call }) => call.command) }
+    return { bench, accepted, deliver, send, sent: () => bench.existing.map(({ call }) => call.command) }
   }
 
   it('are batched up to the next read, and each gets its own reply', async () => {
@@ -868,17 +871,17 @@ describe('writes of one stream and session to a shard with a remote leader', () 
 
   it('do not overtake one that is rejected and retried', async () => {
     const second = inTurn(
-      () => refused(notLeader()),
-      () => answered('b'),
+      () => rejection(notLeader()),
+      () => responded('b'),
     )
-    const { send, accepted } = pair(value => (value === 'b' ? second() : answered(value)))
+    const { send, accepted } = pair(value => (value === 'b' ? second() : responded(value)))
     assert.deepEqual(await send('abcd'), [...'abcd'])
     assert.deepEqual(accepted, [...'abcd'])
   })
 
   it('continue after one that is permanently rejected', async () => {
     const { send } = pair(value =>
-      value === 'b' ? refused(fail('DISK_FULL', { shard: 1 })) : answered(value),
+      value === 'b' ? rejection(fail('DISK_FULL', { shard: 1 })) : responded(value),
     )
     assert.deepEqual(await send('abc'), ['a', 'DISK_FULL', 'c'])
   })
@@ -893,7 +896,7 @@ describe('writes of one stream and session to a shard with a remote leader', () 
   })
 
   it('are resent if their replies did not fit into the response', async () => {
-    const { send, sent } = pair(value => answered(value.repeat(batchLimits.responseBytes)))
+    const { send, sent } = pair(value => responded(value.repeat(batchLimits.responseBytes)))
     assert.deepEqual(
       (await send('ab')).map(reply => reply?.at(-1)),
       ['a', 'b'],

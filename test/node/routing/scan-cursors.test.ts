@@ -43,7 +43,7 @@ class Nodes {
       cacheBytesMax,
       others: () => ['0', '1', '2'].filter(other => other !== String(id)),
       peers: {
-        ask: async (address, _method, body) =>
+        request: async (address, _method, body) =>
           JSON.stringify({
             position: this.nodes[Number(address)]!.cached(parsePeerRequest('SCAN.POSITION', body).id),
           }),

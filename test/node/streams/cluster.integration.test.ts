@@ -19,10 +19,10 @@ import { crc32 } from '../../../src/lib/crc.ts'
 import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 
-type Callback<T> = (error: ServiceError | null, answer: T) => void
-const promised = <T>(begin: (done: Callback<T>) => unknown): Promise<T> =>
-  new Promise((resolve, reject) => begin((error, answer) => (error ? reject(error) : resolve(answer))))
-const refused = (promise: Promise<unknown>): Promise<ServiceError> =>
+type Callback<T> = (error: ServiceError | null, response: T) => void
+const promised = <T>(start: (done: Callback<T>) => unknown): Promise<T> =>
+  new Promise((resolve, reject) => start((error, response) => (error ? reject(error) : resolve(response))))
+const rejection = (promise: Promise<unknown>): Promise<ServiceError> =>
   promise.then(
     () => assert.fail('it was answered'),
     (error: ServiceError) => error,
@@ -30,7 +30,7 @@ const refused = (promise: Promise<unknown>): Promise<ServiceError> =>
 const reasonOf = (error: ServiceError) => errorInfoOf(error.metadata)?.reason
 
 /** Accesses streams through one node of an in-process cluster of three. */
-class Door {
+class StreamClient {
   readonly log: LogClient
   readonly streams: StreamsClient
 
@@ -73,25 +73,25 @@ const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i
 
 describe('streams on a cluster', () => {
   let cluster: Cluster
-  let doors: Door[]
+  let clients: StreamClient[]
   before(async () => {
     cluster = await startCluster({ nodes: 3, shardCount: 8 })
-    doors = cluster.addresses.map(address => new Door(address))
+    clients = cluster.addresses.map(address => new StreamClient(address))
   })
   after(async () => {
-    for (const door of doors) door.close()
+    for (const client of clients) client.close()
     await cluster.stop()
   })
 
   it('are visible on every node as soon as one node has created them', async () => {
-    for (const [i, door] of doors.entries()) {
-      await door.create(`made-${i}`, 2)
-      for (const other of doors) {
+    for (const [i, client] of clients.entries()) {
+      await client.create(`made-${i}`, 2)
+      for (const other of clients) {
         const { offset } = await other.produce({ stream: `made-${i}`, partition: 1, record: text('x') })
-        assert.equal(offset, BigInt(doors.indexOf(other)))
+        assert.equal(offset, BigInt(clients.indexOf(other)))
       }
     }
-    const { streams } = await promised<{ streams: Stream[] }>(done => doors[0]!.streams.list({}, done))
+    const { streams } = await promised<{ streams: Stream[] }>(done => clients[0]!.streams.list({}, done))
     assert.deepEqual(
       streams.map(each => [each.name, each.partitions]),
       [0, 1, 2].map(i => [`made-${i}`, 2]),
@@ -99,9 +99,9 @@ describe('streams on a cluster', () => {
   })
 
   it('are spread over all shards, and found by clients that know only their names', async () => {
-    await doors[0]!.create('spread', 8)
+    await clients[0]!.create('spread', 8)
     const { partitions } = await promised<DescribeStreamResponse>(done =>
-      doors[1]!.streams.describe({ name: 'spread' }, done),
+      clients[1]!.streams.describe({ name: 'spread' }, done),
     )
     assert.equal(new Set(partitions.map(({ shardId }) => shardId)).size, 8)
     const client = await connect(cluster.addresses)
@@ -109,44 +109,44 @@ describe('streams on a cluster', () => {
       for (const { partition } of partitions) {
         await client.produce('spread', 'alone', { partition })
         await client.atomic([{ stream: 'spread', partition, records: ['in an entry'] }])
-        assert.deepEqual(await doors[2]!.all('spread', partition), ['alone', 'in an entry'])
+        assert.deepEqual(await clients[2]!.all('spread', partition), ['alone', 'in an entry'])
       }
     } finally {
       await client.close()
     }
-    await promised(done => doors[0]!.streams.delete({ name: 'spread' }, done))
+    await promised(done => clients[0]!.streams.delete({ name: 'spread' }, done))
   })
 
   it('hold the records produced through any node, in the same order on all', async () => {
-    await doors[0]!.create('orders')
+    await clients[0]!.create('orders')
     for (const [i, value] of numbers(60).entries())
-      await doors[i % 3]!.produce({ stream: 'orders', record: text(value) })
-    for (const door of doors) assert.deepEqual(await door.all('orders'), numbers(60))
+      await clients[i % 3]!.produce({ stream: 'orders', record: text(value) })
+    for (const client of clients) assert.deepEqual(await client.all('orders'), numbers(60))
   })
 
   it('create `default` on first use, and append a batch as one entry', async () => {
     const offsets = await Promise.all(
-      doors.map(door =>
-        door.produce({ records: numbers(10).map(text) }).then(({ offset }) => Number(offset)),
+      clients.map(client =>
+        client.produce({ records: numbers(10).map(text) }).then(({ offset }) => Number(offset)),
       ),
     )
     assert.deepEqual(
       offsets.sort((a, b) => a - b),
       [0, 10, 20],
     )
-    assert.deepEqual(await doors[1]!.all(''), [...numbers(10), ...numbers(10), ...numbers(10)])
+    assert.deepEqual(await clients[1]!.all(''), [...numbers(10), ...numbers(10), ...numbers(10)])
   })
 
   it('wake consumers on every node', async () => {
-    await doors[0]!.create('tail')
-    const seen = doors.map(() => [] as string[])
-    const calls = doors.map((door, i) => {
-      const call = door.log.consumeStream(ConsumeRequest.fromPartial({ stream: 'tail' }))
+    await clients[0]!.create('tail')
+    const seen = clients.map(() => [] as string[])
+    const calls = clients.map((client, i) => {
+      const call = client.log.consumeStream(ConsumeRequest.fromPartial({ stream: 'tail' }))
       call.on('data', ({ record }: ConsumeResponse) => seen[i]!.push(record!.value.toString()))
       call.on('error', () => {})
       return call
     })
-    for (const value of numbers(20)) await doors[1]!.produce({ stream: 'tail', record: text(value) })
+    for (const value of numbers(20)) await clients[1]!.produce({ stream: 'tail', record: text(value) })
     const deadline = performance.now() + 5_000
     while (seen.some(each => each.length < 20) && performance.now() < deadline)
       await new Promise(resolve => setTimeout(resolve, 5))
@@ -155,34 +155,34 @@ describe('streams on a cluster', () => {
   })
 
   it('put records with one key into one partition, and a retry into the partition of the first attempt', async () => {
-    await doors[0]!.create('keyed', 4)
-    const places = new Set<number>()
-    for (const door of doors) {
-      const { partition } = await door.produce({
+    await clients[0]!.create('keyed', 4)
+    const positions = new Set<number>()
+    for (const client of clients) {
+      const { partition } = await client.produce({
         stream: 'keyed',
         record: { ...text('v'), key: Buffer.from('u42') },
       })
-      places.add(partition)
+      positions.add(partition)
     }
-    assert.equal(places.size, 1)
+    assert.equal(positions.size, 1)
     const session = Buffer.alloc(16, 9)
     session.writeUIntBE(Date.now(), 0, 6)
     const again = { stream: 'keyed', record: text('once'), session, sequence: 1n }
-    const first = await doors[0]!.produce(again)
-    assert.deepEqual(await doors[2]!.produce(again), first)
+    const first = await clients[0]!.produce(again)
+    assert.deepEqual(await clients[2]!.produce(again), first)
   })
 
   it('reject a batch whose keys map to several partitions', async () => {
     const records = numbers(20).map(key => ({ ...text('v'), key: Buffer.from(key) }))
-    const error = await refused(doors[0]!.produce({ stream: 'keyed', records }))
+    const error = await rejection(clients[0]!.produce({ stream: 'keyed', records }))
     assert.match(error.details, /with keys in partitions \d and \d of keyed/)
   })
 
   it('report the offset range on every node', async () => {
-    for (const door of doors) {
-      const error = await refused(
+    for (const client of clients) {
+      const error = await rejection(
         promised(done =>
-          door.log.consume(ConsumeRequest.fromPartial({ stream: 'orders', offset: 99n }), done),
+          client.log.consume(ConsumeRequest.fromPartial({ stream: 'orders', offset: 99n }), done),
         ),
       )
       assert.equal(error.code, status.OUT_OF_RANGE)
@@ -193,13 +193,13 @@ describe('streams on a cluster', () => {
   it('are truncated on all nodes, and searched by time', async () => {
     const truncate = (before: bigint) =>
       promised<{ startOffset: bigint }>(done =>
-        doors[2]!.streams.truncate({ name: 'orders', partition: 0, beforeOffset: before }, done),
+        clients[2]!.streams.truncate({ name: 'orders', partition: 0, beforeOffset: before }, done),
       )
     assert.equal((await truncate(20n)).startOffset, 20n)
-    assert.equal(reasonOf(await refused(truncate(99n))), 'OFFSET_OUT_OF_RANGE')
-    for (const door of doors) assert.deepEqual(await door.all('orders'), numbers(40, 20))
+    assert.equal(reasonOf(await rejection(truncate(99n))), 'OFFSET_OUT_OF_RANGE')
+    for (const client of clients) assert.deepEqual(await client.all('orders'), numbers(40, 20))
     const consume = (request: Parameters<typeof ConsumeRequest.fromPartial>[0]) =>
-      promised<ConsumeResponse>(done => doors[0]!.log.consume(ConsumeRequest.fromPartial(request), done))
+      promised<ConsumeResponse>(done => clients[0]!.log.consume(ConsumeRequest.fromPartial(request), done))
     const { record } = await consume({ stream: 'orders', offset: 30n })
     const found = await consume({ stream: 'orders', from: From.TIMESTAMP, timestampMs: record!.timestampMs })
     assert.ok(found.record!.offset <= 30n && found.record!.timestampMs === record!.timestampMs)
@@ -207,7 +207,7 @@ describe('streams on a cluster', () => {
 
   it('report where their partitions are and what they hold', async () => {
     const { stream, partitions } = await promised<DescribeStreamResponse>(done =>
-      doors[1]!.streams.describe({ name: 'orders' }, done),
+      clients[1]!.streams.describe({ name: 'orders' }, done),
     )
     assert.equal(stream?.name, 'orders')
     const [only] = partitions
@@ -216,18 +216,18 @@ describe('streams on a cluster', () => {
   })
 
   it('start empty when they are recreated under the same name', async () => {
-    await promised(done => doors[0]!.streams.delete({ name: 'orders' }, done))
+    await promised(done => clients[0]!.streams.delete({ name: 'orders' }, done))
     assert.equal(
-      reasonOf(await refused(doors[0]!.produce({ stream: 'orders', record: text('x') }))),
+      reasonOf(await rejection(clients[0]!.produce({ stream: 'orders', record: text('x') }))),
       'NO_SUCH_STREAM',
     )
-    await doors[0]!.create('orders')
-    assert.deepEqual(await doors[0]!.all('orders'), [])
-    assert.equal((await doors[0]!.produce({ stream: 'orders', record: text('new') })).offset, 0n)
+    await clients[0]!.create('orders')
+    assert.deepEqual(await clients[0]!.all('orders'), [])
+    assert.equal((await clients[0]!.produce({ stream: 'orders', record: text('new') })).offset, 0n)
   })
 
   it('deliver the checksum of a record’s bytes to its reader through any node', async () => {
-    await doors[0]!.create('sums')
+    await clients[0]!.create('sums')
     const record = {
       value: Buffer.from('value'),
       key: Buffer.from('k'),
@@ -236,15 +236,15 @@ describe('streams on a cluster', () => {
     }
     // The layout is the one in docs/guides/grpc.md.
     const crc = crc32(Buffer.from('\xac\x02\x01\x01k\x01\x01h\x01vvalue', 'latin1'))
-    for (const door of doors) await door.produce({ stream: 'sums', record })
-    await doors[0]!.produce({ stream: 'sums', record: { ...record, crc } })
-    const wrong = await refused(
-      doors[1]!.produce({ stream: 'sums', record: { ...record, crc: (crc ^ 1) >>> 0 } }),
+    for (const client of clients) await client.produce({ stream: 'sums', record })
+    await clients[0]!.produce({ stream: 'sums', record: { ...record, crc } })
+    const wrong = await rejection(
+      clients[1]!.produce({ stream: 'sums', record: { ...record, crc: (crc ^ 1) >>> 0 } }),
     )
     assert.equal(wrong.code, status.INVALID_ARGUMENT)
-    for (const door of doors) {
+    for (const client of clients) {
       const request = { stream: 'sums', batches: true, linearizable: true, idleMs: 0 }
-      const call = door.log.consumeStream(ConsumeRequest.fromPartial(request))
+      const call = client.log.consumeStream(ConsumeRequest.fromPartial(request))
       const sums: (number | undefined)[] = []
       for await (const { records } of call as AsyncIterable<ConsumeResponse>)
         sums.push(...records.map(each => each.crc))
@@ -261,67 +261,67 @@ describe('streams on a cluster', () => {
       { name: 'a', retentionBytes: 1n },
     ]) {
       const request = { partitions: 1, ifMissing: false, ...wrong }
-      const error = await refused(promised(done => doors[0]!.streams.create(request, done)))
+      const error = await rejection(promised(done => clients[0]!.streams.create(request, done)))
       assert.equal(error.code, status.INVALID_ARGUMENT)
     }
-    assert.equal(reasonOf(await refused(doors[1]!.create('keyed'))), 'STREAM_EXISTS')
+    assert.equal(reasonOf(await rejection(clients[1]!.create('keyed'))), 'STREAM_EXISTS')
   })
 
   it('reject bad input with its error code on every node, lose nothing, and keep working', async () => {
-    await doors[0]!.create('bad', 2)
-    await doors[0]!.produce({ stream: 'bad', partition: 0, record: text('kept') })
-    const consume = (door: Door, request: Parameters<typeof ConsumeRequest.fromPartial>[0]) =>
-      promised<ConsumeResponse>(done => door.log.consume(ConsumeRequest.fromPartial(request), done))
+    await clients[0]!.create('bad', 2)
+    await clients[0]!.produce({ stream: 'bad', partition: 0, record: text('kept') })
+    const consume = (client: StreamClient, request: Parameters<typeof ConsumeRequest.fromPartial>[0]) =>
+      promised<ConsumeResponse>(done => client.log.consume(ConsumeRequest.fromPartial(request), done))
     const large = Buffer.alloc(2 ** 20)
-    for (const door of doors) {
+    for (const client of clients) {
       const wrong: readonly [Promise<unknown>, number, string][] = [
         [
-          door.produce({ stream: 'nowhere', record: text('x') }),
+          client.produce({ stream: 'nowhere', record: text('x') }),
           status.FAILED_PRECONDITION,
           'NO_SUCH_STREAM',
         ],
-        [consume(door, { stream: 'nowhere' }), status.FAILED_PRECONDITION, 'NO_SUCH_STREAM'],
+        [consume(client, { stream: 'nowhere' }), status.FAILED_PRECONDITION, 'NO_SUCH_STREAM'],
         [
-          door.produce({ stream: 'bad', partition: 2, record: text('x') }),
+          client.produce({ stream: 'bad', partition: 2, record: text('x') }),
           status.INVALID_ARGUMENT,
           'NO_SUCH_PARTITION',
         ],
-        [consume(door, { stream: 'bad', partition: 2 }), status.INVALID_ARGUMENT, 'NO_SUCH_PARTITION'],
-        [consume(door, { stream: 'bad', offset: 7n }), status.OUT_OF_RANGE, 'OFFSET_OUT_OF_RANGE'],
-        [consume(door, { stream: 'bad', offset: 2n ** 63n }), status.INVALID_ARGUMENT, 'INVALID_ARGUMENT'],
+        [consume(client, { stream: 'bad', partition: 2 }), status.INVALID_ARGUMENT, 'NO_SUCH_PARTITION'],
+        [consume(client, { stream: 'bad', offset: 7n }), status.OUT_OF_RANGE, 'OFFSET_OUT_OF_RANGE'],
+        [consume(client, { stream: 'bad', offset: 2n ** 63n }), status.INVALID_ARGUMENT, 'INVALID_ARGUMENT'],
         [
-          consume(door, { stream: 'bad', from: From.TIMESTAMP, timestampMs: 2n ** 63n }),
+          consume(client, { stream: 'bad', from: From.TIMESTAMP, timestampMs: 2n ** 63n }),
           status.INVALID_ARGUMENT,
           'INVALID_ARGUMENT',
         ],
-        [consume(door, { stream: 'bad', from: 9 as From }), status.INVALID_ARGUMENT, 'INVALID_ARGUMENT'],
+        [consume(client, { stream: 'bad', from: 9 as From }), status.INVALID_ARGUMENT, 'INVALID_ARGUMENT'],
         [
-          door.produce({ stream: 'bad', partition: 0, record: { value: large } }),
+          client.produce({ stream: 'bad', partition: 0, record: { value: large } }),
           status.INVALID_ARGUMENT,
           'TOO_LARGE',
         ],
         [
-          door.produce({ stream: 'bad', partition: 0, records: numbers(10_001).map(text) }),
+          client.produce({ stream: 'bad', partition: 0, records: numbers(10_001).map(text) }),
           status.INVALID_ARGUMENT,
           'INVALID_ARGUMENT',
         ],
         [
-          door.produce({
+          client.produce({
             ...{ stream: 'bad', partition: 0 },
             records: Array.from({ length: 9 }, () => ({ value: large.subarray(1024) })),
           }),
           status.INVALID_ARGUMENT,
           'TOO_LARGE',
         ],
-        [door.produce({ stream: 'bad', partition: 0 }), status.INVALID_ARGUMENT, 'INVALID_ARGUMENT'],
+        [client.produce({ stream: 'bad', partition: 0 }), status.INVALID_ARGUMENT, 'INVALID_ARGUMENT'],
       ]
-      const errors = await Promise.all(wrong.map(([promise]) => refused(promise)))
+      const errors = await Promise.all(wrong.map(([promise]) => rejection(promise)))
       for (const [i, [, code, reason]] of wrong.entries()) {
         const error = errors[i]!
         assert.deepEqual([i, error.code, reasonOf(error)], [i, code, reason], error.details)
       }
     }
-    for (const door of doors) assert.deepEqual(await door.all('bad'), ['kept'])
+    for (const client of clients) assert.deepEqual(await client.all('bad'), ['kept'])
   })
 
   it('reject requests from a group member that has left or has an old generation', async () => {
@@ -370,7 +370,7 @@ describe('streams on a cluster', () => {
       await cluster.settled()
       isMoved = true
       const counts = await Promise.all(producing)
-      const late = new Door(address)
+      const late = new StreamClient(address)
       const deadline = performance.now() + 10_000
       while (names.some((name, i) => seen.get(name)!.length < counts[i]!) && performance.now() < deadline)
         await new Promise(resolve => setTimeout(resolve, 10))

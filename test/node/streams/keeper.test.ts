@@ -5,7 +5,7 @@ import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { Call, CallResult } from '../../../src/node/ports.ts'
-import { goneOf, StreamKeeper } from '../../../src/node/streams/keeper.ts'
+import { goneOf, StreamMaintenance } from '../../../src/node/streams/keeper.ts'
 
 const clusterMs = 1_000_000
 const stream = (id: number, changed: Partial<StreamRecord> = {}): StreamRecord => ({
@@ -31,7 +31,7 @@ class Bench {
   /** The successive replies of COMPACTABLE, by its arguments. */
   steps: Record<string, string[]> = {}
   onCall: (text: string) => void = () => {}
-  readonly keeper = new StreamKeeper({
+  readonly maintenance = new StreamMaintenance({
     timeMs: () => clusterMs,
     log: silentLogger,
     metadata: () => {
@@ -69,19 +69,19 @@ describe('retention', () => {
     bench.led = [1]
     bench.streams = [stream(3, { retentionMs: 1_000, retentionBytes: 64 }), stream(4)]
     bench.proposals = { 'STREAM.RETAIN s3/1 3 1 64 999000': 17 }
-    await bench.keeper.retain()
+    await bench.maintenance.retain()
     assert.deepEqual(bench.calls.splice(0), ['STREAM.RETAIN s3/1 3 1 64 999000', 'STREAM.TRIM s3/1 3 1 17 !'])
-    await bench.keeper.retain()
+    await bench.maintenance.retain()
     assert.deepEqual(bench.calls.splice(0), ['STREAM.RETAIN s3/1 3 1 64 999000'])
     bench.proposals = { 'STREAM.RETAIN s3/1 3 1 64 999000': 18 }
-    await bench.keeper.retain()
+    await bench.maintenance.retain()
     assert.equal(bench.calls.at(-1), 'STREAM.TRIM s3/1 3 1 18 !')
   })
 
   it('skips streams with unlimited retention', async () => {
     const bench = new Bench()
     bench.streams = [stream(3)]
-    await bench.keeper.retain()
+    await bench.maintenance.retain()
     assert.deepEqual(bench.calls, [])
   })
 
@@ -89,7 +89,7 @@ describe('retention', () => {
     const bench = new Bench()
     bench.led = [0]
     bench.streams = [stream(3, { retentionBytes: 64 }), stream(4, { retentionMs: 1 })]
-    await bench.keeper.retain()
+    await bench.maintenance.retain()
     assert.deepEqual(bench.calls, ['STREAM.RETAIN s3/0 3 0 64 -', 'STREAM.RETAIN s4/0 4 0 - 999999'])
   })
 
@@ -101,9 +101,9 @@ describe('retention', () => {
     bench.onCall = text => {
       if (text.startsWith('STREAM.TRIM')) throw new RoundhouseError('NO_LEADER', { shard: 0, waitedMs: 1 })
     }
-    await bench.keeper.retain()
+    await bench.maintenance.retain()
     bench.onCall = () => {}
-    await bench.keeper.retain()
+    await bench.maintenance.retain()
     assert.equal(bench.calls.filter(each => each.startsWith('STREAM.TRIM')).length, 2)
   })
 })
@@ -116,7 +116,7 @@ describe('compaction', () => {
       'STREAM.COMPACTABLE s3/0 3 0 940000 0': ['0 5 0', '5 7 1'],
       'STREAM.COMPACTABLE s3/1 3 1 940000 0': ['2 2 1'],
     }
-    await bench.keeper.compact()
+    await bench.maintenance.compact()
     const proposed = bench.calls.filter(each => each.startsWith('STREAM.COMPACT '))
     assert.deepEqual(proposed, [
       'STREAM.COMPACT s3/0 3 0 0 5 0 4 kept !',
@@ -132,7 +132,7 @@ describe('the sweep', () => {
     bench.streams = [stream(3), stream(7), stream(9)]
     bench.nextStream = 10
     bench.gone = { 0: [6, 3] }
-    await bench.keeper.sweep()
+    await bench.maintenance.sweep()
     assert.deepEqual(bench.calls.splice(0), [
       'STREAM.GONE on 0',
       'STREAM.DROP 9 3 7 on 0 !',
@@ -140,7 +140,7 @@ describe('the sweep', () => {
       'STREAM.DROP 9 3 7 on 1 !',
     ])
     bench.gone = { 0: [9, 3, 7], 1: [9, 3, 7] }
-    await bench.keeper.sweep()
+    await bench.maintenance.sweep()
     assert.deepEqual(bench.calls, ['STREAM.GONE on 0', 'STREAM.GONE on 1'])
   })
 
@@ -149,7 +149,7 @@ describe('the sweep', () => {
     bench.led = [0]
     bench.streams = [stream(7)]
     bench.gone = { 0: [9, 3, 7] }
-    await bench.keeper.sweep()
+    await bench.maintenance.sweep()
     assert.equal(bench.calls.at(-1), 'STREAM.DROP 10 7 on 0 !')
   })
 
@@ -159,7 +159,7 @@ describe('the sweep', () => {
     bench.nextStream = 5
     bench.streams = [stream(2)]
     bench.gone = { 0: [8] }
-    await bench.keeper.sweep()
+    await bench.maintenance.sweep()
     assert.deepEqual(bench.calls, ['STREAM.GONE on 0'])
   })
 

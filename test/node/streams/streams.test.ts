@@ -51,7 +51,7 @@ class Bench {
     this.node = new Streams({
       nodeId: 'n1',
       host: { all: () => [], background: { run: (step: () => unknown) => step() } },
-      peers: { ask: async () => assert.fail('not in this test') },
+      peers: { request: async () => assert.fail('not in this test') },
       clock: {
         now: () => 0,
         wall: () => 0,
@@ -115,13 +115,13 @@ describe('producing', () => {
     const bench = new Bench().know(stream('s', 7, 4))
     const inTurn = await Promise.all([0, 1, 2, 3].map(() => bench.produce()))
     assert.deepEqual(inTurn.map(each => each.partition).sort(), [0, 1, 2, 3])
-    const places = new Set<number>()
+    const positions = new Set<number>()
     for (let sequence = 1; sequence <= 40; sequence++) {
       const { partition } = await bench.produce({ session: session(sequence) })
       assert.equal((await bench.produce({ session: session(sequence) })).partition, partition)
-      places.add(partition)
+      positions.add(partition)
     }
-    assert.equal(places.size, 4)
+    assert.equal(positions.size, 4)
     assert.equal(
       (await bench.produce({}, 'u42')).partition,
       (await bench.produce({ session: session(1) }, 'u42')).partition,
@@ -130,11 +130,11 @@ describe('producing', () => {
 
   it('creates `default` once for all early callers, and preserves their order', async () => {
     const bench = new Bench()
-    const made = deferred<unknown>()
+    const created = deferred<unknown>()
     const requests: unknown[] = []
     bench.onMeta = (command, request) => {
       requests.push(command, (request as { ifMissing: boolean }).ifMissing)
-      return made.promise
+      return created.promise
     }
     const seen: string[] = []
     bench.onCall = call => {
@@ -146,7 +146,7 @@ describe('producing', () => {
     const first = ['a', 'b'].map(value => bench.produce({ stream: '', records: record(value) }))
     bench.know(stream('default', 1))
     const behind = bench.produce({ stream: '', records: record('c') })
-    made.resolve(stream('default', 1))
+    created.resolve(stream('default', 1))
     const produced = await Promise.all([...first, behind])
     assert.deepEqual(
       produced.map(({ offset }) => offset),
@@ -226,7 +226,7 @@ describe('reading', () => {
     }
     await assert.rejects(bench.node.read(await bench.node.find('s', 0), 9, reading), {
       code: 'OFFSET_OUT_OF_RANGE',
-      facts: { what: 's/0', offset: 9, start: 2, end: 5 },
+      facts: { description: 's/0', offset: 9, start: 2, end: 5 },
     })
   })
 
@@ -234,9 +234,9 @@ describe('reading', () => {
     const bench = new Bench().know(stream('s', 7))
     assert.equal((await bench.node.find('s', 0, 7)).id, 7)
     await assert.rejects(bench.node.find('s', 0, 6), code('STREAM_REMADE'))
-    const asked: unknown[] = []
-    bench.onMeta = async (...question) => {
-      asked.push(question)
+    const requested: unknown[] = []
+    bench.onMeta = async (...query) => {
+      requested.push(query)
       return stream('s', 9)
     }
     const found = await Promise.all([bench.node.find('s', 0, 9), bench.node.find('s', 0, 9)])
@@ -244,15 +244,15 @@ describe('reading', () => {
       found.map(({ id }) => id),
       [9, 9],
     )
-    assert.deepEqual(asked, [['META.STREAM.FIND', { name: 's' }]])
+    assert.deepEqual(requested, [['META.STREAM.FIND', { name: 's' }]])
     await assert.rejects(bench.node.find('s', 0, 7), code('STREAM_REMADE'))
   })
 
   it('fails for a position in a deleted stream, even if another stream has its name now', async () => {
     const bench = new Bench().know(stream('s', 7))
-    const place = await bench.node.find('s', 0)
+    const location = await bench.node.find('s', 0)
     bench.know(stream('s', 8))
-    await assert.rejects(bench.node.read(place, 0, reading), code('NO_SUCH_STREAM'))
+    await assert.rejects(bench.node.read(location, 0, reading), code('NO_SUCH_STREAM'))
     assert.equal((await bench.node.find('s', 0)).id, 8)
   })
 })

@@ -6,25 +6,25 @@ import type { Keyspace } from '../../../src/keyspace/keyspace.ts'
 import { parsePeerRequest, type WaitRequest } from '../../../src/node/peer-methods.ts'
 import { StreamTails, tailLimits } from '../../../src/node/streams/tails.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
-import { HandClock, settle } from '../../lib/hand-clock.ts'
+import { ManualClock, settle } from '../../lib/hand-clock.ts'
 
 /** A node whose replica end offsets and peer responses the test controls. */
 class Bench {
-  readonly clock = new HandClock()
+  readonly clock = new ManualClock()
   /** The end offset by shard. A shard without an entry has no local replica. */
   readonly ends = new Map<number, number>()
-  readonly asked: { readonly address: string; readonly request: WaitRequest }[] = []
-  onAsk: (request: WaitRequest) => Promise<{ end: number }> = () => new Promise(() => {})
+  readonly requested: { readonly address: string; readonly request: WaitRequest }[] = []
+  onRequest: (request: WaitRequest) => Promise<{ end: number }> = () => new Promise(() => {})
   candidates: string[] = ['n2', 'n3']
   readonly silent = new Set<string>()
   readonly tails = new StreamTails({
     host: { readable: shard => (this.ends.has(shard) ? this.replica(shard) : null) },
     peers: {
-      ask: async (address, method, body) => {
+      request: async (address, method, body) => {
         assert.equal(method, 'STREAM.WAIT')
         const request = parsePeerRequest(method, body)
-        this.asked.push({ address, request })
-        return JSON.stringify(await this.onAsk(request))
+        this.requested.push({ address, request })
+        return JSON.stringify(await this.onRequest(request))
       },
     },
     clock: this.clock,
@@ -50,13 +50,13 @@ class Bench {
     timeoutMs = 60_000,
     signal?: AbortSignal,
     shard = 1,
-  ): { answer: () => boolean | null } {
-    let answer: boolean | null = null
+  ): { respond: () => boolean | null } {
+    let response: boolean | null = null
     void this.tails.wait({ shard, id: 7, partition: 0 }, offset, timeoutMs, signal).then(
-      isMore => (answer = isMore),
+      isMore => (response = isMore),
       () => {},
     )
-    return { answer: () => answer }
+    return { respond: () => response }
   }
 }
 
@@ -66,7 +66,7 @@ describe('waiting at the tail with a local replica', () => {
     bench.ends.set(1, 5)
     const wait = bench.wait(4)
     await settle()
-    assert.equal(wait.answer(), true)
+    assert.equal(wait.respond(), true)
     assert.deepEqual([bench.tails.size, bench.clock.pending], [0, 0])
   })
 
@@ -78,13 +78,13 @@ describe('waiting at the tail with a local replica', () => {
     await settle()
     bench.apply(1, 5)
     await settle()
-    assert.deepEqual([near.answer(), far.answer()], [null, null])
+    assert.deepEqual([near.respond(), far.respond()], [null, null])
     bench.apply(1, 6)
     await settle()
-    assert.deepEqual([near.answer(), far.answer(), elsewhere.answer()], [true, null, null])
+    assert.deepEqual([near.respond(), far.respond(), elsewhere.respond()], [true, null, null])
     bench.apply(1, 7)
     await settle()
-    assert.equal(far.answer(), true)
+    assert.equal(far.respond(), true)
   })
 
   it('ends at the timeout and when the caller disconnects', async () => {
@@ -93,10 +93,10 @@ describe('waiting at the tail with a local replica', () => {
     const abort = new AbortController()
     const [short, gone] = [bench.wait(0, 500), bench.wait(0, 60_000, abort.signal)]
     await bench.clock.pass(501)
-    assert.deepEqual([short.answer(), gone.answer()], [false, null])
+    assert.deepEqual([short.respond(), gone.respond()], [false, null])
     abort.abort()
     await settle()
-    assert.deepEqual([gone.answer(), bench.tails.size], [false, 0])
+    assert.deepEqual([gone.respond(), bench.tails.size], [false, 0])
   })
 
   it('leaves nothing behind', async () => {
@@ -105,7 +105,7 @@ describe('waiting at the tail with a local replica', () => {
     const waits = Array.from({ length: 50 }, () => bench.wait(0))
     bench.apply(1, 1)
     await settle()
-    assert.ok(waits.every(each => each.answer() === true))
+    assert.ok(waits.every(each => each.respond() === true))
     await bench.clock.pass(tailLimits.pollMs)
     assert.equal(bench.clock.pending, 0)
   })
@@ -128,10 +128,10 @@ describe('waiting at the tail with a local replica', () => {
     const wait = bench.wait(0)
     bench.tails.dropped(8)
     await settle()
-    assert.equal(wait.answer(), null)
+    assert.equal(wait.respond(), null)
     bench.tails.dropped(7)
     await settle()
-    assert.equal(wait.answer(), true)
+    assert.equal(wait.respond(), true)
   })
 
   it('detects that a replica was added or removed', async () => {
@@ -142,30 +142,30 @@ describe('waiting at the tail with a local replica', () => {
     bench.ends.delete(1)
     await bench.clock.pass(tailLimits.pollMs)
     assert.deepEqual(
-      bench.asked.map(({ address, request }) => [address, request.offset]),
+      bench.requested.map(({ address, request }) => [address, request.offset]),
       [['n2:1', 3]],
     )
     bench.ends.set(1, 4)
     await bench.clock.pass(tailLimits.pollMs)
-    assert.equal(wait.answer(), true)
+    assert.equal(wait.respond(), true)
   })
 })
 
 describe('waiting at the tail without a local replica', () => {
   it('sends one remote request for all waiters, and repeats it while any remain', async () => {
     const bench = new Bench()
-    let answer: (end: { end: number }) => void = () => {}
-    bench.onAsk = () => new Promise(resolve => (answer = resolve))
+    let respond: (end: { end: number }) => void = () => {}
+    bench.onRequest = () => new Promise(resolve => (respond = resolve))
     const waits = [bench.wait(5), bench.wait(5), bench.wait(5)]
     await settle()
-    assert.equal(bench.asked.length, 1)
-    answer({ end: 5 })
+    assert.equal(bench.requested.length, 1)
+    respond({ end: 5 })
     await settle()
-    assert.deepEqual([bench.asked.length, waits[0]!.answer()], [2, null])
-    answer({ end: 6 })
+    assert.deepEqual([bench.requested.length, waits[0]!.respond()], [2, null])
+    respond({ end: 6 })
     await settle()
-    assert.ok(waits.every(each => each.answer() === true))
-    assert.deepEqual([bench.asked.length, bench.tails.size], [2, 0])
+    assert.ok(waits.every(each => each.respond() === true))
+    assert.deepEqual([bench.requested.length, bench.tails.size], [2, 0])
   })
 
   it('releases a waiter at once if it is behind the known end', async () => {
@@ -173,23 +173,23 @@ describe('waiting at the tail without a local replica', () => {
     const ahead = bench.wait(9)
     const behind = bench.wait(5)
     await settle()
-    assert.deepEqual([ahead.answer(), behind.answer()], [null, true])
+    assert.deepEqual([ahead.respond(), behind.respond()], [null, true])
   })
 
   it('tries the next node after a delay if one does not respond', async () => {
     const bench = new Bench()
-    bench.onAsk = async () => {
+    bench.onRequest = async () => {
       throw new RoundhouseError('UNREACHABLE', { address: 'n2:1', why: 'for the test' })
     }
     const wait = bench.wait(0, 10_000)
     await settle()
     await bench.clock.pass(3_000)
-    const addresses = bench.asked.map(each => each.address)
+    const addresses = bench.requested.map(each => each.address)
     assert.deepEqual(addresses.slice(0, 3), ['n2:1', 'n3:1', 'n2:1'])
     assert.ok(addresses.length < 12, `${addresses.length} questions in 3 s`)
-    bench.onAsk = async () => ({ end: 1 })
+    bench.onRequest = async () => ({ end: 1 })
     await bench.clock.pass(1_100)
-    assert.equal(wait.answer(), true)
+    assert.equal(wait.respond(), true)
   })
 
   it('switches to another node when the current one goes silent or loses leadership', async () => {
@@ -201,25 +201,25 @@ describe('waiting at the tail without a local replica', () => {
     bench.candidates = ['n4', 'n2', 'n3']
     await bench.clock.pass(tailLimits.pollMs + 2 * tailLimits.retryMs.min)
     assert.deepEqual(
-      bench.asked.map(({ address }) => address),
+      bench.requested.map(({ address }) => address),
       ['n2:1', 'n3:1', 'n4:1'],
     )
-    bench.onAsk = async () => ({ end: 6 })
+    bench.onRequest = async () => ({ end: 6 })
     bench.silent.add('n4')
     await bench.clock.pass(tailLimits.pollMs + 4 * tailLimits.retryMs.min)
-    assert.equal(wait.answer(), true)
+    assert.equal(wait.respond(), true)
   })
 
   it('responds to other nodes as soon as its own replica advances, or at their timeout', async () => {
     const bench = new Bench()
-    const question = { shard: 1, id: 7, partition: 0, offset: 5, timeoutMs: 400 }
-    await assert.rejects(bench.tails.handle(question), (error: RoundhouseError) => error.code === 'NOT_READY')
+    const query = { shard: 1, id: 7, partition: 0, offset: 5, timeoutMs: 400 }
+    await assert.rejects(bench.tails.handle(query), (error: RoundhouseError) => error.code === 'NOT_READY')
     bench.ends.set(1, 5)
-    const answered = bench.tails.handle(question)
+    const responded = bench.tails.handle(query)
     await settle()
     bench.apply(1, 8)
-    assert.deepEqual(await answered, { end: 8 })
-    const late = bench.tails.handle({ ...question, offset: 8 })
+    assert.deepEqual(await responded, { end: 8 })
+    const late = bench.tails.handle({ ...query, offset: 8 })
     await settle()
     await bench.clock.pass(401)
     assert.deepEqual(await late, { end: 8 })
@@ -228,11 +228,11 @@ describe('waiting at the tail without a local replica', () => {
   it('fails all waiters when its node stops, and accepts no more', async () => {
     const bench = new Bench()
     bench.ends.set(1, 5)
-    const question = { shard: 1, id: 7, partition: 0, offset: 5, timeoutMs: 400 }
-    const waiting = assert.rejects(bench.tails.wait(question, 5, 400), { code: 'SHUTTING_DOWN' })
+    const query = { shard: 1, id: 7, partition: 0, offset: 5, timeoutMs: 400 }
+    const waiting = assert.rejects(bench.tails.wait(query, 5, 400), { code: 'SHUTTING_DOWN' })
     bench.tails.stop()
     await waiting
-    await assert.rejects(bench.tails.wait(question, 5, 400), { code: 'SHUTTING_DOWN' })
+    await assert.rejects(bench.tails.wait(query, 5, 400), { code: 'SHUTTING_DOWN' })
     assert.equal(bench.tails.size, 0)
   })
 

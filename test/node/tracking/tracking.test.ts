@@ -4,11 +4,11 @@ import { RoundhouseError } from '../../../src/errors.ts'
 import { Tracking, trackingLimits } from '../../../src/node/tracking/tracking.ts'
 import { allKeysLimits } from '../../../src/node/watch/all-keys-watch.ts'
 import type { OpenWatch } from '../../../src/node/watch/ports.ts'
-import { HandClock } from '../../lib/hand-clock.ts'
+import { ManualClock } from '../../lib/hand-clock.ts'
 
 /** One tracker on a shard whose leader, reachability and feed the test controls. */
 async function setUp(bytesMax?: number) {
-  const clock = new HandClock()
+  const clock = new ManualClock()
   const shard = { leader: 5, delivered: 5, isReachable: true, hasGap: false, watches: 0 }
   const open = async (): Promise<OpenWatch> => {
     if (!shard.isReachable) throw new RoundhouseError('NOT_READY', { why: 'no leader' })
@@ -27,7 +27,7 @@ async function setUp(bytesMax?: number) {
       close: () => void shard.watches--,
     }
   }
-  const tracking = new Tracking({ watches: { open }, clock, bytesMax, onBegin() {} })
+  const tracking = new Tracking({ watches: { open }, clock, bytesMax, onStart() {} })
   const events: string[] = []
   const tracker = tracking.open({
     changed() {},

@@ -63,7 +63,7 @@ class TwoShards {
     const step = async (part: Part, call: Call) => this.step(part, call)
     const shards = {
       call: (part, call) => step(part, call).then(applied, failureOf),
-      isCutOff: _ => false,
+      isPartitioned: _ => false,
     } as ShardCalls
     this.transactions = new Transactions(options as unknown as TransactionOptions, shards)
   }
@@ -107,7 +107,7 @@ class TwoShards {
     const operations = [{ command: command.name, args }]
     const entry = encodeEnvelope({ timestampMs: nowMs, session, operations, level: 4 })
     const applied = this.shards[shard]!.apply(entry)
-    if (applied.kind === 'refused') {
+    if (applied.kind === 'rejected') {
       this.onRejected(entry)
       throw applied.error
     }
@@ -153,11 +153,11 @@ describe('a transaction with an unavailable shard', () => {
 describe('a transaction without a session whose COMMIT is rejected', () => {
   const setBoth = (isCopied: boolean) => {
     const cluster = new TwoShards()
-    const [participant, home] = cluster.shards as [Shard, Shard]
-    home.call('SET', b, 'old')
+    const [participant, primary] = cluster.shards as [Shard, Shard]
+    primary.call('SET', b, 'old')
     cluster.onRejected = entry => {
-      home.call('DEL', b)
-      if (isCopied) home.apply(entry)
+      primary.call('DEL', b)
+      if (isCopied) primary.apply(entry)
     }
     const lines = keys.map(key => ['SET', key, 'new', 'NX'])
     return { participant, replies: cluster.run('ATOMIC', lines, {}) }
@@ -244,11 +244,11 @@ describe('an interactive transaction', () => {
         if (stage !== 'finished') stages.push(stage)
         if (conflicts-- > 0) throw conflict('a key is locked')
       }
-      await coordinator.runBody({
+      await coordinator.runProcedure({
         keys: [a, '', b].map(fromLatin1),
         retried: null,
         deadline: 5_000,
-        async body(trial) {
+        async procedure(trial) {
           await trial.call('INCR', [fromLatin1(a)])
           return trial.call('INCR', [fromLatin1(b)])
         },

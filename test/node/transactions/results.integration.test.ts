@@ -73,8 +73,11 @@ describe('a limit', () => {
     ] as const) {
       await assert.rejects(client.atomic([first, mget]), { code: 'REPLY_TOO_LARGE', outcome: 'refused' })
       await assert.rejects(multi(first, mget), /reply too large/)
-      const body = JSON.stringify({ operations: [first, mget] })
-      const response = await fetch(`http://${cluster.addresses[0]}/atomic`, { method: 'POST', body })
+      const procedure = JSON.stringify({ operations: [first, mget] })
+      const response = await fetch(`http://${cluster.addresses[0]}/atomic`, {
+        method: 'POST',
+        body: procedure,
+      })
       assert.match(await response.text(), /REPLY_TOO_LARGE/)
       assert.equal(response.ok, false)
       assert.equal(await redis.exists('{a}n', '{b}n'), 0)

@@ -28,7 +28,7 @@ import { until } from '../../wire/grpc/harness.ts'
 
 const shardCount = 4
 const defaults = { ...transactionLimits }
-const home = mkdtempSync(join(tmpdir(), 'roundhouse-transactions-'))
+const directory = mkdtempSync(join(tmpdir(), 'roundhouse-transactions-'))
 const files = {
   users_file: `limited${lineFor('', 'password')}`,
   acl_policy_file: [
@@ -92,8 +92,8 @@ const total = (name: string) => nodes().reduce((sum, node) => sum + node.stats()
 before(async () => {
   // The test cluster does not expose its nodes.
   const start = mock.method(Node.prototype, 'start')
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(home, name), text)
-  const paths = Object.fromEntries(Object.keys(files).map(name => [name, join(home, name)]))
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
+  const paths = Object.fromEntries(Object.keys(files).map(name => [name, join(directory, name)]))
   cluster = await startCluster({ nodes: 3, shardCount, settings: { ...paths, message_timeout: '20s' } })
   started.push(...start.mock.calls.map(call => call.this as Node))
   start.mock.restore()
@@ -109,7 +109,7 @@ afterEach(async () => {
 })
 after(async () => {
   await cluster.stop()
-  rmSync(home, { recursive: true, force: true })
+  rmSync(directory, { recursive: true, force: true })
 })
 
 describe('transactions across shards', () => {
@@ -226,10 +226,10 @@ describe('transactions across shards', () => {
     const [a, b] = keysInAll()
     const key = `${Date.now().toString(16).padStart(12, '0')}7${'0'.repeat(19)}`
     const post = async (node: number, operations: unknown, headers = {}) => {
-      const body = JSON.stringify({ operations })
+      const procedure = JSON.stringify({ operations })
       const response = await fetch(`http://${cluster.addresses[node]}/atomic`, {
         method: 'POST',
-        body,
+        body: procedure,
         headers,
       })
       return (await response.json()) as { replies?: { reply: unknown }[] }
@@ -256,7 +256,7 @@ describe('transactions across shards', () => {
 
   it('takes commands and appends from a file of the CLI, all or none', async () => {
     const [a, b] = keysInAll()
-    const [file, stream] = [join(home, 'order.txt'), `http://${cluster.addresses[0]}/streams/orders`]
+    const [file, stream] = [join(directory, 'order.txt'), `http://${cluster.addresses[0]}/streams/orders`]
     await fetch(`${stream}?partitions=1`, { method: 'PUT' })
     writeFileSync(file, `PRODUCE orders "7 is new"\nINCR ${a}\nSET ${b} new NX\n`)
     const run = () =>
@@ -374,8 +374,8 @@ describe('transactions across shards', () => {
         nodeOf(i % 3).router.transactions.interact({
           call: plainCall('TEST', [], 20_000),
           keys: [],
-          home: i,
-          async body(trial) {
+          primaryShard: i,
+          async procedure(trial) {
             const taken = await trial.call('EXISTS', keys.filter(key => key !== own).map(fromUtf8))
             return plain(taken) === 0 ? trial.call('INCR', [fromUtf8(own)]) : taken
           },
@@ -388,9 +388,9 @@ describe('transactions across shards', () => {
 
   it('makes reads, scans and pipelined writes wait for a committed transaction, in order', async () => {
     transactionLimits.abandonedMs = 60_000
-    const [a, , , home] = keysInAll()
+    const [a, , , directory] = keysInAll()
     const stopped = stopAt(0, 'committed')
-    const committed = atomic(0, `SET ${a} x; SET ${home} x`)
+    const committed = atomic(0, `SET ${a} x; SET ${directory} x`)
     const resume = await stopped
     const waits = total('lock_waits')
     const waiting = [0, 1, 2].map(async node => {
@@ -469,14 +469,14 @@ describe('transactions across shards', () => {
 
   it('removes an outcome once its participants have finished, and no earlier', async () => {
     Object.assign(transactionLimits, { attemptMs: 1_000, forgetMs: 50, abandonedMs: 60_000 })
-    const [a, b, , home] = keysInAll()
+    const [a, b, , directory] = keysInAll()
     const { state } = nodeOf(0).host.group(3)!
     const old = new Set([...outcomesIn(state)].map(([id]) => id))
     const outcomes = () => [...outcomesIn(nodeOf(0).host.readable(3)!.state)].filter(([id]) => !old.has(id))
     const stopped = stopAt(0, 'committed')
-    const first = atomic(0, `SET ${a} 1; SET ${home} 1`)
+    const first = atomic(0, `SET ${a} 1; SET ${directory} 1`)
     const resume = await stopped
-    await atomic(1, `SET ${b} 1; SET ${home} 1`)
+    await atomic(1, `SET ${b} 1; SET ${directory} 1`)
     await until('both outcomes are here', () => outcomes().length === 2, 20_000)
     await until('one outcome is removed', () => outcomes().length === 1, 20_000)
     assert.deepEqual([...outcomes()[0]![1].participants.keys()], [0])

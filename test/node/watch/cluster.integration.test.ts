@@ -13,15 +13,15 @@ import { changeLimits } from '../../../src/keyspace/watch/changes.ts'
 import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 
-type Wish = Parameters<typeof WatchRequest.fromPartial>[0]
+type Request = Parameters<typeof WatchRequest.fromPartial>[0]
 const names = {
   [WatchChange_Kind.SET]: 'set',
   [WatchChange_Kind.DELETE]: 'delete',
   [WatchChange_Kind.EXPIRE]: 'expire',
 }
 const bytes = (text: string) => Buffer.from(text)
-const key = (text: string): Wish => ({ target: { $case: 'key', value: bytes(text) } })
-const prefix = (text: string): Wish => ({ target: { $case: 'prefix', value: bytes(text) } })
+const key = (text: string): Request => ({ target: { $case: 'key', value: bytes(text) } })
+const prefix = (text: string): Request => ({ target: { $case: 'prefix', value: bytes(text) } })
 
 /** A watch on one node, as the protocol delivers it. */
 class Watching {
@@ -35,34 +35,34 @@ class Watching {
   isRead = false
   error: ServiceError | null = null
   progressed = 0
-  private readonly door: WatchClient
+  private readonly client: WatchClient
   readonly call: ClientReadableStream<WatchResponse>
   private wake = () => {}
 
-  constructor(address: string, wish: Wish) {
-    this.door = new WatchClient(address, credentials.createInsecure())
-    this.call = this.door.watch(WatchRequest.fromPartial({ values: true, ...wish }))
+  constructor(address: string, request: Request) {
+    this.client = new WatchClient(address, credentials.createInsecure())
+    this.call = this.client.watch(WatchRequest.fromPartial({ values: true, ...request }))
     let isCreated = () => {}
     this.created = new Promise(resolve => {
       isCreated = resolve
     })
-    this.call.on('data', ({ news }: WatchResponse) => {
-      if (news?.$case === 'created') isCreated()
-      if (news?.$case === 'progress') this.progressed++
-      if (news?.$case === 'compacted') this.compacted = true
-      if (news?.$case === 'changes') {
-        const { shard, changes, place } = news.value
+    this.call.on('data', ({ news: update }: WatchResponse) => {
+      if (update?.$case === 'created') isCreated()
+      if (update?.$case === 'progress') this.progressed++
+      if (update?.$case === 'compacted') this.compacted = true
+      if (update?.$case === 'changes') {
+        const { shard, changes, place: position } = update.value
         for (const change of changes) {
           const { kind, key, value, type } = change
-          const what = value === undefined ? (type === 'string' ? '' : ` ${type}`) : `=${value}`
-          this.changes.push(`${names[kind]} ${key}${what}`)
+          const description = value === undefined ? (type === 'string' ? '' : ` ${type}`) : `=${value}`
+          this.changes.push(`${names[kind]} ${key}${description}`)
           this.raw.push({ shard, ...change })
         }
-        assert.ok(place >= (this.cursor.get(shard) ?? 0n))
-        this.cursor.set(shard, place)
+        assert.ok(position >= (this.cursor.get(shard) ?? 0n))
+        this.cursor.set(shard, position)
       } else
-        for (const [shard, place] of Object.entries(news?.value.places ?? {}))
-          this.cursor.set(Number(shard), place)
+        for (const [shard, position] of Object.entries(update?.value.places ?? {}))
+          this.cursor.set(Number(shard), position)
       this.wake()
     })
     this.call.on('end', () => {
@@ -118,7 +118,7 @@ class Watching {
   close(): void {
     setImmediate(() => {
       this.call.cancel()
-      this.door.close()
+      this.client.close()
     })
   }
 }
@@ -146,11 +146,11 @@ describe('watches on a cluster', () => {
   let cluster: Cluster
   let client: Client
   const open = new Set<Watching>()
-  const watch = async (node: number, wish: Wish) => {
-    const made = new Watching(cluster.addresses[node]!, wish)
-    open.add(made)
-    await made.created
-    return made
+  const watch = async (node: number, request: Request) => {
+    const created = new Watching(cluster.addresses[node]!, request)
+    open.add(created)
+    await created.created
+    return created
   }
   before(async () => {
     cluster = await startCluster({ nodes: 4, shardCount: 8, settings: { cleanup_interval: '500ms' } })
@@ -189,8 +189,8 @@ describe('watches on a cluster', () => {
   })
 
   it('show each shard in order, and resume from a cursor on any node without duplicates or gaps', async () => {
-    const begin = await watch(0, prefix('many:'))
-    assert.equal(begin.cursor.size, 8)
+    const start = await watch(0, prefix('many:'))
+    assert.equal(start.cursor.size, 8)
     const written: string[] = []
     const write = async (from: number, to: number) => {
       await Promise.all(
@@ -201,7 +201,7 @@ describe('watches on a cluster', () => {
       )
     }
     const seen: string[] = []
-    let at = begin
+    let at = start
     for (let round = 0; round < 6; round++) {
       const writing = write(round * 100, round * 100 + 100)
       await at.until(() => at.changes.length >= 20)
@@ -229,25 +229,25 @@ describe('watches on a cluster', () => {
 
   it('report their position while idle', async () => {
     const idle = await watch(2, { ...key('idle'), progressMs: 100 })
-    const [[shard, place]] = [...idle.cursor] as [[number, bigint]]
+    const [[shard, position]] = [...idle.cursor] as [[number, bigint]]
     const other = `idle{idle}`
     for (let i = 0; i < 5; i++) await client.set(other, i)
-    await idle.until(() => idle.progressed >= 2 && idle.cursor.get(shard)! >= place + 5n)
+    await idle.until(() => idle.progressed >= 2 && idle.cursor.get(shard)! >= position + 5n)
     assert.deepEqual(idle.changes, [])
   })
 
   it('reject a cursor that has the wrong shards or is ahead of them', async () => {
-    const refused = async (wish: Wish, text: RegExp) => {
-      const { code, details } = await (await watch(0, wish)).ended
+    const rejection = async (request: Request, text: RegExp) => {
+      const { code, details } = await (await watch(0, request)).ended
       assert.equal(code, status.INVALID_ARGUMENT)
       assert.match(details, text)
     }
-    await refused({}, /a key or a prefix/)
-    await refused({ ...prefix('x'), cursor: { 0: 1n } }, /cursor without shard 1/)
-    await refused({ ...key('x'), cursor: { 9: 1n } }, /shards 0 to 7/)
-    await refused({ ...prefix('{x}'), revision: 10n ** 9n }, /from another cluster/)
-    await refused(key(''), /empty key/)
-    await refused({ ...key('x'), progressMs: 3 }, /100 to 600000/)
+    await rejection({}, /a key or a prefix/)
+    await rejection({ ...prefix('x'), cursor: { 0: 1n } }, /cursor without shard 1/)
+    await rejection({ ...key('x'), cursor: { 9: 1n } }, /shards 0 to 7/)
+    await rejection({ ...prefix('{x}'), revision: 10n ** 9n }, /from another cluster/)
+    await rejection(key(''), /empty key/)
+    await rejection({ ...key('x'), progressMs: 3 }, /100 to 600000/)
   })
 
   it('deliver long entries in parts that end at the entry boundary', async () => {
@@ -255,8 +255,8 @@ describe('watches on a cluster', () => {
     const value = 'v'.repeat(4_000)
     const fields = Object.fromEntries(Array.from({ length: 400 }, (_, i) => [`{long}${i}`, value]))
     const parts: boolean[] = []
-    whole.call.on('data', ({ news }: WatchResponse) => {
-      if (news?.$case === 'changes') parts.push(news.value.isCut)
+    whole.call.on('data', ({ news: update }: WatchResponse) => {
+      if (update?.$case === 'changes') parts.push(update.value.isCut)
     })
     await client.mset(fields)
     await whole.until(() => whole.changes.length >= 400)

@@ -11,7 +11,7 @@ import { parsePeerRequest } from '../../../src/node/peer-methods.ts'
 import type { OpenWatch, WatchOptions } from '../../../src/node/watch/ports.ts'
 import { Watches, watchLimits } from '../../../src/node/watch/watches.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
-import { HandClock, settle } from '../../lib/hand-clock.ts'
+import { ManualClock, settle } from '../../lib/hand-clock.ts'
 
 const rows = new MemoryRows()
 const shard = 0
@@ -26,13 +26,13 @@ interface Copy {
 
 /** Nodes that share one shard. The test writes the log and controls how far each replica has applied it. */
 class Bench {
-  readonly clock = new HandClock()
+  readonly clock = new ManualClock()
   /** What each entry sets, from index 1 on. */
   readonly log: (readonly string[])[] = []
   readonly copies: (Copy | null)[] = [null, null, null]
-  readonly isCut = [false, false, false]
+  readonly isPartial = [false, false, false]
   readonly isSilent = [false, false, false]
-  asked = 0
+  requested = 0
   hasLeader = true
   readonly nodes: readonly Watches[] = [0, 1, 2].map(
     self =>
@@ -42,14 +42,14 @@ class Bench {
           all: () => this.copies.filter(each => each !== null) as unknown as Iterable<Replica>,
         },
         peers: {
-          ask: async (address, _method, body) => {
-            this.asked++
+          request: async (address, _method, body) => {
+            this.requested++
             const other = Number(address)
             await settle()
-            if (this.isCut[other]) throw new Error('cut off')
-            const answer = await this.nodes[other]!.serveRead(parsePeerRequest('WATCH.READ', body))
-            if (this.isCut[other]) throw new Error('cut off')
-            return JSON.stringify(answer)
+            if (this.isPartial[other]) throw new Error('cut off')
+            const response = await this.nodes[other]!.serveRead(parsePeerRequest('WATCH.READ', body))
+            if (this.isPartial[other]) throw new Error('cut off')
+            return JSON.stringify(response)
           },
         },
         clock: this.clock,
@@ -69,7 +69,7 @@ class Bench {
   )
 
   /** Creates a replica that starts at `revision`. */
-  place(node: number, revision: number): void {
+  createReplica(node: number, revision: number): void {
     const changes = new ChangeRing()
     changes.reset(revision)
     this.copies[node] = { group: shard, halted: null, changes, revision }
@@ -87,7 +87,7 @@ class Bench {
     if (copy == null) return
     for (; count > 0 && copy.revision < this.log.length; count--) {
       const index = copy.revision + 1
-      copy.changes.begin(index, index, false)
+      copy.changes.startOperation(index, index, false)
       for (const key of this.log[index - 1]!) {
         const header = encodeHeader({
           type: 'string',
@@ -104,19 +104,19 @@ class Bench {
 
   open(
     node: number,
-    wish: Partial<WatchOptions> | string,
+    request: Partial<WatchOptions> | string,
     from: WatchOptions['from'] = null,
   ): Promise<OpenWatch> {
-    const target = typeof wish === 'string' ? { prefix: fromUtf8(wish) } : wish
+    const target = typeof request === 'string' ? { prefix: fromUtf8(request) } : request
     return this.nodes[node]!.open({ key: null, prefix: null, from, ...target })
   }
 
   async all(watch: OpenWatch): Promise<string[]> {
     const found: string[] = []
     for (;;) {
-      const news = await watch.next(many, 0)
-      if (news.kind === 'idle') return found
-      found.push(...news.changes.map(text))
+      const update = await watch.next(many, 0)
+      if (update.kind === 'idle') return found
+      found.push(...update.changes.map(text))
     }
   }
 }
@@ -126,7 +126,7 @@ const text = ({ index, number, key }: Change) => `${index}.${number} ${key}`
 describe('watches of a node', () => {
   it('receive matching changes when they are applied', async () => {
     const bench = new Bench()
-    bench.place(0, 0)
+    bench.createReplica(0, 0)
     bench.write('a')
     bench.apply(0)
     const ofKey = await bench.open(0, { key: fromUtf8('a') })
@@ -135,9 +135,9 @@ describe('watches of a node', () => {
     bench.write('b')
     bench.write('ab', 'b')
     bench.apply(0)
-    const news = await next
-    assert.ok(news.kind === 'changes')
-    assert.deepEqual([news.changes.map(text), news.place], [['3.0 ab'], 3])
+    const update = await next
+    assert.ok(update.kind === 'changes')
+    assert.deepEqual([update.changes.map(text), update.position], [['3.0 ab'], 3])
     bench.write('a', 'ab')
     bench.apply(0)
     assert.deepEqual(await bench.all(ofPrefix), ['4.0 a', '4.1 ab'])
@@ -145,7 +145,7 @@ describe('watches of a node', () => {
     bench.write('b')
     bench.apply(0)
     assert.deepEqual([...ofKey.cursor], [[0, 5]])
-    assert.equal(bench.asked, 0)
+    assert.equal(bench.requested, 0)
     ofKey.close()
     ofPrefix.close()
     assert.equal(bench.nodes[0]!.size, 0)
@@ -153,8 +153,8 @@ describe('watches of a node', () => {
 
   it('start after all acknowledged writes, even if their replica lags', async () => {
     const bench = new Bench()
-    bench.place(0, 0)
-    bench.place(1, 0)
+    bench.createReplica(0, 0)
+    bench.createReplica(1, 0)
     bench.write('old')
     bench.apply(1)
     const watch = await bench.open(0, '')
@@ -165,7 +165,7 @@ describe('watches of a node', () => {
 
   it('report idleness after the requested time', async () => {
     const bench = new Bench()
-    bench.place(0, 0)
+    bench.createReplica(0, 0)
     const watch = await bench.open(0, '')
     const next = watch.next(many, 100)
     await bench.clock.pass(100)
@@ -174,18 +174,18 @@ describe('watches of a node', () => {
 
   it('fetch changes older than their ring from other nodes, and fail with COMPACTED if no node has them', async () => {
     const bench = new Bench()
-    bench.place(1, 0)
+    bench.createReplica(1, 0)
     bench.write('a')
     bench.write('b')
     bench.apply(1)
-    bench.place(0, 2)
+    bench.createReplica(0, 2)
     bench.write('c')
     bench.apply(0)
     const watch = await bench.open(0, '', new Map([[0, 0]]))
     const all = bench.all(watch)
     await bench.clock.pass(10)
     assert.deepEqual(await all, ['1.0 a', '2.0 b', '3.0 c'])
-    bench.place(1, 3)
+    bench.createReplica(1, 3)
     const late = await bench.open(0, '', new Map([[0, 1]]))
     const error = await late.next(many, 0).catch(error => error)
     assert.equal(error.code, 'COMPACTED')
@@ -196,23 +196,23 @@ describe('watches of a node', () => {
 
   it('do not report changes as lost when they are only unreachable', async () => {
     const bench = new Bench()
-    bench.place(1, 0)
+    bench.createReplica(1, 0)
     bench.write('a')
     bench.apply(1)
-    bench.place(0, 1)
-    bench.isCut[1] = true
+    bench.createReplica(0, 1)
+    bench.isPartial[1] = true
     const watch = await bench.open(0, '', new Map([[0, 0]]))
     const all = bench.all(watch)
     await bench.clock.pass(100)
-    bench.isCut[1] = false
+    bench.isPartial[1] = false
     await bench.clock.pass(10_000)
     assert.deepEqual(await all, ['1.0 a'])
   })
 
   it('switch to another node’s replica when the one that they follow is partitioned', async () => {
     const bench = new Bench()
-    bench.place(1, 0)
-    bench.place(2, 0)
+    bench.createReplica(1, 0)
+    bench.createReplica(2, 0)
     const watch = await bench.open(0, 'a')
     const next = watch.next(many, many)
     await bench.clock.pass(100)
@@ -225,30 +225,30 @@ describe('watches of a node', () => {
 
   it('follow a remote replica if there is no local one, with one request for all watches', async () => {
     const bench = new Bench()
-    bench.place(1, 0)
+    bench.createReplica(1, 0)
     const watches = await Promise.all([bench.open(0, 'a'), bench.open(0, 'a'), bench.open(0, 'b')])
     const next = watches.map(each => each.next(many, many))
     await bench.clock.pass(100)
-    const before = bench.asked
+    const before = bench.requested
     assert.ok(before <= 3, `${before} questions`)
     bench.write('a', 'b')
     bench.apply(1)
     for (const each of await Promise.all(next)) assert.equal(each.kind, 'changes')
     await bench.clock.pass(60_000)
-    assert.ok(bench.asked - before <= 5, `${bench.asked - before} questions in a minute`)
+    assert.ok(bench.requested - before <= 5, `${bench.requested - before} questions in a minute`)
     // The node gets its own replica.
-    bench.place(0, 1)
+    bench.createReplica(0, 1)
     await bench.clock.pass(60_000)
-    const asked = bench.asked
+    const requested = bench.requested
     bench.write('a')
     bench.apply(0)
     assert.deepEqual(await bench.all(watches[0]!), ['2.0 a'])
-    assert.equal(bench.asked, asked)
+    assert.equal(bench.requested, requested)
   })
 
   it('open without a leader if they are lenient, and start from what a replica has', async () => {
     const bench = new Bench()
-    bench.place(1, 0)
+    bench.createReplica(1, 0)
     bench.write('a')
     bench.apply(1)
     bench.hasLeader = false
@@ -265,7 +265,7 @@ describe('watches of a node', () => {
 
   it('end when the node stops, and are bounded', async () => {
     const bench = new Bench()
-    bench.place(0, 0)
+    bench.createReplica(0, 0)
     const watch = await bench.open(0, '')
     const next = watch.next(many, many)
     await assert.rejects(bench.open(0, '', new Map([[0, 9]])), /from another cluster/)
@@ -293,7 +293,7 @@ describe('watches of a node', () => {
       { weight: 2, arbitrary: fc.record({ restart: fc.uniqueArray(node), back: fc.nat(4) }) },
       { weight: 2, arbitrary: fc.record({ leave: node }) },
       { weight: 1, arbitrary: fc.record({ join: node, lag: fc.nat(4) }) },
-      { weight: 1, arbitrary: fc.record({ cut: node, isCut: fc.boolean() }) },
+      { weight: 1, arbitrary: fc.record({ truncated: node, isPartial: fc.boolean() }) },
       { weight: 1, arbitrary: fc.record({ reopen: node }) },
     )
     let compactions = 0
@@ -302,29 +302,29 @@ describe('watches of a node', () => {
       fc.array(event, { maxLength: 120, size: 'max' }),
       async (prefix, events) => {
         const bench = new Bench()
-        for (const each of [0, 1, 2]) bench.place(each, 0)
+        for (const each of [0, 1, 2]) bench.createReplica(each, 0)
         let at = 0
         let furthest = 0
         let watch = await bench.open(at, prefix)
         const seen: string[] = []
         const gaps: { readonly after: number; readonly to: number }[] = []
         let reading: Promise<void> | null = null
-        const placeOf = () => watch.cursor.get(shard)!
+        const positionOf = () => watch.cursor.get(shard)!
         const read = (bytesMax: number) => {
           if (reading !== null) return
           const own = watch
-          const before = placeOf()
+          const before = positionOf()
           reading = own
             .next(bytesMax, 0)
             .then(
-              news => {
-                if (news.kind === 'changes') seen.push(...news.changes.map(text))
+              update => {
+                if (update.kind === 'changes') seen.push(...update.changes.map(text))
               },
               async (error: { code: string; facts: { after: number } }) => {
                 assert.equal(error.code, 'COMPACTED')
                 compactions++
                 assert.ok(error.facts.after >= before)
-                gaps.push({ after: error.facts.after, to: placeOf() })
+                gaps.push({ after: error.facts.after, to: positionOf() })
                 own.close()
                 watch = await bench.open(at, prefix, own.cursor)
               },
@@ -352,7 +352,7 @@ describe('watches of a node', () => {
             for (const each of event.restart) {
               const copy = bench.copies[each]
               if (copy == null) continue
-              bench.place(each, Math.max(0, copy.revision - event.back))
+              bench.createReplica(each, Math.max(0, copy.revision - event.back))
               bench.apply(each, event.back)
             }
           } else if ('leave' in event) {
@@ -362,20 +362,21 @@ describe('watches of a node', () => {
               bench.copies[event.leave] = null
           } else if ('join' in event) {
             const newest = Math.max(...bench.copies.map(each => each?.revision ?? 0))
-            if (bench.copies[event.join] === null) bench.place(event.join, Math.max(0, newest - event.lag))
-          } else if ('cut' in event) bench.isCut[event.cut] = event.isCut
+            if (bench.copies[event.join] === null)
+              bench.createReplica(event.join, Math.max(0, newest - event.lag))
+          } else if ('truncated' in event) bench.isPartial[event.truncated] = event.isPartial
           else await reopen(event.reopen)
           await settle()
-          assert.ok(placeOf() >= furthest, 'a cursor went back')
-          furthest = placeOf()
+          assert.ok(positionOf() >= furthest, 'a cursor went back')
+          furthest = positionOf()
         }
-        bench.isCut.fill(false)
-        for (let i = 0; i < 40 && (placeOf() < bench.log.length || i < 3); i++) {
+        bench.isPartial.fill(false)
+        for (let i = 0; i < 40 && (positionOf() < bench.log.length || i < 3); i++) {
           for (const each of [0, 1, 2]) bench.apply(each)
           read(many)
           await bench.clock.pass(10_000)
         }
-        assert.equal(placeOf(), bench.log.length)
+        assert.equal(positionOf(), bench.log.length)
         const wanted = bench.log.flatMap((keys, i) =>
           keys.flatMap((key, number) =>
             key.startsWith(prefix) && !gaps.some(gap => i + 1 > gap.after && i + 1 <= gap.to)

@@ -76,7 +76,7 @@ export function idsOf(directive: Directive): number[] {
 }
 
 /** Drops log lines, which are not compared. Empty output becomes `ok`. */
-export function judged(lines: readonly string[]): string[] {
-  const kept = lines.filter(line => !/^\s*(DEBUG|INFO|WARN|ERROR|FATAL)\b/.test(line))
-  return kept.length === 0 ? ['ok'] : kept
+export function compared(lines: readonly string[]): string[] {
+  const retained = lines.filter(line => !/^\s*(DEBUG|INFO|WARN|ERROR|FATAL)\b/.test(line))
+  return retained.length === 0 ? ['ok'] : retained
 }

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { type Directive, judged, parse } from './datadriven.ts'
+import { compared, type Directive, parse } from './datadriven.ts'
 import { InteractionScript } from './interaction.ts'
 import { ConfChangeScript, quorum } from './tables.ts'
 
@@ -30,10 +30,10 @@ export function runScript(folder: string, name: string): Failure[] {
   const run = machineFor(directives[0]!, basename(dirname(file)))
   const failures: Failure[] = []
   for (const directive of directives) {
-    const expected = judged(directive.expected)
+    const expected = compared(directive.expected)
     const failure = { line: directive.line, command: directive.name, expected }
     try {
-      const actual = judged(run(directive))
+      const actual = compared(run(directive))
       if (!isDeepStrictEqual(actual, expected)) failures.push({ ...failure, actual })
     } catch (error) {
       return [...failures, { ...failure, actual: [String((error as Error).stack ?? error)] }]

@@ -13,7 +13,7 @@ import {
   type Role,
   type Snapshot,
 } from '../../../src/raft/types.ts'
-import { ShownNode } from '../shown-node.ts'
+import { InspectableNode } from '../shown-node.ts'
 
 interface SoftState {
   /** 0 when unknown. */
@@ -32,7 +32,7 @@ export interface ScriptReady extends Ready {
   readonly mustSync: boolean
 }
 
-export class ScriptNode extends ShownNode {
+export class ScriptNode extends InspectableNode {
   readonly isAsync: boolean
   private reported: SoftState & HardState
   private readonly stepsOnAdvance: Message[] = []

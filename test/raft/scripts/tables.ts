@@ -49,7 +49,7 @@ function bars(all: readonly number[], known: ReadonlyMap<number, number>): strin
   return [`${' '.repeat(all.length)}    idx`, ...lines]
 }
 
-const refusals: Record<ChangeRejection, string> = {
+const rejections: Record<ChangeRejection, string> = {
   alreadyJoint: 'config is already joint',
   notJoint: "can't leave a non-joint config",
   simpleInJoint: "can't apply simple config change in joint config",
@@ -67,7 +67,7 @@ export class ConfChangeScript {
   run(directive: Directive): string[] {
     const result = this.change(directive)
     this.lastIndex++
-    if (result.kind === 'refused') return [refusals[result.reason]]
+    if (result.kind === 'rejected') return [rejections[result.reason]]
     this.tracker.switchTo(result.config, result.progress)
     const lines = this.tracker.ids.map(id => `${id}: ${describeProgress(this.tracker.progress.get(id)!)}`)
     return [describeConfig(result.config), ...lines]

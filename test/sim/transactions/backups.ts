@@ -53,7 +53,7 @@ export class BankBackups {
     // A backup may fail while nodes do.
     const copies = await withinTime(cluster, copyAll(cluster, node, hasBarrier, between)).catch(() => null)
     if (copies === null) return
-    cluster.sightings.see(hasBarrier ? 'barrierCopied' : 'shardsCopied')
+    cluster.coverage.see(hasBarrier ? 'barrierCopied' : 'shardsCopied')
     this.bank.checkTotal(`a backup ${hasBarrier ? 'with' : 'without'} a barrier`, valuesIn(copies, accounts))
   }
 }
@@ -71,13 +71,13 @@ export async function copyAll(
     const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
     return (await node.execute(plainCall('GET', [key], callMsMax))).revision
   }
-  const cut = hasBarrier ? await node.copies.cut() : null
+  const barrier = hasBarrier ? await node.copies.takeBarrier() : null
   const startRevisions = hasBarrier ? null : await Promise.all(shards.map(revisionOf))
   const copies: RowStore[] = []
   for (const shard of shards) {
-    const rows = await copyShard(cluster, node, shard, cut?.shards[shard] ?? null)
+    const rows = await copyShard(cluster, node, shard, barrier?.shards[shard] ?? null)
     if (maySplitTransaction(rows, startRevisions?.[shard] ?? null)) {
-      cluster.sightings.see('backupStartedOver')
+      cluster.coverage.see('backupStartedOver')
       return null
     }
     copies.push(rows)

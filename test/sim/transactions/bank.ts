@@ -43,7 +43,7 @@ export class Bank {
 
   async finish(client: Client): Promise<void> {
     if (!(await this.audit(client)))
-      this.calls.violated(`the accounts cannot be read at the end: ${client.lastTrouble}`)
+      this.calls.violated(`the accounts cannot be read at the end: ${client.lastFailure}`)
   }
 
   /** `balances` has null for a missing account. */
@@ -59,7 +59,7 @@ export class Bank {
       ['DECRBY', from, amount],
       ['INCRBY', to, amount],
     ])
-    if (kind === 'done') this.calls.cluster.sightings.see('transferApplied')
+    if (kind === 'done') this.calls.cluster.coverage.see('transferApplied')
   }
 
   /** Declares none, one or both of the accounts. A counter of its own shows whether a retry ran it again. */

@@ -68,10 +68,10 @@ export class Calls {
     return new Promise(resolve => this.cluster.world.at(ms, resolve))
   }
 
-  private checked(what: string, outcome: Outcome, expected: readonly string[]): Outcome {
-    const error = outcome.kind === 'refused' ? outcome.error : null
+  private checked(description: string, outcome: Outcome, expected: readonly string[]): Outcome {
+    const error = outcome.kind === 'rejected' ? outcome.error : null
     if (error !== null && !error.code.startsWith('SESSION_') && !expected.includes(error.code))
-      this.violated(`${what}: ${error.message}`)
+      this.violated(`${description}: ${error.message}`)
     return outcome
   }
 }

@@ -5,10 +5,10 @@ import type { Prng } from '../../../src/lib/prng.ts'
 import { afterUnknown, failureOf } from '../../../src/node/routing/call-outcome.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import type { Sometimes } from '../sometimes.ts'
-import type { Trouble } from '../trouble.ts'
+import type { FaultInjector } from '../trouble.ts'
 import { repeatEarlierSteps } from './late-steps.ts'
 
-const sightingsByStep = {
+const statesByStep = {
   locked: 'coordinatorLostAfterLock',
   prepared: 'coordinatorLostAfterPrepare',
   committed: 'coordinatorLostAfterCommit',
@@ -22,7 +22,7 @@ const copyInFlight = failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a 
 
 export class CoordinatorFaults {
   private readonly cluster: SimCluster
-  private readonly trouble: Trouble
+  private readonly injector: FaultInjector
   private readonly random: Prng
   /** The probability of a fault at each step. Some runs have none, and so complete many transactions. */
   private rate: number
@@ -31,9 +31,9 @@ export class CoordinatorFaults {
   private duplicationRate: number
   private stallMs = 0
 
-  constructor(cluster: SimCluster, trouble: Trouble, random: Prng) {
+  constructor(cluster: SimCluster, injector: FaultInjector, random: Prng) {
     this.cluster = cluster
-    this.trouble = trouble
+    this.injector = injector
     this.random = random
     this.rate = [0, 0.01, 0.02, 0.04][random.below(4)]!
     this.duplicationRate = [0.01, 0.03, 0.06][random.below(3)]!
@@ -71,7 +71,7 @@ export class CoordinatorFaults {
   }
 
   /** The coordinator continues when the result resolves. */
-  private strike(machine: SimMachine, step: keyof typeof sightingsByStep): Promise<void> | undefined {
+  private strike(machine: SimMachine, step: keyof typeof statesByStep): Promise<void> | undefined {
     const { random } = this
     const { clock } = machine
     if (step === 'committed' && this.stallMs > 0) {
@@ -87,8 +87,8 @@ export class CoordinatorFaults {
       return new Promise(resolve =>
         this.cluster.world.at(0, () => {
           if (!clock.isAlive) return
-          if (this.lockedRate > 0 && this.trouble.crash(machine, downMs))
-            this.cluster.sightings.see(sightingsByStep[step])
+          if (this.lockedRate > 0 && this.injector.crash(machine, downMs))
+            this.cluster.coverage.see(statesByStep[step])
           else clock.soon(0, resolve)
         }),
       )

@@ -20,11 +20,11 @@ afterEach(() => Object.assign(transactionLimits, { abandonedMs }))
 /** Makes every COMMIT of the node take this much longer, as on an overloaded machine. */
 function delayCommits({ router }: Node, ms: number): void {
   const { shards, transactions } = router
-  const begin = shards.start.bind(shards)
+  const start = shards.start.bind(shards)
   shards.start = (part, call, done) => {
-    if (part.command !== commit || call.hops > 0) return begin(part, call, done)
+    if (part.command !== commit || call.hops > 0) return start(part, call, done)
     const late = { ...call, timeoutMs: Math.max(1, call.timeoutMs - ms) }
-    void sleep(transactions.steps.options.clock, ms).then(() => begin(part, late, done))
+    void sleep(transactions.steps.options.clock, ms).then(() => start(part, late, done))
   }
 }
 

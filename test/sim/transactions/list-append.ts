@@ -63,7 +63,7 @@ export class ListAppend {
   async finish(client: Client): Promise<void> {
     for (const list of this.all)
       if (list.appends > 0 && (await this.single(client, { list, element: null })).kind !== 'done')
-        this.calls.violated(`${list.key} cannot be read at the end: ${client.lastTrouble}`)
+        this.calls.violated(`${list.key} cannot be read at the end: ${client.lastFailure}`)
     const anomaly = findAnomaly(this.history)
     if (anomaly !== null)
       this.calls.violated(`the transactions are not strictly serializable: ${anomalyText(anomaly)}`)
@@ -80,13 +80,13 @@ export class ListAppend {
       // A transaction cannot read records.
       return this.intent(client, list, list.type === 'partition' ? 1 : 0.6)
     })
-    const end = this.begin(client, intents)
+    const end = this.start(client, intents)
     const outcome = await this.calls.together(client, [...guards, ...intents.map(operationOf)], {
       expected: guards.length > 0 ? ['CONDITION_NOT_MET'] : [],
     })
     end(outcome, outcome.replies.slice(guards.length))
     if (outcome.kind === 'done' && intents.some(({ list }) => list.type === 'partition'))
-      this.calls.cluster.sightings.see('outboxAppended')
+      this.calls.cluster.coverage.see('outboxAppended')
   }
 
   /** Reads with separate calls and commits under guards, as WATCH and `client.transaction` do. */
@@ -96,7 +96,7 @@ export class ListAppend {
       this.intent(client, oneOf(client.random, keyed), 0),
     )
     const append = this.intent(client, oneOf(client.random, this.current), 1)
-    const end = this.begin(client, [...reads, append])
+    const end = this.start(client, [...reads, append])
     const guards: Operation[] = []
     const replies: Reply[] = []
     for (const read of reads) {
@@ -110,15 +110,15 @@ export class ListAppend {
       expected: ['CONDITION_NOT_MET'],
     })
     end(outcome, [...replies, ...outcome.replies.slice(guards.length)])
-    if (outcome.kind === 'refused' && outcome.error?.code === 'CONDITION_NOT_MET')
-      this.calls.cluster.sightings.see('transactionRefused')
+    if (outcome.kind === 'rejected' && outcome.error?.code === 'CONDITION_NOT_MET')
+      this.calls.cluster.coverage.see('transactionRejected')
   }
 
   private async readStrings(client: Client): Promise<void> {
     const intents = this.current
       .filter(({ type }) => type === 'string')
       .map(list => ({ list, element: null }))
-    const end = this.begin(client, intents)
+    const end = this.start(client, intents)
     const outcome = await this.calls.one(client, ['MGET', ...intents.map(({ list }) => list.key)])
     const values = outcome.kind === 'done' ? valuesOf(outcome.reply) : []
     end(
@@ -129,7 +129,7 @@ export class ListAppend {
 
   /** A plain call is a transaction too, and must respect the locks of the others. */
   private async single(client: Client, intent: Intent): Promise<Outcome> {
-    const end = this.begin(client, [intent])
+    const end = this.start(client, [intent])
     const isPaged = intent.list.type === 'partition' && intent.element === null
     const outcome = await (isPaged
       ? this.readRecords(client, intent.list)
@@ -154,11 +154,11 @@ export class ListAppend {
   }
 
   /** Starts a transaction in the history. The result ends it, with one reply per intent if it is done. */
-  private begin({ process }: Client, intents: readonly Intent[]) {
+  private start({ process }: Client, intents: readonly Intent[]) {
     const calledAt = ++this.position
     return ({ kind }: Outcome, replies: readonly Reply[]) => {
       const steps = intents.flatMap((intent, i) => stepOf(intent, kind === 'done' ? replies[i]! : null))
-      const outcome = ({ done: 'committed', refused: 'aborted', unknown: 'unknown' } as const)[kind]
+      const outcome = ({ done: 'committed', rejected: 'aborted', unknown: 'unknown' } as const)[kind]
       this.history.push({ process, steps, outcome, calledAt, returnedAt: ++this.position })
     }
   }

@@ -47,7 +47,7 @@ export class MultiKey {
       ['RPUSH', piles[0]!, ...elements],
       ['SET', spots[0]!, 'token'],
     ])
-    this.setUp = ({ done: 'done', refused: 'due', unknown: 'unknown' } as const)[kind]
+    this.setUp = ({ done: 'done', rejected: 'due', unknown: 'unknown' } as const)[kind]
   }
 
   private async writeTwins(client: Client): Promise<void> {
@@ -92,7 +92,7 @@ export class MultiKey {
   private async rename(client: Client): Promise<void> {
     const [from, to] = [oneOf(client.random, spots), oneOf(client.random, spots)]
     const { kind } = await this.calls.one(client, ['RENAME', from, to], 'NO_SUCH_KEY')
-    if (kind === 'done' && from !== to) this.calls.cluster.sightings.see('keyRenamed')
+    if (kind === 'done' && from !== to) this.calls.cluster.coverage.see('keyRenamed')
   }
 
   private readSpots(client: Client): Promise<void> {

@@ -151,8 +151,11 @@ class Outage {
     )
     await cluster.world.run(cluster.world.nowMs + 200, () => unwatched.size === 0)
     const failed = sent.find(each => each.sent.outcome !== 'done')?.text
-    const what = failed ?? (unwatched.size > 0 ? `a watch of ${[...unwatched][0]}` : null)
-    return what && `${what} did not succeed, although only shards ${this.failing.join(', ')} have no quorum`
+    const description = failed ?? (unwatched.size > 0 ? `a watch of ${[...unwatched][0]}` : null)
+    return (
+      description &&
+      `${description} did not succeed, although only shards ${this.failing.join(', ')} have no quorum`
+    )
   }
 
   private async checkAtomic(): Promise<string | null> {

@@ -28,7 +28,7 @@ for (const [step, value] of [
       await world.run(world.nowMs + 500)
       for (let i = 0; i < 2; i++) void cluster.add().start({ seeds: [machines[0]!.address] })
       assert.ok(await world.runPatiently(world.nowMs + 20_000, () => cluster.isSettled(3)))
-      assert.ok(cluster.sightings.counts.has('snapshotInstalled'))
+      assert.ok(cluster.coverage.counts.has('snapshotInstalled'))
       assert.deepEqual(
         machines.map(({ node }) => node!.host.group(0)!.locks.size),
         [1, 1, 1],

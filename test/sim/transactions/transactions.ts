@@ -57,26 +57,28 @@ export class Transactions {
     await this.awaitNone('outcome', attemptMs + 2 * forgetMs)
   }
 
-  private async awaitNone(what: 'prepared piece' | 'outcome', withinMs: number): Promise<void> {
+  private async awaitNone(description: 'prepared piece' | 'outcome', withinMs: number): Promise<void> {
     const { world } = this.calls.cluster
     const untilMs = world.nowMs + withinMs + slackMs
     // A deadline that was set by a clock far ahead keeps its outcome until that time comes.
     const latestDeadlineMs = world.wallMs + transactionLimits.attemptMs + slackMs / 4
     for (;;) {
-      const holder = this.holderOf(what, latestDeadlineMs)
+      const holder = this.holderOf(description, latestDeadlineMs)
       if (holder === null) return
       if (world.nowMs > untilMs)
-        return this.calls.violated(`${holder} still has a transaction's ${what} at the end`)
+        return this.calls.violated(`${holder} still has a transaction's ${description} at the end`)
       await this.calls.pause(pollMs)
     }
   }
 
-  private holderOf(what: 'prepared piece' | 'outcome', latestDeadlineMs: number): string | null {
+  private holderOf(description: 'prepared piece' | 'outcome', latestDeadlineMs: number): string | null {
     for (const machine of this.calls.cluster.machines)
       for (const { group, state, isLeader } of machine.node?.host.all() ?? []) {
         if (group === metaGroup || !isLeader) continue
-        const ids = machine.look(() => [...(what === 'outcome' ? outcomesIn(state) : preparedIn(state))])
-        if (ids.some(([id]) => what !== 'outcome' || deadlineOf(id) <= latestDeadlineMs))
+        const ids = machine.inspect(() => [
+          ...(description === 'outcome' ? outcomesIn(state) : preparedIn(state)),
+        ])
+        if (ids.some(([id]) => description !== 'outcome' || deadlineOf(id) <= latestDeadlineMs))
           return `shard ${group} on ${machine.nodeId}`
       }
     return null

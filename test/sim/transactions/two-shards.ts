@@ -13,7 +13,7 @@ export const keys = [0, 1].map(shard => `{${tagOfSlot(slotsOfShard(shard, shardC
 
 export async function start(nodes: number) {
   // The journal retains nothing, so a new replica needs a snapshot.
-  const hostLimits = { entriesKept: 0, entriesBetweenCheckpointsMax: 1 }
+  const hostLimits = { entriesRetained: 0, entriesBetweenCheckpointsMax: 1 }
   const cluster = new SimCluster(3, { isWatched: true, shardCount, hostLimits })
   const { world } = cluster
   assert.ok(await cluster.boot(nodes))
@@ -38,12 +38,12 @@ export async function start(nodes: number) {
     read: (node: Node) =>
       finished(Promise.all(keys.map(async key => textOf((await call(node, 'GET', key)).reply)))),
     /** Starts a transaction, by default an MSET, whose coordinator stops at the step. Returns a function that lets it continue. */
-    async strand(at: 'prepared' | 'committed', begin = () => mset('new')) {
+    async strand(at: 'prepared' | 'committed', start = () => mset('new')) {
       const { coordinator } = first.router.transactions
       const resume = await finished(
         new Promise<() => void>(reached => {
           coordinator.onStage = step => (step === at ? new Promise<void>(reached) : undefined)
-          begin().catch(() => undefined)
+          start().catch(() => undefined)
         }),
       )
       coordinator.onStage = () => undefined

@@ -63,12 +63,12 @@ describe('a crash image of the journal', () => {
         assert.ok(sectors.length <= 14, `${sectors.length} sectors`)
         const number = (path: string, sector: number) =>
           sectors.findIndex(at => at.path === path && at.sector === sector)
-        for (let kept = 0; kept < 2 ** sectors.length; kept++) {
+        for (let retained = 0; retained < 2 ** sectors.length; retained++) {
           const disk = harness.disk.clone()
-          disk.crashWith(fate((path, sector) => ((kept >> number(path, sector)) & 1 ? 'kept' : 'lost')))
-          const other = new Harness(kept, harness.options)
+          disk.crashWith(fate((path, sector) => ((retained >> number(path, sector)) & 1 ? 'kept' : 'lost')))
+          const other = new Harness(retained, harness.options)
           const opened = other.restart(disk)
-          assertHolds(opened, kept === 2 ** sectors.length - 1 ? after : before)
+          assertHolds(opened, retained === 2 ** sectors.length - 1 ? after : before)
         }
       })
 
@@ -214,10 +214,10 @@ class Run {
         const to = step.beyond ? last + 3 : index + Math.round((last - index) * step.share)
         // Only locally durable entries are applied and checkpointed, so a frame in flight must not replace them.
         if (this.timeline.length > 1 && this.timeline[0]!.get(replica) !== model) break
-        const termThere =
+        const termAtIndex =
           model.entries.find(entry => entry.index === to)?.term ?? model.entries.at(-1)?.term ?? term
-        harness.journal.compact(replica, to, termThere)
-        const compacted = compactModel(this.newest, replica, to, termThere).get(replica)!
+        harness.journal.compact(replica, to, termAtIndex)
+        const compacted = compactModel(this.newest, replica, to, termAtIndex).get(replica)!
         this.timeline = this.timeline.map(models =>
           models.has(replica) ? new Map(models).set(replica, compacted) : models,
         )
@@ -277,8 +277,8 @@ class Run {
     const lastTerm = model.entries.at(-1)?.term ?? model.snapshotPoint.term
     const term = Math.max(1, lastTerm) + (part.raise || part.back > 0 ? 1 : 0)
     const reset = part.reset ? { index: last + 5, term } : undefined
-    const begins = reset?.index ?? model.snapshotPoint.index
-    const first = Math.max(begins + 1, (reset?.index ?? last) + 1 - part.back)
+    const starts = reset?.index ?? model.snapshotPoint.index
+    const first = Math.max(starts + 1, (reset?.index ?? last) + 1 - part.back)
     return {
       replica,
       hardState: part.hard ? { term, vote: harness.random.below(5), commit: first - 1 } : null,

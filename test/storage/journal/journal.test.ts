@@ -469,29 +469,29 @@ describe('a failed sync of the journal', () => {
 describe('a journal whose disk is full', () => {
   /** A journal on a full disk, up to the first batch that does not complete. */
   const full = () => {
-    const told: Error[] = []
-    const harness = new Harness(4, { budgetBytes: 2 ** 30, onNoSpace: error => void told.push(error) })
+    const reported: Error[] = []
+    const harness = new Harness(4, { budgetBytes: 2 ** 30, onNoSpace: error => void reported.push(error) })
     harness.open()
     harness.settle()
     let last = 0
     const next = () => record(1, { entries: [harness.entry(++last, 1, 3000)], hardState: state(1, 0, last) })
-    const give = harness.disk.fill()
+    const release = harness.disk.fill()
     for (let batches = 0; ; batches++) {
       assert.ok(batches < 50, 'the journal never needs room')
       const waiting = harness.start(next())
       harness.settle()
-      if (waiting.error === undefined) return { harness, told, next, give, waiting, last: () => last }
+      if (waiting.error === undefined) return { harness, reported, next, release, waiting, last: () => last }
       assert.equal(waiting.error, null)
     }
   }
 
   it('continues in preallocated space, holds back batches that need more, and reports it', () => {
-    const { harness, told, next, give, waiting, last } = full()
+    const { harness, reported, next, release, waiting, last } = full()
     assert.ok(last() > 4, 'the spare was used')
     for (let tries = 0; tries < 10; tries++) harness.advance(noSpaceRetryMs)
     assert.equal(waiting.error, undefined)
-    assert.ok(told.length >= 10)
-    give()
+    assert.ok(reported.length >= 10)
+    release()
     harness.advance(noSpaceRetryMs)
     assert.equal(waiting.error, null)
     for (let more = 0; more < 5; more++) harness.write(next())
@@ -501,10 +501,10 @@ describe('a journal whose disk is full', () => {
 
   it('loses nothing acknowledged if the power fails while a batch waits', () => {
     for (let seed = 1; seed <= 20; seed++) {
-      const { harness, give, last } = full()
+      const { harness, release, last } = full()
       harness.advance(seed * 37)
       harness.disk.crash(new Prng(seed))
-      give()
+      release()
       harness.restart()
       assert.deepEqual(harness.opened.damage, [])
       assert.ok(harness.journal.lastIndex(1) >= last() - 1)
@@ -512,8 +512,8 @@ describe('a journal whose disk is full', () => {
   })
 
   it('notifies a removal that waits for space when it is closed', () => {
-    const { harness, give, waiting } = full()
-    give()
+    const { harness, release, waiting } = full()
+    release()
     harness.advance(noSpaceRetryMs)
     assert.equal(waiting.error, null)
     harness.disk.fault = operation =>
@@ -532,8 +532,8 @@ describe('a journal whose disk is full', () => {
   })
 
   it('fails permanently if a sync runs out of space, because the data had already been accepted', () => {
-    const { harness, give, waiting } = full()
-    give()
+    const { harness, release, waiting } = full()
+    release()
     harness.disk.fault = (operation, path) =>
       operation === 'sync'
         ? Object.assign(new Error(`no space: ${path}`), { code: 'ENOSPC', syscall: 'fdatasync' })

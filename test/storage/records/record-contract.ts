@@ -29,7 +29,7 @@ const some = (from: number, to: number, note = '') =>
 /** The partitions in a replica's state, as the entry at `index` sees them. */
 function at(state: ReplicaState, index: number) {
   const keyspace = new Keyspace(state)
-  keyspace.beginEntry(index, 1_000 * index, 1)
+  keyspace.startEntry(index, 1_000 * index, 1)
   return keyspace.partitions
 }
 
@@ -40,7 +40,7 @@ function valuesOf(state: ReplicaState, id = one): string[] {
   while (start + values.length < end) {
     const { records } = partitions.read(id, start + values.length, 100, 1_000)
     assert.ok(records.length > 0)
-    values.push(...records.map(kept => toUtf8(decodeStored(kept).value)))
+    values.push(...records.map(retained => toUtf8(decodeStored(retained).value)))
   }
   return values
 }
@@ -72,7 +72,7 @@ async function moved(from: ReplicaState, to: ReplicaState): Promise<void> {
 }
 
 /** Checks that rows and record files agree across checkpoints, restarts and snapshots. */
-export function recordContract(name: string, make: () => RecordHarness): void {
+export function recordContract(name: string, create: () => RecordHarness): void {
   describe(`${name} with streams`, () => {
     let harness: RecordHarness
     let store: StateStore
@@ -81,7 +81,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       store = harness.open()
     }
     beforeEach(() => {
-      harness = make()
+      harness = create()
       store = harness.open()
     })
     afterEach(async () => {

@@ -18,7 +18,7 @@ import { heapMapper, memoryMapper } from '../../../src/log/mapped-file.ts'
 import type { Disk } from '../../../src/log/ports.ts'
 import { timeIntervalBytes } from '../../../src/log/time-index.ts'
 import { WarmSegments } from '../../../src/log/warm-segments.ts'
-import { openLogs, type RecordHome, type RecordLogs } from '../../../src/storage/records/record-logs.ts'
+import { openLogs, type RecordContext, type RecordLogs } from '../../../src/storage/records/record-logs.ts'
 import { scale } from '../../lib/scale.ts'
 import { SimDisk } from '../../lib/sim-disk.ts'
 
@@ -27,14 +27,14 @@ after(() => {
   for (const root of roots) rmSync(root, { recursive: true })
 })
 
-function realHome(warm: WarmSegments): RecordHome & { readonly disk: FileDisk } {
+function realContext(warm: WarmSegments): RecordContext & { readonly disk: FileDisk } {
   const root = mkdtempSync(join(tmpdir(), 'roundhouse-records-'))
   roots.push(root)
   const disk = new FileDisk(root)
   return { disk, map: memoryMapper(root, heapMapper(disk)), random: new Prng(1), warm }
 }
 
-function simulatedHome(): RecordHome & { readonly disk: SimDisk } {
+function simulatedContext(): RecordContext & { readonly disk: SimDisk } {
   const disk = new SimDisk({ schedule: setImmediate })
   return { disk, map: heapMapper(disk), random: new Prng(1), warm: new WarmSegments() }
 }
@@ -43,7 +43,7 @@ const directory = 'streams/1/1'
 
 /** A replica's logs and the rows that reference them, across checkpoints and crashes. */
 class Bench {
-  readonly home: RecordHome
+  readonly context: RecordContext
   rows = new MemoryRows()
   checkpointed: (readonly [string, Bytes])[] = []
   logs: RecordLogs
@@ -52,9 +52,9 @@ class Bench {
   /** The log clock. */
   nowMs = 0
 
-  constructor(home: RecordHome) {
-    this.home = home
-    this.logs = openLogs(home, directory, [])
+  constructor(context: RecordContext) {
+    this.context = context
+    this.logs = openLogs(context, directory, [])
     this.resume()
   }
 
@@ -68,13 +68,13 @@ class Bench {
       }) as RowStore,
     )
     this.partitions = new Partitions(keys)
-    this.begin = () => keys.beginEntry(++this.index, ++this.nowMs, 1)
+    this.open = () => keys.startEntry(++this.index, ++this.nowMs, 1)
   }
 
-  private begin: () => void = () => {}
+  private open: () => void = () => {}
 
   append(partition: number, records: readonly Bytes[]): number {
-    this.begin()
+    this.open()
     return this.partitions.append({ stream: 1, partition }, fromUtf8(`s/${partition}`), [pack(records)])
   }
 
@@ -87,8 +87,8 @@ class Bench {
   }
 
   /** Restarts as after kill -9: the files and the noted state survive, and nothing was closed. */
-  restart(home = this.home): void {
-    this.logs = openLogs(home, directory, this.checkpointed)
+  restart(context = this.context): void {
+    this.logs = openLogs(context, directory, this.checkpointed)
     this.resume()
   }
 
@@ -141,28 +141,28 @@ describe('the logs of many partitions', () => {
   it('stay within two descriptor limits while they are written, synced, read and opened', async () => {
     const limits = { warm: 4, unsynced: 6, atOnce: 16 }
     const max = limits.warm + limits.unsynced + limits.atOnce
-    const bench = new Bench(realHome(new WarmSegments(limits.warm, limits.unsynced)))
+    const bench = new Bench(realContext(new WarmSegments(limits.warm, limits.unsynced)))
     const before = descriptors()
     const partitions = 60
     const large = Array.from({ length: 3 }, () => record('x'.repeat(100 * 1024)))
-    let most = 0
-    const looked = () => {
-      most = Math.max(most, descriptors() - before)
+    let maximum = 0
+    const check = () => {
+      maximum = Math.max(maximum, descriptors() - before)
     }
     for (let round = 0; round < 3; round++) {
       for (let partition = 0; partition < partitions; partition++) {
         bench.append(partition, [...large, ...some(0, 1)])
-        looked()
+        check()
       }
-      const look = setInterval(looked, 1)
+      const poller = setInterval(check, 1)
       await bench.checkpoint()
-      clearInterval(look)
+      clearInterval(poller)
       for (let partition = 0; partition < partitions; partition++) {
         assert.equal(bench.valueAt(partition, 4 * round + 3), nameOf(0))
-        looked()
+        check()
       }
     }
-    assert.ok(most <= max, `${most} descriptors`)
+    assert.ok(maximum <= max, `${maximum} descriptors`)
     bench.logs.close()
     assert.equal(descriptors(), before)
     bench.restart()
@@ -173,16 +173,16 @@ describe('the logs of many partitions', () => {
 
   const count = scale(100_000, 1_000_000)
   it(`hold ${count} records with few descriptors, and find any of them with one small read`, async () => {
-    const home = { ...realHome(new WarmSegments(4)), segmentBytesMax: Math.ceil(count / 20) * 32 }
-    const reads = readsOf(home.disk)
+    const context = { ...realContext(new WarmSegments(4)), segmentBytesMax: Math.ceil(count / 20) * 32 }
+    const reads = readsOf(context.disk)
     const before = descriptors()
-    const bench = new Bench(home)
+    const bench = new Bench(context)
     const batch = count / 100
     for (let first = 0; first < count; first += batch) {
       bench.append(0, some(first, first + batch))
       await bench.checkpoint()
     }
-    assert.ok(home.disk.list(`${directory}/1/0-1`).filter(name => name.endsWith('.store')).length >= 18)
+    assert.ok(context.disk.list(`${directory}/1/0-1`).filter(name => name.endsWith('.store')).length >= 18)
     const random = new Prng(7)
     const lookups = 2_000
     reads.count = reads.bytes = 0
@@ -215,9 +215,9 @@ class TimedBench extends Bench {
   private noted: { readonly timesMs: number[]; readonly start: number } = { timesMs: [], start: 0 }
 
   constructor(random: Prng) {
-    const home = { ...simulatedHome(), random, segmentBytesMax: 20_000, warm: new WarmSegments(2) }
-    super(home)
-    this.disk = home.disk
+    const context = { ...simulatedContext(), random, segmentBytesMax: 20_000, warm: new WarmSegments(2) }
+    super(context)
+    this.disk = context.disk
   }
 
   /** Adds `count` records with one timestamp, `laterMs` after the previous one. */
@@ -240,12 +240,12 @@ class TimedBench extends Bench {
     if (this.timesMs.length > 0) this.partitions.trim({ stream: 1, partition: 0 }, this.start)
   }
 
-  /** Ends the process. With `isPowerCut`, unsynced data is lost and indexes are torn. */
-  end(isPowerCut: boolean, random: Prng): void {
-    if (isPowerCut) this.disk.crash(random)
+  /** Ends the process. With `isPowerLoss`, unsynced data is lost and indexes are torn. */
+  end(isPowerLoss: boolean, random: Prng): void {
+    if (isPowerLoss) this.disk.crash(random)
     this.timesMs = [...this.noted.timesMs]
     this.start = this.noted.start
-    this.restart({ ...this.home, warm: new WarmSegments(2) })
+    this.restart({ ...this.context, warm: new WarmSegments(2) })
   }
 
   check(): void {
@@ -287,9 +287,9 @@ describe('a timestamp', () => {
     {
       weight: 1,
       arbitrary: fc.boolean().map(
-        (isPowerCut): Step =>
+        (isPowerLoss): Step =>
           (bench, random) =>
-            bench.end(isPowerCut, random),
+            bench.end(isPowerLoss, random),
       ),
     },
   )
@@ -311,8 +311,8 @@ describe('a timestamp', () => {
 
 describe('a start after kill -9', () => {
   it('reads only the end of each log, and truncates what no checkpoint references', async () => {
-    const home = simulatedHome()
-    const bench = new Bench(home)
+    const context = simulatedContext()
+    const bench = new Bench(context)
     const batch = 1_000
     const rounds = 100
     for (let round = 0; round < rounds; round++) {
@@ -322,7 +322,7 @@ describe('a start after kill -9', () => {
     const bytes = bench.partitions.bytesOf({ stream: 1, partition: 0 })
     for (let round = rounds; round < rounds + 20; round++)
       bench.append(0, some(round * batch, (round + 1) * batch))
-    const reads = readsOf(home.disk)
+    const reads = readsOf(context.disk)
     bench.restart()
     const indexBytes = rounds * batch * 4
     assert.ok(reads.bytes < indexBytes + bytes / 4, `${reads.bytes} read of ${bytes}`)
@@ -336,15 +336,15 @@ describe('a start after kill -9', () => {
 
   it('recovers the synced records after a power loss, whatever the state of the unsynced index', async () => {
     for (let seed = 1; seed <= 8; seed++) {
-      const home = simulatedHome()
-      const bench = new Bench({ ...home, segmentBytesMax: 2 ** 20 })
+      const context = simulatedContext()
+      const bench = new Bench({ ...context, segmentBytesMax: 2 ** 20 })
       for (let round = 0; round < 12; round++) {
         bench.append(0, some(round * 1_000, (round + 1) * 1_000))
         await bench.checkpoint()
       }
       bench.append(0, some(12_000, 24_000))
-      home.disk.crash(new Prng(seed))
-      bench.restart({ ...home, warm: new WarmSegments(), segmentBytesMax: 2 ** 20 })
+      context.disk.crash(new Prng(seed))
+      bench.restart({ ...context, warm: new WarmSegments(), segmentBytesMax: 2 ** 20 })
       for (let offset = 0; offset < 12_000; offset += 499)
         assert.equal(bench.valueAt(0, offset), nameOf(offset))
       // Each append had its own timestamp.
@@ -359,11 +359,11 @@ describe('a start after kill -9', () => {
 
   for (const operation of ['open', 'read'] as const)
     it(`does not declare a log damaged if its file fails an ${operation}, and finds it intact on a retry`, async () => {
-      const home = simulatedHome()
-      const bench = new Bench(home)
+      const context = simulatedContext()
+      const bench = new Bench(context)
       for (const partition of [0, 1]) bench.append(partition, some(0, 10))
       await bench.checkpoint()
-      home.disk.failOnce(operation, `${directory}/1/1-2/${'0'.repeat(20)}.store`)
+      context.disk.failOnce(operation, `${directory}/1/1-2/${'0'.repeat(20)}.store`)
       assert.throws(() => bench.restart(), { code: 'STORAGE_FAILED' })
       bench.restart()
       assert.equal(bench.valueAt(1, 9), nameOf(9))
@@ -372,15 +372,15 @@ describe('a start after kill -9', () => {
 
 describe('a full disk', () => {
   it('is freed by a trim, even if the buffered records do not fit', async () => {
-    const home = simulatedHome()
-    const bench = new Bench({ ...home, segmentBytesMax: 4_000 })
+    const context = simulatedContext()
+    const bench = new Bench({ ...context, segmentBytesMax: 4_000 })
     const id = { stream: 1, partition: 0 }
     for (let round = 0; round < 4; round++) {
       bench.append(0, some(100 * round, 100 * round + 100))
       await bench.checkpoint()
     }
     // This is what a released reserve leaves: less than the buffered records, but enough for those that are retained.
-    home.disk.fill(1_000)
+    context.disk.fill(1_000)
     bench.append(0, some(400, 600))
     await assert.rejects(bench.checkpoint(), { code: 'NO_SPACE' })
     assert.equal(bench.valueAt(0, 599), nameOf(599))
@@ -388,10 +388,10 @@ describe('a full disk', () => {
     assert.equal(bench.partitions.trim(id, 590), 590)
     // Both the files and the buffer still start before the trim point.
     assert.deepEqual([bench.partitions.seek(id, 1), bench.partitions.seek(id, 5)], [590, 590])
-    const before = home.disk.freeBytes()
+    const before = context.disk.freeBytes()
     await bench.checkpoint()
     for (let i = 0; i < 40; i++) await new Promise(resolve => setImmediate(resolve))
-    assert.ok(home.disk.freeBytes() > before + 8_000, `${home.disk.freeBytes()} of ${before}`)
+    assert.ok(context.disk.freeBytes() > before + 8_000, `${context.disk.freeBytes()} of ${before}`)
     bench.restart()
     assert.deepEqual([bench.valueAt(0, 590), bench.valueAt(0, 599)], [nameOf(590), nameOf(599)])
     assert.equal(bench.append(0, some(600, 700)), 600)
@@ -401,15 +401,15 @@ describe('a full disk', () => {
   })
 
   it('fails a checkpoint, and the next one makes that checkpoint’s data durable', async () => {
-    const home = simulatedHome()
-    const bench = new Bench(home)
-    const makeRoom = home.disk.fill(10_000)
+    const context = simulatedContext()
+    const bench = new Bench(context)
+    const freeSpace = context.disk.fill(10_000)
     bench.append(0, some(0, 10))
     bench.append(1, some(0, 1_000))
     await assert.rejects(bench.checkpoint(), { code: 'NO_SPACE' })
-    makeRoom()
+    freeSpace()
     await bench.checkpoint()
-    home.disk.crashWith({
+    context.disk.crashWith({
       random: new Prng(1),
       names: () => 0,
       sector: () => 'lost',
@@ -420,7 +420,7 @@ describe('a full disk', () => {
   })
 
   it('loses nothing that a checkpoint in flight references to a later trim', async () => {
-    const bench = new Bench(simulatedHome())
+    const bench = new Bench(simulatedContext())
     bench.append(0, some(0, 10))
     await bench.checkpoint()
     bench.append(0, some(10, 20))
@@ -437,17 +437,17 @@ describe('a full disk', () => {
 
 describe('the main thread', () => {
   it('unlinks nothing and syncs no directory while the node runs', async () => {
-    const home = simulatedHome()
-    const bench = new Bench({ ...home, segmentBytesMax: 400 })
+    const context = simulatedContext()
+    const bench = new Bench({ ...context, segmentBytesMax: 400 })
     for (let round = 0; round < 5; round++) {
       bench.append(0, some(8 * round, 8 * round + 8))
       bench.append(round, some(0, 20))
       await bench.checkpoint()
     }
     const never = (name: string) => (path: string) => assert.fail(`${name} ${path}`)
-    home.disk.removeTree = never('removeTree')
-    home.disk.syncDirectory = never('syncDirectory')
-    const before = home.disk.list(`${directory}/1/0-1`).length
+    context.disk.removeTree = never('removeTree')
+    context.disk.syncDirectory = never('syncDirectory')
+    const before = context.disk.list(`${directory}/1/0-1`).length
     bench.partitions.trim({ stream: 1, partition: 0 }, 30)
     bench.append(7, some(0, 20))
     await bench.checkpoint()
@@ -456,6 +456,6 @@ describe('the main thread', () => {
     await bench.checkpoint()
     assert.ok(before > 5)
     for (let i = 0; i < 10; i++) await new Promise(resolve => setImmediate(resolve))
-    assert.equal(home.disk.list(`${directory}/1`).length, 0)
+    assert.equal(context.disk.list(`${directory}/1`).length, 0)
   })
 })

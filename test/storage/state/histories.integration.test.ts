@@ -89,32 +89,34 @@ class History extends Shard {
     const below = (limit: number) => String(random.below(limit))
     const stream = String(this.alive[random.below(2)])
     const partition = below(2)
-    const place = [`s${stream}/${partition}`, stream, partition]
+    const partitionArgs = [`s${stream}/${partition}`, stream, partition]
     const [group, object] = [`g${below(2)}`, [`ns${below(2)}`, `o${below(8)}`]]
     const plan = (name: string, ...args: string[]) => {
       const { machine } = leader.catchUp(this.entries)
-      const result = machine.read(commands.get(name)!, [...place, ...args].map(toBytes), { wallNowMs: null })
+      const result = machine.read(commands.get(name)!, [...partitionArgs, ...args].map(toBytes), {
+        wallNowMs: null,
+      })
       assert.equal(result.kind, 'reply', name)
       return result.reply
     }
     const retain = (bytes: string, beforeMs: string) => {
       const reply = plan('STREAM.RETAIN', bytes, beforeMs)
       assert.equal(reply.kind, 'count')
-      this.attempt('STREAM.TRIM', ...place, String(reply.count))
+      this.attempt('STREAM.TRIM', ...partitionArgs, String(reply.count))
     }
     const compact = () => {
       const deletedBeforeMs = String(this.nowMs - random.below(2_000))
       const reply = plan('STREAM.COMPACTABLE', String(this.nowMs + 1 - random.below(500)), deletedBeforeMs)
       assert.equal(reply.kind, 'list')
       const [from, to] = toUtf8(reply.cursor!).split(' ')
-      const kept = reply.items.flatMap(({ key, value }) => [key!, value!])
-      this.attempt('STREAM.COMPACT', ...place, from!, to!, deletedBeforeMs, ...kept)
+      const retained = reply.items.flatMap(({ key, value }) => [key!, value!])
+      this.attempt('STREAM.COMPACT', ...partitionArgs, from!, to!, deletedBeforeMs, ...retained)
     }
     const expiry = random.below(3) === 0 ? ['PX', String(1 + random.below(9_000))] : []
     const weighted: [weight: number, act: () => void][] = [
       [40, () => this.attempt(...(randomCall(random, name => commands.has(name)) as [string, ...string[]]))],
-      [20, () => this.attempt('STREAM.APPEND', ...place, ...this.records())],
-      [2, () => this.attempt('STREAM.TRIM', ...place, below(40))],
+      [20, () => this.attempt('STREAM.APPEND', ...partitionArgs, ...this.records())],
+      [2, () => this.attempt('STREAM.TRIM', ...partitionArgs, below(40))],
       [2, () => retain(below(1_500), '-')],
       [3, () => retain('-', String(this.nowMs + 1 - random.below(2) * random.below(5_000)))],
       [4, compact],
@@ -144,9 +146,9 @@ class History extends Shard {
   private replaceStream(): void {
     const newest = Math.max(...this.alive)
     if (newest === streamIdMax) return
-    const kept = this.alive[this.random.below(2)]!
-    this.call('STREAM.DROP', String(newest + 1), String(kept))
-    this.alive = [kept, newest + 1]
+    const retained = this.alive[this.random.below(2)]!
+    this.call('STREAM.DROP', String(newest + 1), String(retained))
+    this.alive = [retained, newest + 1]
   }
 
   private setFence(stream: number): void {

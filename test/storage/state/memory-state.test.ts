@@ -30,13 +30,13 @@ recordContract('MemoryStateStore', () => {
   const stateDisk = new MemoryDisk()
   const random = new Prng(1)
   const disk = new SimDisk({ schedule: run => void setImmediate(run) })
-  const home = { disk, map: heapMapper(disk), random, segmentBytesMax: contractSegmentBytes }
+  const context = { disk, map: heapMapper(disk), random, segmentBytesMax: contractSegmentBytes }
   return {
     disk,
     open: () =>
       new MemoryStateStore({
         ...{ stateDisk, random, schedule: run => void setImmediate(run) },
-        recordHome: { ...home, warm: new WarmSegments(2) },
+        recordContext: { ...context, warm: new WarmSegments(2) },
       }),
     dispose: async () => undefined,
   }

@@ -11,8 +11,8 @@ import {
   directoryOf,
   generationDirectory,
   parseRecordPartName,
+  type RecordContext,
   type RecordFile,
-  type RecordHome,
   recordPartName,
 } from '../../../src/storage/records/record-logs.ts'
 import type { CheckpointRecord } from '../../../src/storage/state/checkpoint-record.ts'
@@ -69,7 +69,7 @@ export interface MemoryStateOptions {
   readonly snapshotPartBytes?: number
   readonly keyIndexBytesMax?: number
   /** Where record logs are stored, if anywhere. The caller simulates crashes of that disk. */
-  readonly recordHome?: RecordHome
+  readonly recordContext?: RecordContext
   /** Called before a transaction becomes durable. False means that the disk is full. By default it never is. */
   readonly hasCapacity?: () => boolean
 }
@@ -81,7 +81,7 @@ interface Step {
 
 class MemoryBase implements StateBase {
   failure: Error | null = null
-  readonly recordHome: RecordHome | null
+  readonly recordContext: RecordContext | null
   private readonly stateDisk: MemoryDisk
   private readonly schedule: (run: () => void) => void
   private readonly random: Random
@@ -95,7 +95,7 @@ class MemoryBase implements StateBase {
     this.schedule = options.schedule
     this.random = options.random
     this.partBytes = options.snapshotPartBytes ?? partBytesDefault
-    this.recordHome = options.recordHome ?? null
+    this.recordContext = options.recordContext ?? null
     this.hasCapacity = options.hasCapacity ?? (() => true)
   }
 
@@ -126,7 +126,7 @@ class MemoryBase implements StateBase {
 
   commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void> {
     return this.step(() => {
-      this.needRoom()
+      this.requireSpace()
       const old = this.stateDisk.tables.get(replica)
       const next: Rows = old?.rows.clone() ?? new BTree<string, Bytes>(undefined, compareKeys)
       const digest = new RowDigest(old?.record ?? null)
@@ -146,7 +146,7 @@ class MemoryBase implements StateBase {
     })
   }
 
-  private needRoom(): void {
+  private requireSpace(): void {
     if (!this.hasCapacity())
       throw new RoundhouseError('NO_SPACE', { what: 'state', why: 'the stateDisk is full' })
   }
@@ -155,7 +155,7 @@ class MemoryBase implements StateBase {
     return this.step(() => {
       this.stateDisk.tables.delete(replica)
       this.stateDisk.staged.delete(replica)
-      this.recordHome?.disk.removeTree(directoryOf(replica))
+      this.recordContext?.disk.removeTree(directoryOf(replica))
     })
   }
 
@@ -170,7 +170,7 @@ class MemoryBase implements StateBase {
   }
 
   private readFile({ path, bytes }: RecordFile): Uint8Array {
-    const file = this.recordHome!.disk.open(path)
+    const file = this.recordContext!.disk.open(path)
     try {
       return new Uint8Array(file.read(0, bytes))
     } finally {
@@ -179,20 +179,20 @@ class MemoryBase implements StateBase {
   }
 
   /** Makes the received record files durable in the directory of their generation, which nothing references yet. */
-  private placeRecords(directory: string, manifest: SnapshotManifest, parts: readonly Uint8Array[]): void {
-    if (this.recordHome === null) return
-    const { disk } = this.recordHome
+  private installRecords(directory: string, manifest: SnapshotManifest, parts: readonly Uint8Array[]): void {
+    if (this.recordContext === null) return
+    const { disk } = this.recordContext
     disk.removeTree(directory)
     for (const [i, { name }] of manifest.parts.entries()) {
-      const place = parseRecordPartName(name)
-      if (place === null) continue
-      const home = `${directory}/${place.log}`
-      disk.makeDirectory(home)
-      const file = disk.open(`${home}/${segmentName(place.baseOffset)}${storeSuffix}`, { create: true })
+      const part = parseRecordPartName(name)
+      if (part === null) continue
+      const baseDir = `${directory}/${part.log}`
+      disk.makeDirectory(baseDir)
+      const file = disk.open(`${baseDir}/${segmentName(part.baseOffset)}${storeSuffix}`, { create: true })
       file.write(0, parts[i]!)
       file.sync()
       file.close()
-      for (let path = home; path !== ''; path = path.slice(0, Math.max(0, path.lastIndexOf('/'))))
+      for (let path = baseDir; path !== ''; path = path.slice(0, Math.max(0, path.lastIndexOf('/'))))
         disk.syncDirectory(path)
     }
     disk.syncDirectory('')
@@ -251,9 +251,9 @@ class MemoryBase implements StateBase {
       install: flipped => {
         assert(verified, `snapshot ${manifest.id} is installed before it was verified`)
         return this.step(() => {
-          this.needRoom()
+          this.requireSpace()
           const generation = (this.stateDisk.tables.get(replica)?.record.generation ?? firstGeneration) + 1
-          this.placeRecords(generationDirectory(replica, generation), manifest, parts)
+          this.installRecords(generationDirectory(replica, generation), manifest, parts)
           this.stateDisk.tables.set(replica, loadTable(manifest, parts, generation))
           forget()
           flipped()
@@ -334,7 +334,7 @@ function copyTable(
 ): Snapshot {
   const chunks: { name: string; pieces: Bytes[] }[] = []
   const sink = {
-    begin: (name: string) => void chunks.push({ name, pieces: [] }),
+    start: (name: string) => void chunks.push({ name, pieces: [] }),
     write: (bytes: Bytes) => void chunks.at(-1)!.pieces.push(new Uint8Array(bytes)),
   }
   const writer = new SnapshotWriter(sink, table.record, partBytes)

@@ -12,7 +12,7 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
  *     read DIR COUNT      reads all rows of replica 1 by get and then by range, and prints the results
  */
 const [mode, directory, argument] = process.argv.slice(2) as [string, string, string]
-const say = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)
+const print = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)
 const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('voters') })
 const options = { directory, replicasMax: 64, snapshotPartBytes: 20_000 }
 
@@ -52,7 +52,7 @@ async function install(store: LmdbStateStore): Promise<void> {
     await staged.verify()
     await staged.install()
     snapshot.release()
-    say(index)
+    print(index)
   })
 }
 
@@ -60,9 +60,9 @@ async function fail(store: LmdbStateStore): Promise<void> {
   const attempt = async (name: string, work: () => Promise<unknown>) => {
     try {
       await work()
-      say(`${name}: done`)
+      print(`${name}: done`)
     } catch (error) {
-      say(`${name}: ${isError(error) ? error.code : String(error)}`)
+      print(`${name}: ${isError(error) ? error.code : String(error)}`)
     }
   }
   const state = store.open(1)
@@ -75,8 +75,8 @@ async function fail(store: LmdbStateStore): Promise<void> {
   await attempt('other replica', () => store.open(2).checkpoint(meta(1)))
   await attempt('snapshot', () => state.takeSnapshot())
   await attempt('destroy', () => store.destroy(2))
-  say(`reads: ${toUtf8(state.get('a')!)}`)
-  say(`failure: ${isError(store.failure, 'STORAGE_FAILED')}`)
+  print(`reads: ${toUtf8(state.get('a')!)}`)
+  print(`failure: ${isError(store.failure, 'STORAGE_FAILED')}`)
 }
 
 function read(store: LmdbStateStore): void {
@@ -107,12 +107,12 @@ function read(store: LmdbStateStore): void {
         wrong.push(`range ${key}: ${toUtf8(value)}`)
     }
   })
-  say({ wrong, corrupt, missing })
+  print({ wrong, corrupt, missing })
 }
 
 if (directory !== undefined) {
   const store = new LmdbStateStore(options)
-  if (mode === 'write') await write(store, say)
+  if (mode === 'write') await write(store, print)
   else if (mode === 'install') await install(store)
   else if (mode === 'fail') await fail(store)
   else if (mode === 'read') read(store)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { isError } from '../../../src/errors.ts'
-import { glanceBytes } from '../../../src/keyspace/rows/row-store.ts'
+import { headerPrefixBytes } from '../../../src/keyspace/rows/row-store.ts'
 import { encodeHeader, isPlainString, prefixes } from '../../../src/keyspace/rows/rows.ts'
 import { BrokenInvariant } from '../../../src/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
@@ -42,7 +42,7 @@ function fill(state: ReplicaState, from: number, to: number, note: string): void
 }
 
 /** Tests the StateStore contract of shard/ports.ts against any implementation. */
-export function stateContract(name: string, make: () => StateHarness): void {
+export function stateContract(name: string, create: () => StateHarness): void {
   describe(`${name} as a state store`, () => {
     let harness: StateHarness
     let store: StateStore
@@ -52,7 +52,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
     }
 
     beforeEach(() => {
-      harness = make()
+      harness = create()
       store = harness.open()
     })
     afterEach(async () => {
@@ -76,13 +76,13 @@ export function stateContract(name: string, make: () => StateHarness): void {
       const values = [0, 10, 100, 100_000].map(length => `${length}`.padEnd(length, 'x'))
       for (const [i, value] of values.entries()) state.put(`row ${i}`, fromUtf8(value))
       await state.checkpoint(meta(1))
-      const kept = values.map((value, i) => {
+      const retained = values.map((value, i) => {
         assert.equal(text(state.get(`row ${i}`, true)), value)
         return state.get(`row ${i}`)
       })
       assert.equal(state.get('row', true), undefined)
       assert.equal(text(state.get('row 2', true)), values[2])
-      assert.deepEqual(kept.map(text), values)
+      assert.deepEqual(retained.map(text), values)
     })
 
     it('knows which row a write replaces, before and after its key index is rebuilt', async () => {
@@ -113,7 +113,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       const key = `${prefixes.header}long`
       const long = (head: string) => fromUtf8(head.padEnd(longRowLimits.bytesMin, '.'))
       const state = store.open(1)
-      const glance = () => text(state.get(key, true))?.slice(0, 5)
+      const readHeader = () => text(state.get(key, true))?.slice(0, 5)
       let index = 0
       const write = async (value: Bytes | null) => {
         if (value === null) state.delete(key)
@@ -129,10 +129,10 @@ export function stateContract(name: string, make: () => StateHarness): void {
         long('last'),
       ]) {
         await write(value)
-        assert.equal(glance(), text(value ?? undefined)?.slice(0, 5))
+        assert.equal(readHeader(), text(value ?? undefined)?.slice(0, 5))
         assert.equal(state.get(key)?.length, value?.length)
       }
-      assert.equal(state.get(key, true)?.length, glanceBytes, 'the row is not read')
+      assert.equal(state.get(key, true)?.length, headerPrefixBytes, 'the row is not read')
 
       const source = store.open(2)
       source.put(key, long('other'))
@@ -143,7 +143,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       await staged.verify()
       await staged.install()
       snapshot.release()
-      assert.equal(glance(), 'other')
+      assert.equal(readHeader(), 'other')
     })
 
     it('evicts the cached prefixes of the oldest long strings, and rereads them', async () => {
@@ -152,7 +152,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       for (let i = 0; i <= rowsMax; i++) state.put(`${prefixes.header}${i}`, new Uint8Array(bytesMin))
       await state.checkpoint(meta(1))
       const lengths = [0, 1].map(i => state.get(`${prefixes.header}${i}`, true)?.length)
-      assert.deepEqual(lengths, [bytesMin, glanceBytes])
+      assert.deepEqual(lengths, [bytesMin, headerPrefixBytes])
     })
 
     it('leaves no trace of a session’s reply, whether it is deleted before, during or after a checkpoint', async () => {

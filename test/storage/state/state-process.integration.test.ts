@@ -97,7 +97,7 @@ describe('LMDB state in a process that dies', () => {
       acknowledged = index
       await store.close()
       assert.deepEqual(await scrubState({ directory, replicas: [1], replicasMax: 64 }), [
-        { replica: 1, trouble: null },
+        { replica: 1, failure: null },
       ])
     }
   })
@@ -127,7 +127,7 @@ describe('LMDB state in a process that dies', () => {
       await store.close()
       const found = await scrubState({ directory, replicas: [1, 2], replicasMax: 64 })
       assert.deepEqual(
-        found.map(({ trouble }) => trouble),
+        found.map(({ failure }) => failure),
         [null, null],
       )
       const { databaseNames, openEnvironment } = await import('../../../src/storage/state/lmdb-env.ts')
@@ -299,8 +299,8 @@ describe('LMDB state in a corrupt file', () => {
       }
       assert.deepEqual(seen.wrong, [])
       const found = await scrubState({ directory: copy, replicas: [1, 2], replicasMax: 64 })
-      const trouble = found.find(({ replica }) => replica === 1)!.trouble
-      if (seen.missing > 0 || seen.corrupt > 0) assert.notEqual(trouble, null)
+      const failure = found.find(({ replica }) => replica === 1)!.failure
+      if (seen.missing > 0 || seen.corrupt > 0) assert.notEqual(failure, null)
     }
   })
 })
@@ -311,7 +311,7 @@ describe('corrupt record files', () => {
   const id = { stream: 3, partition: 0 }
   const partitionsOf = (state: ReplicaState) => {
     const keyspace = new Keyspace(state)
-    keyspace.beginEntry(7, 1_000, 1)
+    keyspace.startEntry(7, 1_000, 1)
     return keyspace.partitions
   }
 
@@ -333,30 +333,30 @@ describe('corrupt record files', () => {
       }
     }
     await store.close()
-    const home = join(directory, 'streams', '1', '1', '3', '0-7')
-    const files = readdirSync(home).filter(name => name.endsWith('.store'))
+    const baseDir = join(directory, 'streams', '1', '1', '3', '0-7')
+    const files = readdirSync(baseDir).filter(name => name.endsWith('.store'))
     assert.ok(files.length >= 3)
-    const path = join(home, files[1]!)
+    const path = join(baseDir, files[1]!)
     const bytes = readFileSync(path)
     bytes[bytes.indexOf(`record ${Number(files[1]!.slice(0, 20)) + 2} `) + 10]! ^= 4
     writeFileSync(path, bytes)
 
     const findings = await scrubState({ directory, replicas: [1, 2], replicasMax: 8 })
     assert.deepEqual(
-      findings.map(({ replica, trouble }) => [replica, trouble === null]),
+      findings.map(({ replica, failure }) => [replica, failure === null]),
       [
         [1, false],
         [2, true],
       ],
     )
-    assert.match(findings[0]!.trouble!, new RegExp(`${files[1]!}: invalid length or checksum`))
+    assert.match(findings[0]!.failure!, new RegExp(`${files[1]!}: invalid length or checksum`))
     const again = new LmdbStateStore({ directory, replicasMax: 8, streamSegmentBytes: 2_000 })
     const partitions = partitionsOf(again.open(1))
     let corrupt = 0
     for (let offset = 0; offset < 40; offset++) {
       try {
-        const [kept] = partitions.read(id, offset, 1, 1).records
-        assert.match(toUtf8(decodeStored(kept!).value), new RegExp(`^record ${offset} `))
+        const [retained] = partitions.read(id, offset, 1, 1).records
+        assert.match(toUtf8(decodeStored(retained!).value), new RegExp(`^record ${offset} `))
       } catch (error) {
         assert.ok(isError(error, 'CORRUPT'), String(error))
         corrupt++

@@ -27,7 +27,7 @@ const root = mkdtempSync(join(tmpdir(), 'state-space-'))
 after(() => rmSync(root, { recursive: true }))
 
 const allRows = Array.from({ length: 200 }, (_, row) => row)
-const keptRows = allRows.filter(row => row % 100 < 10)
+const retainedRows = allRows.filter(row => row % 100 < 10)
 const fileOf = (directory: string) => join(directory, 'state', 'data.mdb')
 const bytesOf = (directory: string) => allocatedBytes(statSync(fileOf(directory)))
 
@@ -39,7 +39,7 @@ async function filled(directory: string): Promise<LmdbStateStore> {
 }
 
 async function deleteMost(store: LmdbStateStore): Promise<void> {
-  for (const row of allRows) if (!keptRows.includes(row)) store.open(1).delete(keyOf(row))
+  for (const row of allRows) if (!retainedRows.includes(row)) store.open(1).delete(keyOf(row))
   await store.open(1).checkpoint(meta(2))
 }
 
@@ -117,7 +117,7 @@ describe('returning free pages to the file system', { skip: process.platform !==
     await reclaim(store)
     assert.ok(bytesOf(directory) < 0.15 * fullBytes)
     assert.ok((await store.measure()).reusableBytes < 0.05 * fullBytes)
-    assertRows(store, keptRows)
+    assertRows(store, retainedRows)
     assert.deepEqual(store.replicas(), [1])
     await store.close()
   })
@@ -162,7 +162,7 @@ describe('returning free pages to the file system', { skip: process.platform !==
   })
 
   it('repacks later if the disk is full', async t => {
-    const disk = SmallDisk.make(8 * 2 ** 20)
+    const disk = SmallDisk.create(8 * 2 ** 20)
     if (disk === null) return t.skip('this process may not mount a small file system')
     t.after(() => disk.remove())
     const store = new LmdbStateStore({ directory: disk.path })
@@ -238,7 +238,7 @@ describe('returning free pages to the file system', { skip: process.platform !==
       )
     }
     assert.deepEqual(
-      (await scrubbing).filter(({ trouble }) => trouble !== null),
+      (await scrubbing).filter(({ failure }) => failure !== null),
       [],
     )
     await store.close()
@@ -258,12 +258,12 @@ describe('returning free pages to the file system', { skip: process.platform !==
     await assert.rejects(reclaim(store), /exceed the total/)
     assert.ok(bytesOf(directory) >= bytes.length)
     assert.equal(store.failure, null)
-    assertRows(store, keptRows)
+    assertRows(store, retainedRows)
     await store.close()
   })
 
   it('works on a full disk, and loses nothing when the holes cannot be filled again', async t => {
-    const disk = SmallDisk.make(8 * 2 ** 20)
+    const disk = SmallDisk.create(8 * 2 ** 20)
     if (disk === null) return t.skip('this process may not mount a small file system')
     t.after(() => disk.remove())
     const store = await filled(disk.path)
@@ -277,7 +277,7 @@ describe('returning free pages to the file system', { skip: process.platform !==
     await assert.rejects(store.open(1).checkpoint(meta(3)), { code: 'NO_SPACE' })
     await reclaim(store)
     assert.deepEqual(await scrubState({ directory: disk.path, replicas: [1] }), [
-      { replica: 1, trouble: null },
+      { replica: 1, failure: null },
     ])
     disk.empty()
     await store.open(1).checkpoint(meta(3))
@@ -308,7 +308,7 @@ describe('returning free pages to the file system', { skip: process.platform !==
       const store = new LmdbStateStore({ directory })
       const isAdded = child.stdout === 'acknowledged' || store.open(1).checkpointed?.index === 3
       await reclaim(store)
-      assertRows(store, isAdded ? [...keptRows, addedRow] : keptRows)
+      assertRows(store, isAdded ? [...retainedRows, addedRow] : retainedRows)
       assertSparseRows(store)
       assert.ok(bytesOf(directory) < 0.3 * bytesOf(template))
       await store.close()

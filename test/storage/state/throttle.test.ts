@@ -2,15 +2,15 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { restFactor, restMsMax, Throttle } from '../../../src/storage/state/throttle.ts'
 
-function inHurry(): Int32Array {
+function urgentFlag(): Int32Array {
   return new Int32Array(new SharedArrayBuffer(4)).fill(1)
 }
 
 /** The pauses of a thread after steps of these durations, in milliseconds. The test records them without waiting. */
 function restsAfter(...workMs: readonly number[]): number[] {
   let nowMs = 1_000
-  const rests = new Throttle(inHurry(), () => nowMs)
-  rests.begin()
+  const rests = new Throttle(urgentFlag(), () => nowMs)
+  rests.start()
   return workMs.map(ms => {
     nowMs += ms
     return rests.rest()
@@ -31,17 +31,17 @@ describe('the pauses of a thread', () => {
 
   it('do not count the time before a request', () => {
     let nowMs = 0
-    const rests = new Throttle(inHurry(), () => nowMs)
+    const rests = new Throttle(urgentFlag(), () => nowMs)
     nowMs = 60_000
-    rests.begin()
+    rests.start()
     assert.equal(rests.rest(), 0)
   })
 
   it('end when the work becomes urgent', () => {
-    const rests = new Throttle(inHurry(), () => performance.now() * 1_000)
-    rests.begin()
-    const beganMs = performance.now()
+    const rests = new Throttle(urgentFlag(), () => performance.now() * 1_000)
+    rests.start()
+    const startedMs = performance.now()
     for (let i = 0; i < 50; i++) rests.rest()
-    assert.ok(performance.now() - beganMs < restMsMax, 'it rested')
+    assert.ok(performance.now() - startedMs < restMsMax, 'it rested')
   })
 })

@@ -18,7 +18,7 @@ import {
 } from '../../../src/net/tls/node-certificates.ts'
 import { plainCall } from '../../../src/node/ports.ts'
 import { Connections } from '../../../src/wire/shared/connections.ts'
-import { Listener, type Wire } from '../../../src/wire/shared/listener.ts'
+import { Listener, type Protocol } from '../../../src/wire/shared/listener.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { CertificateDirectory } from '../../tls/certificates.ts'
 import { FakePeerService, FakeService } from '../grpc/fake-service.ts'
@@ -106,7 +106,7 @@ describe('access', () => {
   describe('a new protocol that does nothing about authentication', () => {
     const run = async (access: AccessControl | null) => {
       const service = new FakeService()
-      const careless: Wire = {
+      const careless: Protocol = {
         name: 'careless',
         alpn: [],
         isAlone: true,
@@ -119,7 +119,7 @@ describe('access', () => {
               () => socket.end('done'),
               (error: Error) => socket.end(error.message),
             )
-          return { drain: () => {}, cut: () => socket.destroy() }
+          return { drain: () => {}, forceClose: () => socket.destroy() }
         },
       }
       const clock = systemClock

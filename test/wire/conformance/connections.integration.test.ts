@@ -9,7 +9,7 @@ import { deferred } from '../../../src/lib/deferred.ts'
 import { freePort } from '../../../src/net/free-port.ts'
 import { callBytes } from '../../../src/wire/shared/connections.ts'
 import { openStartupPort } from '../../../src/wire/shared/startup.ts'
-import { HandClock } from '../../lib/hand-clock.ts'
+import { ManualClock } from '../../lib/hand-clock.ts'
 import { startServer, until } from '../grpc/harness.ts'
 import { assertOutcome, endpoints, openSocket } from './endpoints.ts'
 import { resultOf, startNode, type TestNode } from './node.ts'
@@ -99,7 +99,7 @@ for (const endpoint of endpoints)
     })
 
     it('slows a client down while the node is short of memory, and rejects nothing', async t => {
-      const node = await startNode(t, endpoint, {}, { isShortOfMemory: () => true, clock: new HandClock() })
+      const node = await startNode(t, endpoint, {}, { isShortOfMemory: () => true, clock: new ManualClock() })
       const release = deferred<void>()
       node.service.onExecute = call => release.promise.then(() => resultOf(call))
       const client = await node.connect()

@@ -72,7 +72,7 @@ describe('Atomic on a node', () => {
         error === null ? resolve(response) : reject(error),
       ),
     )
-  const refusal = (operations: Operation[]) =>
+  const rejection = (operations: Operation[]) =>
     run(operations).then(
       () => assert.fail('it was applied'),
       (error: ServiceError) => error,
@@ -138,7 +138,7 @@ describe('Atomic on a node', () => {
   })
 
   it('applies nothing when a guard is not met', async () => {
-    const error = await refusal([append('default', 'c'), command('SET', '{default/0}order', '8', 'NX')])
+    const error = await rejection([append('default', 'c'), command('SET', '{default/0}order', '8', 'NX')])
     assert.equal(error.code, status.FAILED_PRECONDITION)
     assert.equal(errorInfoOf(error.metadata)?.reason, 'CONDITION_NOT_MET')
     await assert.rejects(consume('', 3n), { code: status.OUT_OF_RANGE })
@@ -147,14 +147,14 @@ describe('Atomic on a node', () => {
   })
 
   it('applies nothing in either slot if a condition fails in one', async () => {
-    const error = await refusal([command('SET', 'a', '1'), command('SET', 'b', '2', 'XX')])
+    const error = await rejection([command('SET', 'a', '1'), command('SET', 'b', '2', 'XX')])
     assert.equal(errorInfoOf(error.metadata)?.reason, 'CONDITION_NOT_MET')
     assert.notEqual((await get('a')).response?.$case, 'value')
   })
 
   it('rejects operations that cannot be part of a transaction', async () => {
     for (const operations of [[], [command('PING', '')], [{ operation: undefined }], [command('SET', 'a')]])
-      assert.equal((await refusal(operations)).code, status.INVALID_ARGUMENT)
+      assert.equal((await rejection(operations)).code, status.INVALID_ARGUMENT)
   })
 
   it('rejects an option that a single command in it cannot have', async () => {
@@ -163,9 +163,9 @@ describe('Atomic on a node', () => {
     for (const more of own) {
       const plain = CommandRequest.fromPartial({ command: 'SET', key: 'own', args: [bytes('v')] })
       const value: CommandRequest = { ...plain, ...more }
-      const refused = await refusal([{ operation: { $case: 'command', value } }])
-      assert.equal(refused.code, status.INVALID_ARGUMENT)
-      assert.match(refused.details, /set the session and the database on the atomic request/)
+      const rejected = await rejection([{ operation: { $case: 'command', value } }])
+      assert.equal(rejected.code, status.INVALID_ARGUMENT)
+      assert.match(rejected.details, /set the session and the database on the atomic request/)
     }
   })
 })

@@ -9,7 +9,7 @@ import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
 import { nothing, value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
-interface Said {
+interface CallResponse {
   readonly http: number
   readonly status: number
   readonly message: string
@@ -40,7 +40,7 @@ describe('a unary call over bare HTTP/2', () => {
   })
 
   /** Sends the parts one by one and ends the request. */
-  const call = (parts: readonly Buffer[], more: OutgoingHttpHeaders = {}): Promise<Said> =>
+  const call = (parts: readonly Buffer[], more: OutgoingHttpHeaders = {}): Promise<CallResponse> =>
     new Promise((resolve, reject) => {
       const stream = session.request({
         ':method': 'POST',
@@ -70,7 +70,7 @@ describe('a unary call over bare HTTP/2', () => {
       send(0)
     })
 
-  const answered = ({ http, status, body }: Said) => {
+  const responded = ({ http, status, body }: CallResponse) => {
     assert.deepEqual([http, status, body[0], body.readUInt32BE(1)], [200, 0, 0, body.byteLength - 5])
     return CommandResponse.decode(body.subarray(5))
   }
@@ -83,7 +83,7 @@ describe('a unary call over bare HTTP/2', () => {
       [whole.subarray(0, 3), whole.subarray(3)],
       [...whole].map(each => Buffer.from([each])),
     ]) {
-      const { response } = answered(await call(parts))
+      const { response } = responded(await call(parts))
       assert.equal(response?.$case === 'value' && Buffer.from(response.value).toString(), 'v')
     }
   })
@@ -91,9 +91,9 @@ describe('a unary call over bare HTTP/2', () => {
   it('fails with the percent-encoded text of the error', async () => {
     h.service.onExecute = () =>
       Promise.reject(new RoundhouseError('UNREACHABLE', { address: 'ñandú:1', why: '100 %' }))
-    const said = await call([framed(request)])
-    assert.deepEqual([said.http, said.status, said.body.byteLength], [200, status.UNAVAILABLE, 0])
-    assert.match(said.message, /ñandú:1.*100 %/)
+    const output = await call([framed(request)])
+    assert.deepEqual([output.http, output.status, output.body.byteLength], [200, status.UNAVAILABLE, 0])
+    assert.match(output.message, /ñandú:1.*100 %/)
   })
 
   it('is rejected with no message, half a message, two messages or trailing bytes', async () => {
@@ -106,9 +106,9 @@ describe('a unary call over bare HTTP/2', () => {
       [one, one],
       [one, Buffer.from([0])],
     ]) {
-      const said = await call(parts)
-      assert.equal(said.status, status.INVALID_ARGUMENT)
-      assert.match(said.message, /one gRPC message/)
+      const output = await call(parts)
+      assert.equal(output.status, status.INVALID_ARGUMENT)
+      assert.match(output.message, /one gRPC message/)
     }
     assert.equal(h.service.calls.length, calls)
   })
@@ -119,9 +119,9 @@ describe('a unary call over bare HTTP/2', () => {
       ['gzip', gzipSync(request)],
       ['deflate', deflateSync(request)],
     ] as const) {
-      answered(await call([framed(compressed, 1)], { 'grpc-encoding': encoding }))
+      responded(await call([framed(compressed, 1)], { 'grpc-encoding': encoding }))
       // A sender may leave individual messages uncompressed.
-      answered(await call([framed(request)], { 'grpc-encoding': encoding }))
+      responded(await call([framed(request)], { 'grpc-encoding': encoding }))
     }
   })
 
@@ -140,7 +140,7 @@ describe('a unary call over bare HTTP/2', () => {
 
   it('takes its deadline from grpc-timeout and rejects a malformed one', async () => {
     h.service.onExecute = async () => nothing
-    answered(await call([framed(request)], { 'grpc-timeout': '700m' }))
+    responded(await call([framed(request)], { 'grpc-timeout': '700m' }))
     const { timeoutMs } = h.service.calls.at(-1)!
     assert.ok(timeoutMs > 300 && timeoutMs <= 700, `${timeoutMs}`)
     assert.equal((await call([framed(request)], { 'grpc-timeout': 'soon' })).status, status.INTERNAL)

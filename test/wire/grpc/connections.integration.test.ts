@@ -94,7 +94,7 @@ function ended(stream: ClientHttp2Stream): Promise<number | null> {
 }
 
 const get = framed({ command: 'GET', key: 'k' })
-const answered = ({ client }: Harness) =>
+const responded = ({ client }: Harness) =>
   new Promise<void>((resolve, reject) => {
     client.runCommand(CommandRequest.create({ command: 'GET', key: 'k' }), error =>
       error === null ? resolve() : reject(error),
@@ -102,9 +102,9 @@ const answered = ({ client }: Harness) =>
   })
 
 /** Waits long enough that a server that kept reading would have done so. */
-async function answeredOften(h: Harness): Promise<void> {
+async function respondedOften(h: Harness): Promise<void> {
   h.service.onExecute = async () => value('v')
-  for (let i = 0; i < 200; i++) await answered(h)
+  for (let i = 0; i < 200; i++) await responded(h)
 }
 
 describe('connections', () => {
@@ -112,7 +112,7 @@ describe('connections', () => {
     await withServer({ connectionsMax: 5 }, async h => {
       h.service.onExecute = async () => value('v')
       // This opens two connections: one for commands and one for Admin.
-      await answered(h)
+      await responded(h)
       await h.counters()
       const sockets = [open(h), open(h), open(h)]
       await until('all are there', async () => (await h.counters()).connections === 5)
@@ -122,11 +122,11 @@ describe('connections', () => {
         sockets.map(socket => socket.isClosed),
         [false, false, false],
       )
-      await answered(h)
-      const { connections, connections_refused: refused } = await h.counters()
-      assert.deepEqual([connections, refused], [5, 1])
-      assert.match(h.refusals[0]!.from, /^127\.0\.0\.1:\d+$/)
-      assert.match(h.refusals[0]!.why, /limit of 5 client connections/)
+      await responded(h)
+      const { connections, connections_refused: rejected } = await h.counters()
+      assert.deepEqual([connections, rejected], [5, 1])
+      assert.match(h.rejections[0]!.from, /^127\.0\.0\.1:\d+$/)
+      assert.match(h.rejections[0]!.why, /limit of 5 client connections/)
       sockets[0]!.destroy()
       await until('there is room', async () => (await h.counters()).connections === 4)
       const again = session(h)
@@ -141,7 +141,7 @@ describe('connections', () => {
   it('are counted across all listening addresses', async () => {
     await withServer({ connectionsMax: 4 }, async h => {
       h.service.onExecute = async () => value('v')
-      await answered(h)
+      await responded(h)
       await h.counters()
       const port = await h.server.listen('127.0.0.1', 0)
       const [one, other] = [open(h), open({ ...h, port })]
@@ -149,9 +149,9 @@ describe('connections', () => {
       const late = [open(h), open({ ...h, port })]
       await until('they are closed', () => late.every(socket => socket.isClosed))
       assert.deepEqual([one.isClosed, other.isClosed], [false, false])
-      await answered(h)
-      const { connections, connections_max: max, connections_refused: refused } = await h.counters()
-      assert.deepEqual([connections, max, refused], [4, 4, 2])
+      await responded(h)
+      const { connections, connections_max: max, connections_refused: rejected } = await h.counters()
+      assert.deepEqual([connections, max, rejected], [4, 4, 2])
       for (const socket of [one, other]) socket.destroy()
     })
   })
@@ -175,7 +175,7 @@ describe('connections', () => {
       await until('the last is closed', () => last.isClosed)
       assert.deepEqual([complete.isClosed, mute.isClosed], [false, false])
       assert.equal((await h.counters()).connections_too_slow, 3)
-      assert.match(h.refusals[0]!.why, /sent no complete request within 150 ms/)
+      assert.match(h.rejections[0]!.why, /sent no complete request within 150 ms/)
       complete.destroy()
       mute.destroy()
     })
@@ -193,10 +193,10 @@ describe('unread responses on a connection', () => {
       const streams = Array.from({ length: 100 }, () => call(silent))
       for (const stream of streams) stream.end(get)
       await until('the others wait', async () => (await h.counters()).calls_waited! > 0)
-      await answered(h)
-      const begun = h.service.calls.length - 1
+      await responded(h)
+      const started = h.service.calls.length - 1
       // The first responses are assumed to be small.
-      assert.ok(begun >= 7 && begun <= unreadBytesMax / firstResponseBytes, `${begun} were begun`)
+      assert.ok(started >= 7 && started <= unreadBytesMax / firstResponseBytes, `${started} were begun`)
       assert.ok((await h.counters()).calls_bytes! < 2 * unreadBytesMax + 102 * callBytes)
       assert.deepEqual(
         await Promise.all(streams.map(ended)),
@@ -206,7 +206,7 @@ describe('unread responses on a connection', () => {
       silent.destroy()
       // The one remaining call is Stats itself.
       await until('nothing is held', async () => (await h.counters()).calls_bytes! < 2 * callBytes)
-      assert.deepEqual(h.refusals, [])
+      assert.deepEqual(h.rejections, [])
     })
   })
 
@@ -242,10 +242,10 @@ describe('unread responses on a connection', () => {
         'the others wait',
         async () => (await h.counters()).calls_waited === 100 - h.service.calls.length,
       )
-      const begun = h.service.calls.length
+      const started = h.service.calls.length
       socket.destroy()
       await until('nothing is held', async () => (await h.counters()).calls_bytes! < 2 * callBytes)
-      assert.equal(h.service.calls.length, begun)
+      assert.equal(h.service.calls.length, started)
     })
   })
 
@@ -278,11 +278,11 @@ describe('canceled calls', () => {
           ? new Promise(resolve => ends.push(() => resolve(value('v'))))
           : Promise.resolve(value('v'))
       const hasty = session(h)
-      const [most, rounds] = [grpcLimits.lingeringMax, 20]
+      const [max, rounds] = [grpcLimits.lingeringMax, 20]
       for (let i = 0; i < rounds; i++) {
-        const calls = Array.from({ length: most / rounds }, () => call(hasty))
+        const calls = Array.from({ length: max / rounds }, () => call(hasty))
         for (const each of calls) each.end(get)
-        await until('they are at work', () => ends.length === ((i + 1) * most) / rounds)
+        await until('they are at work', () => ends.length === ((i + 1) * max) / rounds)
         for (const each of calls) each.close(8)
       }
       const late = call(hasty)
@@ -364,14 +364,14 @@ describe('reflection', () => {
       stream.on('error', () => {})
       // { 4 file_containing_symbol } for a missing symbol, so that the responses are quick to read.
       const symbol = Buffer.alloc(1_000, 'x')
-      const question = Buffer.concat([Buffer.from([0, 0, 0, 3, 235, 0x22, 232, 7]), symbol])
-      const flood = Buffer.concat(Array.from({ length: 1_500 }, () => question))
+      const query = Buffer.concat([Buffer.from([0, 0, 0, 3, 235, 0x22, 232, 7]), symbol])
+      const flood = Buffer.concat(Array.from({ length: 1_500 }, () => query))
       let isTaken = false
       stream.write(flood, () => {
         isTaken = true
       })
       await until('some of it has come', async () => (await h.counters()).calls_bytes! > 3 * callBytes)
-      await answeredOften(h)
+      await respondedOften(h)
       assert.equal(isTaken, false)
       assert.ok((await h.counters()).calls_bytes! < grpcLimits.receiveWindowBytes + 8 * callBytes)
       stream.resume()
@@ -394,12 +394,12 @@ describe('a connection that holds too much memory', () => {
         stream.write(part)
       }
       await until('it is gone', () => greedy.destroyed)
-      const { connections_cut: cut, calls_bytes: bytes } = await h.counters()
-      assert.equal(cut, 1)
+      const { connections_cut: splitAt, calls_bytes: bytes } = await h.counters()
+      assert.equal(splitAt, 1)
       assert.ok(bytes! < 2 * callBytes)
-      assert.equal(h.refusals.length, 1)
-      assert.match(h.refusals[0]!.why, /its calls hold more than 8388608 bytes/)
-      await answered(h)
+      assert.equal(h.rejections.length, 1)
+      assert.match(h.rejections[0]!.why, /its calls hold more than 8388608 bytes/)
+      await responded(h)
     })
   })
 
@@ -494,7 +494,7 @@ describe('a connection that holds too much memory', () => {
         await Promise.all(streams.map(ended)),
         streams.map(() => status.OK),
       )
-      assert.match(h.refusals[0]!.why, /it holds the most/)
+      assert.match(h.rejections[0]!.why, /it holds the most/)
       modest.destroy()
     })
   })

@@ -104,8 +104,8 @@ export class FakeService implements Service {
     open: () => ({ ready: Promise.resolve(), track() {}, untrack() {}, trackPrefix() {}, close() {} }),
   }
   readonly copies: CopyService = {
-    make: async () => noCopy(''),
-    cut: async () => ({ shards: [], heldMs: 0 }),
+    create: async () => noCopy(''),
+    takeBarrier: async () => ({ shards: [], heldMs: 0 }),
     read: async (_, { snapshot }) => noCopy(snapshot),
     drop: async () => {},
     restore: async () => '',
@@ -187,8 +187,11 @@ export class FakePeerService implements PeerService {
   readonly rounds: { from: string; frame: RoundFrame }[] = []
   onAdmit: (from: Identity) => void = () => {}
   onReceive: (from: string, messages: readonly PeerMessage[]) => void = () => {}
-  onAsk: (from: Identity, method: string, body: string) => Promise<string> = async (_from, _method, body) =>
-    body
+  onRequest: (from: Identity, method: string, body: string) => Promise<string> = async (
+    _from,
+    _method,
+    body,
+  ) => body
 
   admit(from: Identity): void {
     this.onAdmit(from)
@@ -204,7 +207,7 @@ export class FakePeerService implements PeerService {
     this.rounds.push({ from, frame })
   }
 
-  ask(from: Identity, method: string, body: string): Promise<string> {
-    return this.onAsk(from, method, body)
+  handleRequest(from: Identity, method: string, body: string): Promise<string> {
+    return this.onRequest(from, method, body)
   }
 }

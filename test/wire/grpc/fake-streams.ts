@@ -37,7 +37,7 @@ export class FakeStreams implements StreamService {
   private readonly streams = new Map<string, FakeStream>()
   private readonly waiters = new Set<() => void>()
   /** Results by session and sequence number, so that a retry gets the same result. */
-  private readonly answered = new Map<string, Produced>()
+  private readonly responded = new Map<string, Produced>()
   private nextId = 1
 
   async create({
@@ -133,7 +133,7 @@ export class FakeStreams implements StreamService {
     await this.onProduce(batch)
     const { session } = batch
     const once = session === null ? '' : `${Buffer.from(session.id).toString('hex')} ${session.sequence}`
-    const known = this.answered.get(once)
+    const known = this.responded.get(once)
     if (known !== undefined) return known
     const partition = batch.partition ?? 0
     const found = this.partition(await this.find(batch.stream, partition))
@@ -141,14 +141,14 @@ export class FakeStreams implements StreamService {
     for (const record of encoded) found.stored.push(keepRecord(record, recordStamp(this.nowMs++, 3)))
     this.wake()
     const produced = { partition, offset, count: batch.records.length }
-    if (session !== null) this.answered.set(once, produced)
+    if (session !== null) this.responded.set(once, produced)
     return produced
   }
 
   async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
     const { key, id } = await this.find(name, partition)
-    const places = [key, fromUtf8(String(id)), fromUtf8(String(partition))]
-    return { command: 'STREAM.APPEND', args: [...places, ...encodeBatch(records)] }
+    const locations = [key, fromUtf8(String(id)), fromUtf8(String(partition))]
+    return { command: 'STREAM.APPEND', args: [...locations, ...encodeBatch(records)] }
   }
 
   async find(name: string, partition: number, id = 0): Promise<PartitionLocation> {
@@ -173,11 +173,11 @@ export class FakeStreams implements StreamService {
     return { stream: record.name, id: record.id, partition, shard: partition, key }
   }
 
-  async read(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
+  async read(location: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.reads.push({ from, options })
-    const { start, stored } = this.partition(place)
+    const { start, stored } = this.partition(location)
     if (from < start || from > stored.length)
-      throw outOfRange(place.stream, place.partition, from, start, stored.length)
+      throw outOfRange(location.stream, location.partition, from, start, stored.length)
     const found: Bytes[] = []
     let bytes = 0
     for (const each of stored.slice(from)) {
@@ -188,31 +188,36 @@ export class FakeStreams implements StreamService {
     return { stored: found, offsets: null, start, end: stored.length, lagMs: this.lagMs }
   }
 
-  async seek(place: PartitionLocation, timestampMs: number): Promise<number> {
-    const { start, stored } = this.partition(place)
+  async seek(location: PartitionLocation, timestampMs: number): Promise<number> {
+    const { start, stored } = this.partition(location)
     const found = stored.findIndex((each, offset) => offset >= start && timestampOf(each) >= timestampMs)
     return found === -1 ? stored.length : found
   }
 
-  async rangeOf(place: PartitionLocation): Promise<{ start: number; end: number }> {
-    const { start, stored } = this.partition(place)
+  async rangeOf(location: PartitionLocation): Promise<{ start: number; end: number }> {
+    const { start, stored } = this.partition(location)
     return { start, end: stored.length }
   }
 
-  wait(place: PartitionLocation, offset: number, _timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+  wait(
+    location: PartitionLocation,
+    offset: number,
+    _timeoutMs: number,
+    signal: AbortSignal,
+  ): Promise<boolean> {
     this.waiting++
     return new Promise(resolve => {
-      const look = () => {
-        const isMore = !this.streams.has(place.stream) || this.partition(place).stored.length > offset
+      const check = () => {
+        const isMore = !this.streams.has(location.stream) || this.partition(location).stored.length > offset
         if (!isMore && !signal.aborted) return
-        this.waiters.delete(look)
-        signal.removeEventListener('abort', look)
+        this.waiters.delete(check)
+        signal.removeEventListener('abort', check)
         this.waiting--
         resolve(isMore)
       }
-      this.waiters.add(look)
-      signal.addEventListener('abort', look)
-      look()
+      this.waiters.add(check)
+      signal.addEventListener('abort', check)
+      check()
     })
   }
 
@@ -238,7 +243,7 @@ export class FakeStreams implements StreamService {
   }
 
   private wake(): void {
-    for (const look of [...this.waiters]) look()
+    for (const check of [...this.waiters]) check()
   }
 }
 

@@ -7,7 +7,7 @@ export class FakeWatches implements WatchService {
   /** Called before a watch waits. Returns null if there is no result yet. */
   onNext: () => WatchResult | Error | null = () => null
   /** The position of a watch. */
-  place = 7
+  position = 7
 
   async open(options: WatchOptions): Promise<OpenWatch> {
     this.opened.push(options)
@@ -26,13 +26,13 @@ class FakeWatch implements OpenWatch {
   }
 
   get cursor(): ReadonlyMap<number, number> {
-    return new Map([[0, this.watches.place]])
+    return new Map([[0, this.watches.position]])
   }
 
   async next(_bytesMax: number, waitMs: number): Promise<WatchResult> {
-    const news = this.watches.onNext()
-    if (news instanceof Error) throw news
-    if (news !== null) return news
+    const update = this.watches.onNext()
+    if (update instanceof Error) throw update
+    if (update !== null) return update
     await new Promise<void>(resolve => {
       const timer = setTimeout(resolve, waitMs)
       this.end = () => {

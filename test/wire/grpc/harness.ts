@@ -18,7 +18,7 @@ export interface Harness {
   readonly admin: AdminClient
   /** The errors that the server reported as unexpected. */
   readonly unexpected: unknown[]
-  readonly refusals: readonly Rejection[]
+  readonly rejections: readonly Rejection[]
   counters(): Promise<Readonly<Record<string, number>>>
   close(): Promise<void>
 }
@@ -33,7 +33,7 @@ export async function startServer(
   const service = new FakeService()
   const peerService = new FakePeerService()
   const unexpected: unknown[] = []
-  const refusals: Rejection[] = []
+  const rejections: Rejection[] = []
   const server = createServer({
     service,
     peerService,
@@ -41,7 +41,7 @@ export async function startServer(
     messageTimeoutMs,
     clock: systemClock,
     onUnexpected: error => unexpected.push(error),
-    onRejected: refusal => refusals.push(refusal),
+    onRejected: rejection => rejections.push(rejection),
     limits,
     ...more,
   })
@@ -59,10 +59,10 @@ export async function startServer(
     client,
     admin,
     unexpected,
-    refusals,
+    rejections,
     counters: () =>
       new Promise((resolve, reject) => {
-        admin.stats({}, (error, answer) => (error === null ? resolve(answer.counters) : reject(error)))
+        admin.stats({}, (error, response) => (error === null ? resolve(response.counters) : reject(error)))
       }),
     close: () => {
       client.close()
@@ -74,13 +74,13 @@ export async function startServer(
 
 /** Resolves when `condition` holds; rejects after `withinMs`. */
 export async function until(
-  what: string,
+  description: string,
   condition: () => boolean | Promise<boolean>,
   withinMs = 5000,
 ): Promise<void> {
   const deadline = performance.now() + withinMs
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`not within ${withinMs} ms: ${what}`)
+    if (performance.now() > deadline) throw new Error(`not within ${withinMs} ms: ${description}`)
     await new Promise(resolve => setTimeout(resolve, 2))
   }
 }

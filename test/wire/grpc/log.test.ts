@@ -48,7 +48,7 @@ const seedsProto = `
   message Server { string id = 1; string rpc_addr = 2; bool is_leader = 3; }
 `
 
-type Callback = (error: ServiceError | null, answer?: unknown) => void
+type Callback = (error: ServiceError | null, response?: unknown) => void
 interface SeedsClient extends Client {
   produce(request: unknown, callback: Callback): void
   consume(request: unknown, callback: Callback): void
@@ -70,9 +70,11 @@ function seedsClient(address: string): SeedsClient {
   }
 }
 
-const promised = <T>(begin: (done: Callback) => unknown): Promise<T> =>
-  new Promise((resolve, reject) => begin((error, answer) => (error ? reject(error) : resolve(answer as T))))
-const refused = (promise: Promise<unknown>): Promise<ServiceError> =>
+const promised = <T>(start: (done: Callback) => unknown): Promise<T> =>
+  new Promise((resolve, reject) =>
+    start((error, response) => (error ? reject(error) : resolve(response as T))),
+  )
+const rejection = (promise: Promise<unknown>): Promise<ServiceError> =>
   promise.then(
     () => assert.fail('it was answered'),
     (error: ServiceError) => error,
@@ -126,7 +128,7 @@ describe('log.v1.Log with a client that knows only the original contract', () =>
   })
 
   it('returns OUT_OF_RANGE with the offset, the range and a LocalizedMessage for a missing record', async () => {
-    const error = await refused(promised(done => client.consume({ offset: 7 }, done)))
+    const error = await rejection(promised(done => client.consume({ offset: 7 }, done)))
     assert.equal(error.code, status.OUT_OF_RANGE)
     assert.match(error.details, /\b7; default\/0 holds 0 to 1, and its next offset is 2/)
     assert.equal(errorInfoOf(error.metadata)?.reason, 'OFFSET_OUT_OF_RANGE')
@@ -136,7 +138,7 @@ describe('log.v1.Log with a client that knows only the original contract', () =>
   })
 
   it('returns OUT_OF_RANGE for the end offset, which has no record yet', async () => {
-    const error = await refused(promised(done => client.consume({ offset: 2 }, done)))
+    const error = await rejection(promised(done => client.consume({ offset: 2 }, done)))
     assert.equal(error.code, status.OUT_OF_RANGE)
   })
 
@@ -160,13 +162,13 @@ describe('log.v1.Log with a client that knows only the original contract', () =>
     const stream = client.produceStream()
     for (const text of ['a', 'b', 'c']) stream.write({ record: { value: bytes(text) } })
     stream.end()
-    const answers: string[] = []
+    const responses: string[] = []
     await new Promise<void>((resolve, reject) => {
-      stream.on('data', ({ offset }) => answers.push(offset))
+      stream.on('data', ({ offset }) => responses.push(offset))
       stream.on('error', reject)
       stream.on('end', resolve)
     })
-    assert.deepEqual(answers, ['3', '4', '5'])
+    assert.deepEqual(responses, ['3', '4', '5'])
   })
 
   it('accepts empty records', async () => {
@@ -176,7 +178,7 @@ describe('log.v1.Log with a client that knows only the original contract', () =>
   })
 
   it('rejects a request without a record and keeps serving', async () => {
-    assert.equal((await refused(promised(done => client.produce({}, done)))).code, status.INVALID_ARGUMENT)
+    assert.equal((await rejection(promised(done => client.produce({}, done)))).code, status.INVALID_ARGUMENT)
     await produce('still here')
   })
 
@@ -253,7 +255,7 @@ describe('log.v1.Log', () => {
     })
     assert.ok(found.record!.timestampMs >= 1_000n)
     await produce({ partition: 1, record: { ...sent, crc } })
-    const wrong = await refused(produce({ partition: 1, record: { ...sent, crc: crc - 1 } }))
+    const wrong = await rejection(produce({ partition: 1, record: { ...sent, crc: crc - 1 } }))
     assert.equal(wrong.code, status.INVALID_ARGUMENT)
   })
 
@@ -261,12 +263,12 @@ describe('log.v1.Log', () => {
     const session = Buffer.alloc(16, 7)
     await produce({ record: record('x'), session, sequence: 5n, ackedBelow: 4n })
     assert.deepEqual(h.service.streams.batches.at(-1)?.session, { id: session, sequence: 5, ackedBelow: 4 })
-    const wrong = await refused(produce({ record: record('x'), session: Buffer.alloc(3), sequence: 1n }))
+    const wrong = await rejection(produce({ record: record('x'), session: Buffer.alloc(3), sequence: 1n }))
     assert.match(wrong.details, /session of 3 bytes/)
   })
 
   it('rejects an acknowledgment mode that guarantees nothing', async () => {
-    const error = await refused(produce({ record: record('x'), acks: 2 }))
+    const error = await rejection(produce({ record: record('x'), acks: 2 }))
     assert.equal(error.code, status.INVALID_ARGUMENT)
     assert.match(error.details, /acks 2.*majority/)
   })
@@ -314,16 +316,16 @@ describe('log.v1.Log', () => {
   it('returns OUT_OF_RANGE to a consumer beyond the end or before the start', async () => {
     await h.service.streams.truncate('orders', 1, 2)
     for (const offset of [1n, 99n])
-      assert.equal((await refused(take(follow({ partition: 1, offset })))).code, status.OUT_OF_RANGE)
+      assert.equal((await rejection(take(follow({ partition: 1, offset })))).code, status.OUT_OF_RANGE)
     assert.equal((await take(follow({ partition: 1, from: From.EARLIEST }), 1))[0]?.record?.offset, 2n)
   })
 
   it('fails to list the servers of a missing stream, and does not create `default` to list them', async () => {
     const servers = (stream: string, partition = 0) =>
       promised<{ servers: unknown[] }>(done => client.getServers({ stream, partition }, done))
-    const unknown = await refused(servers('nobody'))
+    const unknown = await rejection(servers('nobody'))
     assert.equal(errorInfoOf(unknown.metadata)?.reason, 'NO_SUCH_STREAM')
-    const partition = await refused(servers('orders', 99))
+    const partition = await rejection(servers('orders', 99))
     assert.equal(errorInfoOf(partition.metadata)?.reason, 'NO_SUCH_PARTITION')
     const names = () => h.service.streams.list().map(({ name }) => name)
     assert.equal(names().includes('default'), false)
@@ -332,9 +334,9 @@ describe('log.v1.Log', () => {
   })
 
   it('names the missing resource in the error', async () => {
-    const unknown = await refused(consume({ stream: 'nobody' }))
+    const unknown = await rejection(consume({ stream: 'nobody' }))
     assert.equal(errorInfoOf(unknown.metadata)?.reason, 'NO_SUCH_STREAM')
-    const partition = await refused(take(follow({ partition: 2 })))
+    const partition = await rejection(take(follow({ partition: 2 })))
     assert.equal(errorInfoOf(partition.metadata)?.reason, 'NO_SUCH_PARTITION')
     assert.match(partition.details, /orders has partitions 0 to 1/)
   })
@@ -347,19 +349,19 @@ describe('log.v1.Log', () => {
       retentionBytes: null,
       ifMissing: false,
     })
-    const found = refused(take(follow({ stream: 'short' })))
+    const found = rejection(take(follow({ stream: 'short' })))
     await until('it waits', () => h.service.streams.waiting === 1)
     await h.service.streams.delete('short')
     assert.equal(errorInfoOf((await found).metadata)?.reason, 'NO_SUCH_STREAM')
   })
 
   it('resumes in the original stream, not in a new stream with the same name', async () => {
-    const make = () =>
+    const create = () =>
       h.service.streams.create({
         ...{ name: 'anew', partitions: 1, ifMissing: false },
         ...{ retentionMs: null, retentionBytes: null },
       })
-    await make()
+    await create()
     await produce({ stream: 'anew', records: ['a', 'b'].map(record) })
     const { streamId } = await consume({ stream: 'anew' })
     const [first] = await take(follow({ stream: 'anew', batches: true }), 1)
@@ -367,9 +369,9 @@ describe('log.v1.Log', () => {
     const later = { stream: 'anew', offset: 1n, streamId }
     assert.equal((await consume(later)).record?.value.toString(), 'b')
     await h.service.streams.delete('anew')
-    await make()
+    await create()
     await produce({ stream: 'anew', records: ['c', 'd'].map(record) })
-    for (const error of [await refused(consume(later)), await refused(take(follow(later)))]) {
+    for (const error of [await rejection(consume(later)), await rejection(take(follow(later)))]) {
       assert.deepEqual(
         [error.code, errorInfoOf(error.metadata)?.reason],
         [status.FAILED_PRECONDITION, 'STREAM_REMADE'],
@@ -417,8 +419,8 @@ describe('log.v1.Log', () => {
 
   it('ends a produce stream with the status of the first failure, after the earlier responses', async () => {
     const stream = client.produceStream()
-    const answers: bigint[] = []
-    stream.on('data', ({ offset }: ProduceResponse) => answers.push(offset))
+    const responses: bigint[] = []
+    stream.on('data', ({ offset }: ProduceResponse) => responses.push(offset))
     const ended = new Promise<ServiceError>(resolve => stream.on('error', resolve))
     const later = deferred<void>()
     h.service.streams.onProduce = batch => {
@@ -435,7 +437,7 @@ describe('log.v1.Log', () => {
     later.resolve()
     assert.equal(errorInfoOf((await ended).metadata)?.reason, 'DISK_FULL')
     h.service.streams.onProduce = () => {}
-    assert.equal(answers.length, 1)
+    assert.equal(responses.length, 1)
   })
 
   it('leaves nothing in flight when callers disconnect', async () => {
@@ -449,14 +451,14 @@ describe('log.v1.Log', () => {
 
   it('keeps memory bounded for a request of very many tiny records and headers', async () => {
     const many = Buffer.from(Array.from({ length: 50_000 }, () => [0x92, 0x01, 0x00]).flat())
-    const error = await refused(rawProduce(h.address, many))
+    const error = await rejection(rawProduce(h.address, many))
     assert.match(error.details, /batch of 10001 records: expected 1 to 10000/)
   })
 
   it('ends consumers with UNAVAILABLE at shutdown', async () => {
     const other = await startServer()
     const its = new LogClient(other.address, credentials.createInsecure())
-    const found = refused(take(its.consumeStream(ConsumeRequest.fromPartial({}))))
+    const found = rejection(take(its.consumeStream(ConsumeRequest.fromPartial({}))))
     await until('it waits', () => other.service.streams.waiting === 1)
     const closed = other.close()
     assert.equal((await found).code, status.UNAVAILABLE)

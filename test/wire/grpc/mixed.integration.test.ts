@@ -17,15 +17,15 @@ import { Prng } from '../../../src/lib/prng.ts'
 import { value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
-interface HealthAnswer {
+interface HealthResponse {
   readonly status: string
 }
 interface HealthClient {
   check(
     request: { readonly service: string },
-    done: (error: ServiceError | null, answer?: HealthAnswer) => void,
+    done: (error: ServiceError | null, response?: HealthResponse) => void,
   ): void
-  watch(request: { readonly service: string }): ClientReadableStream<HealthAnswer>
+  watch(request: { readonly service: string }): ClientReadableStream<HealthResponse>
   close(): void
 }
 const Health = makeClientConstructor(healthService, 'Health')
@@ -45,36 +45,36 @@ describe('one connection', { timeout: 30_000 }, () => {
   const insecure = credentials.createInsecure()
   const run = (client: ClusterNodeClient, key: string) =>
     new Promise<CommandResponse>((resolve, reject) =>
-      client.runCommand(CommandRequest.create({ command: 'GET', key }), (error, answer) =>
-        error === null ? resolve(answer) : reject(error),
+      client.runCommand(CommandRequest.create({ command: 'GET', key }), (error, response) =>
+        error === null ? resolve(response) : reject(error),
       ),
     )
   const stream = (client: ClusterNodeClient, keys: readonly string[]) =>
     new Promise<CommandResponse[]>((resolve, reject) => {
-      const answers: CommandResponse[] = []
+      const responses: CommandResponse[] = []
       const call = client.streamCommand()
-      call.on('data', answer => answers.push(answer))
+      call.on('data', response => responses.push(response))
       call.on('error', reject)
-      call.on('end', () => resolve(answers))
+      call.on('end', () => resolve(responses))
       for (const key of keys) call.write(CommandRequest.create({ command: 'GET', key }))
       call.end()
     })
   const check = (health: HealthClient) =>
     new Promise<string>((resolve, reject) =>
-      health.check({ service: '' }, (error, answer) =>
-        error === null ? resolve(answer!.status) : reject(error),
+      health.check({ service: '' }, (error, response) =>
+        error === null ? resolve(response!.status) : reject(error),
       ),
     )
-  const said = ({ response }: CommandResponse) =>
+  const textOf = ({ response }: CommandResponse) =>
     response?.$case === 'value'
       ? Buffer.from(response.value).toString('latin1')
       : assert.fail(response?.$case)
 
-  for (const [what, compression] of [
+  for (const [description, compression] of [
     ['as they are', 0],
     ['compressed', 2],
   ] as const)
-    it(`carries commands, health checks and health watches in any order: requests ${what}`, async () => {
+    it(`carries commands, health checks and health watches in any order: requests ${description}`, async () => {
       const options = {
         'grpc.default_compression_algorithm': compression,
         'grpc.use_local_subchannel_pool': 1,
@@ -82,11 +82,11 @@ describe('one connection', { timeout: 30_000 }, () => {
       const client = new ClusterNodeClient(h.address, insecure, options)
       const channelOverride = client.getChannel()
       const health = new Health(h.address, insecure, { channelOverride }) as unknown as HealthClient
-      const heard: string[] = []
+      const received: string[] = []
       const watch = health.watch({ service: '' })
-      watch.on('data', ({ status }: HealthAnswer) => heard.push(status))
+      watch.on('data', ({ status }: HealthResponse) => received.push(status))
       watch.on('error', () => {})
-      await until('the watch is told', () => heard.length === 1)
+      await until('the watch is told', () => received.length === 1)
       const { connections } = await h.counters()
       const random = new Prng(compression)
       const keys = () => 'k'.repeat(1 + random.below(1_000)) + random.below(1e9)
@@ -96,19 +96,19 @@ describe('one connection', { timeout: 30_000 }, () => {
         else if (kind === 1) {
           const many = Array.from({ length: random.below(40) }, keys)
           assert.deepEqual(
-            (await stream(client, many)).map(said),
+            (await stream(client, many)).map(textOf),
             many.map(key => key + key),
           )
         } else {
           const key = keys()
-          assert.equal(said(await run(client, key)), key + key)
+          assert.equal(textOf(await run(client, key)), key + key)
         }
       })
       await Promise.all(work)
       h.service.serving = false
-      await until('the watch hears it', () => heard.at(-1) === 'NOT_SERVING')
+      await until('the watch hears it', () => received.at(-1) === 'NOT_SERVING')
       h.service.serving = true
-      await until('and that it is over', () => heard.at(-1) === 'SERVING')
+      await until('and that it is over', () => received.at(-1) === 'SERVING')
       assert.equal((await h.counters()).connections, connections)
       watch.cancel()
       client.close()

@@ -31,16 +31,16 @@ describe('RunCommand', () => {
       onCall(h.client.runCommand(CommandRequest.create(request), new Metadata(), options, done))
     })
 
-  const answering = async (reply: CallResult['reply'], more: Partial<CallResult> = {}) => {
+  const responding = async (reply: CallResult['reply'], more: Partial<CallResult> = {}) => {
     h.service.onExecute = async () => ({ reply, revision: 0, lagMs: 0, ...more })
     return run({ command: 'GET', key: 'k' })
   }
 
-  const refusing = async (error: unknown): Promise<ServiceError> => {
+  const rejecting = async (error: unknown): Promise<ServiceError> => {
     h.service.onExecute = () => Promise.reject(error)
     return run({ command: 'SET', key: 'k' }).then(
       () => assert.fail('it was answered'),
-      (refused: ServiceError) => refused,
+      (rejected: ServiceError) => rejected,
     )
   }
 
@@ -104,7 +104,7 @@ describe('RunCommand', () => {
     assert.deepEqual([call.read, call.forward, call.hops], ['stale', false, 1])
   })
 
-  for (const [what, request] of [
+  for (const [description, request] of [
     ['a session that is not 16 bytes', { session: bytes('short'), sequence: 1n }],
     ['sequence 0 in a session', { session: Buffer.alloc(16), sequence: 0n }],
     ['a sequence beyond 2^53', { session: Buffer.alloc(16), sequence: 2n ** 60n }],
@@ -113,7 +113,7 @@ describe('RunCommand', () => {
     ['no command', { command: '' }],
     ['a transfer', { transfer: { shard: 1n, snapshot: 's', part: 'p', position: 0n, length: 1 } }],
   ] as const) {
-    it(`rejects ${what} with INVALID_ARGUMENT`, async () => {
+    it(`rejects ${description} with INVALID_ARGUMENT`, async () => {
       const before = h.service.calls.length
       const error = (await run({ command: 'SET', key: 'k', ...request }).catch(e => e)) as ServiceError
       assert.equal(error.code, status.INVALID_ARGUMENT)
@@ -128,26 +128,26 @@ describe('RunCommand', () => {
   })
 
   it('responds to a missing key with an unset oneof and no error', async () => {
-    const response = await answering({ kind: 'nil' })
+    const response = await responding({ kind: 'nil' })
     assert.equal(response.response, undefined)
     assert.equal(response.error, '')
   })
 
   it('distinguishes an empty value from a missing one', async () => {
-    const response = await answering({ kind: 'value', value: new Uint8Array(0) })
+    const response = await responding({ kind: 'value', value: new Uint8Array(0) })
     assert.deepEqual(response.response, { $case: 'value', value: Buffer.alloc(0) })
   })
 
   it('returns success together with the Redis integer reply', async () => {
-    const response = await answering({ kind: 'success', success: true, integer: 0 })
+    const response = await responding({ kind: 'success', success: true, integer: 0 })
     assert.deepEqual(response.response, { $case: 'success', value: true })
     assert.equal(response.affected, 0n)
-    assert.equal((await answering({ kind: 'success', success: false })).affected, undefined)
+    assert.equal((await responding({ kind: 'success', success: false })).affected, undefined)
   })
 
   for (const count of [0, -1, Number.MAX_SAFE_INTEGER, 2n ** 63n - 1n, -(2n ** 63n)]) {
     it(`returns the count ${count} exactly`, async () => {
-      const response = await answering({ kind: 'count', count })
+      const response = await responding({ kind: 'count', count })
       assert.deepEqual(response.response, { $case: 'count', value: BigInt(count) })
     })
   }
@@ -159,7 +159,7 @@ describe('RunCommand', () => {
       { value: fromUtf8('') },
       { key: fromUtf8(''), value: fromUtf8('b') },
     ]
-    const { response } = await answering({ kind: 'list', items })
+    const { response } = await responding({ kind: 'list', items })
     assert.equal(response?.$case, 'list')
     assert.deepEqual(
       response?.$case === 'list' && response.value.list.map(({ key, value: v }) => [key, v?.toString()]),
@@ -174,7 +174,7 @@ describe('RunCommand', () => {
 
   it('puts a list key that is not UTF-8 into key_bytes', async () => {
     const items = [{ key: Uint8Array.of(0xff, 0xfe) }, { key: fromUtf8('schlüssel') }]
-    const { response, cursor } = await answering({ kind: 'list', items, cursor: Uint8Array.of(1, 0xff) })
+    const { response, cursor } = await responding({ kind: 'list', items, cursor: Uint8Array.of(1, 0xff) })
     const list = response?.$case === 'list' ? response.value.list : []
     assert.deepEqual([list[0]!.key, [...list[0]!.keyBytes]], [undefined, [0xff, 0xfe]])
     assert.deepEqual([list[1]!.key, list[1]!.keyBytes.length], ['schlüssel', 0])
@@ -182,7 +182,7 @@ describe('RunCommand', () => {
   })
 
   it('returns the revision and the lag', async () => {
-    const response = await answering({ kind: 'nil' }, { revision: 2 ** 50, lagMs: 12.3 })
+    const response = await responding({ kind: 'nil' }, { revision: 2 ** 50, lagMs: 12.3 })
     assert.deepEqual([response.revision, response.lagMs], [2n ** 50n, 13])
   })
 
@@ -195,10 +195,10 @@ describe('RunCommand', () => {
     [new RoundhouseError('CORRUPT', { where: 'x', what: 'y' }), status.DATA_LOSS],
   ] as const) {
     it(`maps ${error.code} to ${status[code]} with google.rpc.ErrorInfo`, async () => {
-      const refused = await refusing(error)
-      assert.equal(refused.code, code)
-      assert.equal(refused.details, error.message)
-      assert.deepEqual(infoOf(refused), { reason: error.code, leader: '' })
+      const rejected = await rejecting(error)
+      assert.equal(rejected.code, code)
+      assert.equal(rejected.details, error.message)
+      assert.deepEqual(infoOf(rejected), { reason: error.code, leader: '' })
     })
   }
 
@@ -206,17 +206,17 @@ describe('RunCommand', () => {
     const own = new RoundhouseError('NOT_LEADER', { shard: 1, leader: 'n2', address: '10.0.0.2:8080' })
     const remote = new RemoteError('NOT_LEADER', own.message, '10.0.0.2:8080')
     for (const error of [own, remote]) {
-      const refused = await refusing(error)
-      assert.equal(refused.code, status.UNAVAILABLE)
-      assert.equal(infoOf(refused)?.leader, '10.0.0.2:8080')
+      const rejected = await rejecting(error)
+      assert.equal(rejected.code, status.UNAVAILABLE)
+      assert.equal(infoOf(rejected)?.leader, '10.0.0.2:8080')
     }
   })
 
   it('hides the text of an unexpected error from the client and reports it', async () => {
     const fault = new TypeError('secret')
-    const refused = await refusing(fault)
-    assert.equal(refused.code, status.INTERNAL)
-    assert.doesNotMatch(refused.details, /secret/)
+    const rejected = await rejecting(fault)
+    assert.equal(rejected.code, status.INTERNAL)
+    assert.doesNotMatch(rejected.details, /secret/)
     assert.equal(h.unexpected.pop(), fault)
   })
 
@@ -224,9 +224,9 @@ describe('RunCommand', () => {
     h.service.onExecute = () => {
       throw new RoundhouseError('UNKNOWN_COMMAND', { command: `\ud800${'x'.repeat(100_000)}` })
     }
-    const refused = (await run({ command: 'SET', key: 'k' }).catch(e => e)) as ServiceError
-    assert.equal(refused.code, status.INVALID_ARGUMENT)
-    assert.ok(refused.details.length < 2000)
+    const rejected = (await run({ command: 'SET', key: 'k' }).catch(e => e)) as ServiceError
+    assert.equal(rejected.code, status.INVALID_ARGUMENT)
+    assert.ok(rejected.details.length < 2000)
   })
 
   it("waits as long as the caller's deadline, at most message_timeout", async () => {

@@ -21,10 +21,12 @@ import { nothing, someStatus } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
 const promised = <T>(
-  begin: (done: (error: ServiceError | null, answer?: T) => void) => unknown,
+  start: (done: (error: ServiceError | null, response?: T) => void) => unknown,
 ): Promise<T> =>
-  new Promise((resolve, reject) => begin((error, answer) => (error ? reject(error) : resolve(answer as T))))
-const refused = (promise: Promise<unknown>): Promise<ServiceError> =>
+  new Promise((resolve, reject) =>
+    start((error, response) => (error ? reject(error) : resolve(response as T))),
+  )
+const rejection = (promise: Promise<unknown>): Promise<ServiceError> =>
   promise.then(
     () => assert.fail('it was answered'),
     (error: ServiceError) => error,
@@ -91,7 +93,7 @@ describe('the gRPC server', () => {
     for (const body of [Buffer.from([0x0a, 0x7f, 0x01]), Buffer.alloc(50), Buffer.alloc(50, 0xff), notUtf8]) {
       for (const path of ['/clusterpb.ClusterNode/RunCommand', '/clusterpb.ClusterNode/Heartbeat']) {
         if (body === notUtf8 && path.endsWith('Heartbeat')) continue
-        const error = await refused(promised(done => client.makeUnaryRequest(path, raw, raw, body, done)))
+        const error = await rejection(promised(done => client.makeUnaryRequest(path, raw, raw, body, done)))
         assert.equal(error.code, status.INVALID_ARGUMENT, path)
       }
     }
@@ -100,12 +102,12 @@ describe('the gRPC server', () => {
   })
 
   it('rejects an oversized request with its own error message, however large the request is', async () => {
-    const error = await refused(
+    const error = await rejection(
       run(h, { command: 'SET', key: 'k', args: [Buffer.alloc(grpcLimits.requestBytesMax)] }),
     )
     assert.equal(error.code, status.INVALID_ARGUMENT)
     assert.match(error.details, /request too large: \d+ bytes, the limit is 16777216/)
-    const huge = await refused(
+    const huge = await rejection(
       run(h, { command: 'SET', key: 'k', args: [Buffer.alloc(grpcLimits.messageBytesMax + 1)] }),
     )
     assert.equal(huge.code, status.INVALID_ARGUMENT)
@@ -127,7 +129,7 @@ describe('the gRPC server', () => {
   it('returns UNIMPLEMENTED for unknown methods', async () => {
     const client = new Client(h.address, credentials.createInsecure())
     const raw = (bytes: Buffer) => bytes
-    const error = await refused(
+    const error = await rejection(
       promised(done =>
         client.makeUnaryRequest('/clusterpb.ClusterNode/Nope', raw, raw, Buffer.alloc(0), done),
       ),
@@ -191,7 +193,7 @@ describe('the gRPC server', () => {
       assert.equal((await check('clusterpb.ClusterNode')).status, 'NOT_SERVING')
       h.service.serving = true
       assert.equal((await check('')).status, 'SERVING')
-      assert.equal((await refused(check('no.such.Service'))).code, status.NOT_FOUND)
+      assert.equal((await rejection(check('no.such.Service'))).code, status.NOT_FOUND)
       client.close()
     })
 
@@ -199,7 +201,7 @@ describe('the gRPC server', () => {
       const client = connectHealth()
       const seen: string[] = []
       const call = client.watch!({ service: '' })
-      call.on('data', (answer: Response) => seen.push(answer.status))
+      call.on('data', (response: Response) => seen.push(response.status))
       call.on('error', () => {})
       await until('the first status', () => seen.length === 1)
       h.service.serving = false
@@ -233,7 +235,7 @@ describe('the gRPC server', () => {
     it('passes on the whole view, sender first, and responds with the local view', async () => {
       h.service.view = [{ ...record, nodeId: 'n1' }]
       const other = { ...record, nodeId: 'n3', state: 'dead' as const, leads: [] }
-      const answer = await beat({
+      const response = await beat({
         self: writeMember(record),
         peers: [writeMember(other)],
         clusterId: 'c1',
@@ -246,17 +248,17 @@ describe('the gRPC server', () => {
         wallMs: 1_700_000_000_001,
         clusterMs: 1_700_000_000_002,
       })
-      assert.deepEqual(answer.peers, [writeMember({ ...record, nodeId: 'n1' })])
-      assert.deepEqual([answer.wallMs, answer.clusterMs], [1_700_000_000_000n, 1_700_000_000_005n])
+      assert.deepEqual(response.peers, [writeMember({ ...record, nodeId: 'n1' })])
+      assert.deepEqual([response.wallMs, response.clusterMs], [1_700_000_000_000n, 1_700_000_000_005n])
     })
 
     it('responds to a predecessor’s heartbeat, whose records gossip cannot use', async () => {
-      const answer = await beat({
+      const response = await beat({
         self: { nodeId: 'old', nodeAddr: 'old:1', alive: true, lastSeen: 5n },
         peers: [],
       })
       assert.deepEqual(h.service.heartbeats.at(-1), { clusterId: '', view: [], wallMs: 0, clusterMs: 0 })
-      assert.equal(answer.peers.length, 1)
+      assert.equal(response.peers.length, 1)
     })
 
     it('drops malformed hints and keeps the record', async () => {
@@ -282,38 +284,38 @@ describe('the gRPC server', () => {
 
   describe('Admin', () => {
     it('returns the node’s view for Status', async () => {
-      const answer = await promised<StatusResponse>(done => h.admin.status({}, done as never))
+      const response = await promised<StatusResponse>(done => h.admin.status({}, done as never))
       const { level: featureLevel, ...node } = someStatus.nodes[0]!
-      assert.deepEqual([answer.clusterId, answer.epoch, answer.featureLevel], ['c1', 7n, 1])
-      assert.deepEqual(answer.nodes, [NodeStatus.fromPartial({ ...node, featureLevel })])
+      assert.deepEqual([response.clusterId, response.epoch, response.featureLevel], ['c1', 7n, 1])
+      assert.deepEqual(response.nodes, [NodeStatus.fromPartial({ ...node, featureLevel })])
       assert.deepEqual(
-        answer.shards.map(s => [s.shardId, s.slotFrom, s.slotTo, s.term, s.leader, s.learners, s.applied]),
+        response.shards.map(s => [s.shardId, s.slotFrom, s.slotTo, s.term, s.leader, s.learners, s.applied]),
         [
           [0, 0, 8192, 3n, 'n1', [], 12n],
           [1, 8192, 16384, 4n, '', ['n2'], 2n ** 40n],
         ],
       )
       assert.deepEqual(
-        [answer.rebalance?.state, answer.rebalance?.bytesDone, answer.rebalance?.etaS],
+        [response.rebalance?.state, response.rebalance?.bytesDone, response.rebalance?.etaS],
         ['running', 2n ** 33n, 2],
       )
     })
 
     it('returns the leader of each shard for Map', async () => {
-      const answer = await promised<{ leaders: string[]; shardCount: number }>(done =>
+      const response = await promised<{ leaders: string[]; shardCount: number }>(done =>
         h.admin.map({}, done as never),
       )
-      assert.deepEqual([answer.shardCount, answer.leaders], [2, ['n1', '']])
+      assert.deepEqual([response.shardCount, response.leaders], [2, ['n1', '']])
     })
 
     it('returns process and node statistics for Stats', async () => {
-      const answer = await promised<{ nodeId: string; rssBytes: bigint; counters: Record<string, number> }>(
+      const response = await promised<{ nodeId: string; rssBytes: bigint; counters: Record<string, number> }>(
         done => h.admin.stats({}, done as never),
       )
-      assert.equal(answer.nodeId, 'n1')
-      assert.ok(answer.rssBytes > 1_000_000n)
-      const { fsyncs, connections, connections_refused: refused } = answer.counters
-      assert.deepEqual({ fsyncs, refused }, { fsyncs: 42, refused: 0 })
+      assert.equal(response.nodeId, 'n1')
+      assert.ok(response.rssBytes > 1_000_000n)
+      const { fsyncs, connections, connections_refused: rejected } = response.counters
+      assert.deepEqual({ fsyncs, rejected }, { fsyncs: 42, rejected: 0 })
       assert.ok(connections! > 0)
     })
 
@@ -323,21 +325,21 @@ describe('the gRPC server', () => {
       const unknown = promised(done =>
         h.admin.leave({ nodeId: 'n9', allowUnderReplicated: false }, done as never),
       )
-      assert.equal((await refused(unknown)).code, status.FAILED_PRECONDITION)
+      assert.equal((await rejection(unknown)).code, status.FAILED_PRECONDITION)
       const none = promised(done => h.admin.leave({ nodeId: '', allowUnderReplicated: false }, done as never))
-      assert.equal((await refused(none)).code, status.INVALID_ARGUMENT)
+      assert.equal((await rejection(none)).code, status.INVALID_ARGUMENT)
     })
 
     it('passes Rebalance on and rejects unknown actions', async () => {
-      const answer = await promised<{ rebalance: { state: string; blockedBy: string; etaS?: number } }>(
+      const response = await promised<{ rebalance: { state: string; blockedBy: string; etaS?: number } }>(
         done => h.admin.rebalance({ action: 'pause' }, done as never),
       )
       assert.deepEqual(
-        [answer.rebalance.state, answer.rebalance.blockedBy, answer.rebalance.etaS],
+        [response.rebalance.state, response.rebalance.blockedBy, response.rebalance.etaS],
         ['paused', 'n2 is full', undefined],
       )
       const wrong = promised(done => h.admin.rebalance({ action: 'explode' }, done as never))
-      assert.equal((await refused(wrong)).code, status.INVALID_ARGUMENT)
+      assert.equal((await rejection(wrong)).code, status.INVALID_ARGUMENT)
       assert.deepEqual(h.service.actions, ['pause'])
     })
   })
@@ -350,17 +352,17 @@ describe('the gRPC server', () => {
       const unary = run(own, { command: 'GET', key: 'a' })
       const stream = own.client.streamCommand()
       const ended = new Promise<ServiceError>(resolve => stream.on('error', resolve))
-      const answers: CommandResponse[] = []
-      stream.on('data', (answer: CommandResponse) => answers.push(answer))
+      const responses: CommandResponse[] = []
+      stream.on('data', (response: CommandResponse) => responses.push(response))
       stream.write(CommandRequest.create({ command: 'GET', key: 'b' }))
       await until('both calls arrive', () => own.service.calls.length === 2)
       const closed = own.server.close(10_000)
       slow.resolve(nothing)
       await unary
       assert.equal((await ended).code, status.UNAVAILABLE)
-      assert.equal(answers.length, 1)
+      assert.equal(responses.length, 1)
       await closed
-      assert.equal((await refused(run(own, { command: 'GET', key: 'k' }))).code, status.UNAVAILABLE)
+      assert.equal((await rejection(run(own, { command: 'GET', key: 'k' }))).code, status.UNAVAILABLE)
       own.client.close()
       own.admin.close()
     })
@@ -377,28 +379,28 @@ describe('the gRPC server', () => {
       const headers = requestBlock('/clusterpb.ClusterNode/RunCommand', own.address, false)
       const message = CommandRequest.encode(CommandRequest.create({ command: 'GET', key: 'k' })).finish()
       const ends: string[] = []
-      let begun = 0
-      const begin = () => {
+      let started = 0
+      const start = () => {
         let end = 'none'
         const call = client.request(headers, {
           headers: list => (end = statusIn(list)?.name ?? end),
           ...{ data: () => {}, complete: () => {} },
           closed: () => ends.push(end),
         })!
-        begun++
+        started++
         writeMessage(call, message)
         call.finish(null)
       }
-      begin()
+      start()
       await until('it is answered', () => ends.length === 1)
       const drained = own.server.drain(5_000)
       while (client.availableStreams > 0) {
-        begin()
+        start()
         await new Promise(resolve => setImmediate(resolve))
       }
       await drained
-      await until('all have ended', () => ends.length === begun)
-      assert.ok(begun > 1)
+      await until('all have ended', () => ends.length === started)
+      assert.ok(started > 1)
       assert.deepEqual([...new Set(ends)], ['OK'])
       await own.close()
     })
@@ -430,7 +432,7 @@ describe('the gRPC server', () => {
     it('aborts calls that outlast the grace period', async () => {
       const own = await startServer()
       own.service.onExecute = () => new Promise(() => {})
-      const unary = refused(run(own, { command: 'GET', key: 'a' }))
+      const unary = rejection(run(own, { command: 'GET', key: 'a' }))
       await until('the call arrives', () => own.service.calls.length === 1)
       await own.server.close(50)
       assert.ok([status.UNAVAILABLE, status.CANCELLED].includes((await unary).code))

@@ -69,8 +69,8 @@ describe('StreamCommand', () => {
       send({ command: 'SET', key: 'k', args: [Buffer.from(`${i}`)], id: BigInt(i) })
     stream.end()
     await ended
-    const begun = h.service.calls.slice(from).map(call => Number(Buffer.from(call.args[1]!).toString()))
-    assert.deepEqual(begun, [...Array(1000).keys()])
+    const started = h.service.calls.slice(from).map(call => Number(Buffer.from(call.args[1]!).toString()))
+    assert.deepEqual(started, [...Array(1000).keys()])
     assert.deepEqual(
       responses.map(r => Number(r.id)),
       [...Array(1000).keys()],
@@ -224,8 +224,8 @@ describe('StreamCommand', () => {
     stream.end()
     await until('reading stops', () => h.service.calls.length - from >= 32)
     for (let i = 0; i < 20; i++) await new Promise(setImmediate)
-    const begun = h.service.calls.length - from
-    assert.ok(begun < 120, `${begun} of ${total} begun though no answer was read`)
+    const started = h.service.calls.length - from
+    assert.ok(started < 120, `${started} of ${total} begun though no answer was read`)
     let count = 0
     for await (const _ of stream) count++
     assert.equal(count, total)
@@ -239,27 +239,27 @@ describe('StreamCommand', () => {
       return d.promise
     }
     const { stream, ended, send } = open()
-    const answer = (bytes: number): CallResult => ({
+    const respond = (bytes: number): CallResult => ({
       ...nothing,
       reply: { kind: 'value', value: Buffer.alloc(bytes) },
     })
-    const long = answer(2 * 1024 * 1024)
+    const long = respond(2 * 1024 * 1024)
     const total = 600
     for (let i = 0; i < total; i++) send({ command: 'GET', key: 'k' })
     stream.end()
     const first = grpcLimits.windowBytesMax / firstResponseBytes
     await until('the first ones are begun', () => waiting.length === first)
     let settled = 0
-    let most = 0
+    let max = 0
     const settle = async (result: CallResult) => {
       waiting[settled++]!.resolve(result)
       await until('another is begun', () => waiting.length > settled || settled === total)
-      most = Math.max(most, waiting.length - settled)
+      max = Math.max(max, waiting.length - settled)
     }
     for (let i = 0; i < first; i++) await settle(long)
-    most = 0
+    max = 0
     for (let i = 0; i < 10; i++) await settle(long)
-    assert.ok(most <= 4, `${most} run, each of which may bring 2 MiB`)
+    assert.ok(max <= 4, `${max} run, each of which may bring 2 MiB`)
     for (let i = 0; i < 100; i++) await settle(nothing)
     await until('the window is full', () => waiting.length - settled === grpcLimits.windowRequestsMax)
     while (settled < total) await settle(nothing)

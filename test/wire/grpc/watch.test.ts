@@ -11,7 +11,7 @@ import { type Harness, startServer, until } from './harness.ts'
 const entry = (index: number, count: number, valueBytes = 0): WatchResult => ({
   kind: 'changes',
   shard: 0,
-  place: index,
+  position: index,
   changes: Array.from({ length: count }, (_, number) => ({
     ...{ index, number, key: `k${number}`, kind: 'set', type: 'string', timeMs: 5 },
     value: new Uint8Array(valueBytes),
@@ -20,9 +20,9 @@ const entry = (index: number, count: number, valueBytes = 0): WatchResult => ({
 
 describe('roundhouse.v1.Watch', () => {
   let h: Harness
-  let door: WatchClient
+  let client: WatchClient
   const open = (request: Parameters<typeof WatchRequest.fromPartial>[0] = {}) =>
-    door.watch(
+    client.watch(
       WatchRequest.fromPartial({
         target: { $case: 'prefix', value: Buffer.from('k') },
         values: true,
@@ -34,10 +34,10 @@ describe('roundhouse.v1.Watch', () => {
   const isOpen = (count: number) => until(`${count} are open`, () => h.service.watches.open_.size === count)
   beforeEach(async () => {
     h = await startServer()
-    door = new WatchClient(h.address, credentials.createInsecure())
+    client = new WatchClient(h.address, credentials.createInsecure())
   })
   afterEach(async () => {
-    door.close()
+    client.close()
     await h.close()
   })
 
@@ -89,8 +89,8 @@ describe('roundhouse.v1.Watch', () => {
   })
 
   it('passes the request on and returns the cursor with the events', async () => {
-    const news = [entry(9, 2), null] as (WatchResult | null)[]
-    h.service.watches.onNext = () => news.shift() ?? null
+    const update = [entry(9, 2), null] as (WatchResult | null)[]
+    h.service.watches.onNext = () => update.shift() ?? null
     const call = open({ cursor: { 0: 7n }, progressMs: 100, values: false })
     call.on('error', () => {})
     const got: WatchResponse[] = []

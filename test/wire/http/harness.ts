@@ -50,22 +50,22 @@ export async function startHttp(options: Partial<ServerOptions> = {}): Promise<H
 /** Runs a call on one shard's state machine. */
 export function runOn(shard: Shard, { command, args }: Call): CallResult {
   const result = shard.read('PING', [], shard.nowMs)
-  if (result.kind === 'refused') throw result.error
+  if (result.kind === 'rejected') throw result.error
   const done = (reply: CallResult['reply']) => ({ reply, revision: shard.entries.length, lagMs: 0 })
   if (command === 'ATOMIC') {
     const applied = shard.applyOperations(
       operationsOf(args).map(each => shard.operation(each.command, ...each.args)),
     )
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     return done(atomicReply(applied.replies))
   }
   if (isWrite(command)) {
     const applied = shard.applyOperations([shard.operation(command, ...args)])
-    if (applied.kind === 'refused') throw applied.error
+    if (applied.kind === 'rejected') throw applied.error
     return done(applied.replies[0]!)
   }
   const found = shard.read(command, [...args], shard.nowMs)
-  if (found.kind === 'refused') throw found.error
+  if (found.kind === 'rejected') throw found.error
   if (found.kind !== 'reply') throw new RoundhouseError('NOT_READY', { why: found.kind })
   return done(found.reply)
 }

@@ -20,8 +20,8 @@ function call(session: Session, headers: Record<string, string>, body?: Buffer):
     const stream = session.request(headers, { endStream: body === undefined })
     const parts: Buffer[] = []
     let found: Response['headers'] = {}
-    stream.on('response', answered => {
-      found = answered
+    stream.on('response', responded => {
+      found = responded
     })
     stream.on('data', (part: Buffer) => parts.push(part))
     stream.on('end', () => resolve({ headers: found, body: Buffer.concat(parts) }))
@@ -87,16 +87,16 @@ describe('HTTP/2 alongside gRPC', () => {
 })
 
 describe('HTTP over TLS', () => {
-  let home: CertificateDirectory
+  let certificates: CertificateDirectory
   let server: TlsServer
   before(async () => {
-    home = new CertificateDirectory('node1', 'client:ada')
-    server = await startTlsServer('node1', home.of('node1'))
+    certificates = new CertificateDirectory('node1', 'client:ada')
+    server = await startTlsServer('node1', certificates.of('node1'))
   })
   after(() => server.close())
 
   const filesOf = (name: string) => {
-    const { cert, key, ca } = home.of(name)
+    const { cert, key, ca } = certificates.of(name)
     return { cert: readFileSync(cert), key: readFileSync(key), ca: readFileSync(ca) }
   }
 
@@ -105,10 +105,10 @@ describe('HTTP over TLS', () => {
     assert.equal((await call(known, { ':path': '/kv/a' })).headers[':status'], 404)
     assert.equal((await call(known, { ':path': '/status' })).headers[':status'], 403)
     known.close()
-    const stranger = connect(`https://127.0.0.1:${server.port}`, { ca: filesOf('node1').ca })
-    assert.equal((await call(stranger, { ':path': '/kv/a' })).headers[':status'], 401)
-    assert.equal((await call(stranger, { ':path': '/livez' })).headers[':status'], 200)
-    stranger.close()
+    const outsider = connect(`https://127.0.0.1:${server.port}`, { ca: filesOf('node1').ca })
+    assert.equal((await call(outsider, { ':path': '/kv/a' })).headers[':status'], 401)
+    assert.equal((await call(outsider, { ':path': '/livez' })).headers[':status'], 200)
+    outsider.close()
   })
 
   it('uses HTTP/1.1 for other clients', async () => {

@@ -79,9 +79,9 @@ describe('the web UI', () => {
 
   it('receives the whole cluster view and then its changes, from one poll shared by all readers', async () => {
     const { status } = h.service
-    let looks = 0
+    let polls = 0
     h.service.status = () => {
-      looks++
+      polls++
       return status.call(h.service)
     }
     const readers = Array.from({ length: 5 }, follow)
@@ -96,7 +96,7 @@ describe('the web UI', () => {
     assert.deepEqual(first!.cluster!.verdict, JSON.parse((await h.call('GET', '/status')).text).verdict)
     assert.equal(second!.shards, undefined)
     // One extra poll finds the cluster's host names.
-    assert.ok(looks <= 6, `${looks} looks for two or three messages`)
+    assert.ok(polls <= 6, `${polls} looks for two or three messages`)
     h.service.status = status
   })
 

@@ -22,8 +22,8 @@ describe('streams over HTTP', () => {
 
   const produce = async (path: string, body: string, headers: Record<string, string> = ndjson) => {
     const { status, text } = await h.call('POST', path, headers, body)
-    const answer: Record<string, unknown> = { status, ...(JSON.parse(text) as object) }
-    return answer
+    const response: Record<string, unknown> = { status, ...(JSON.parse(text) as object) }
+    return response
   }
 
   it('honor If-Match and If-None-Match, which test whether they exist', async () => {
@@ -65,8 +65,8 @@ describe('streams over HTTP', () => {
   })
 
   it('are created, listed, described and deleted', async () => {
-    const made = await h.call('PUT', '/streams/audit?partitions=2&retention=7d&retention_bytes=1GiB')
-    assert.equal(made.status, 200)
+    const created = await h.call('PUT', '/streams/audit?partitions=2&retention=7d&retention_bytes=1GiB')
+    assert.equal(created.status, 200)
     assert.equal((await h.call('PUT', '/streams/audit?partitions=2')).status, 200)
     const [audit] = JSON.parse((await h.call('GET', '/streams')).text) as Record<string, unknown>[]
     assert.deepEqual([audit!.name, audit!.partitions, audit!.retention_ms], ['audit', 2, 7 * 86_400_000])
@@ -103,9 +103,9 @@ describe('streams over HTTP', () => {
   })
 
   it('name the line that is not a record, and append nothing', async () => {
-    const refused = await h.call('POST', '/streams/orders/records', ndjson, '{"value":"a"}\n{"valu":"b"}')
-    assert.equal(refused.status, 400)
-    assert.match(refused.text, /line 2/)
+    const rejected = await h.call('POST', '/streams/orders/records', ndjson, '{"value":"a"}\n{"valu":"b"}')
+    assert.equal(rejected.status, 400)
+    assert.match(rejected.text, /line 2/)
     assert.equal((await h.call('POST', '/streams/nope/records', ndjson, '{"value":"a"}')).status, 404)
     assert.equal(linesOf((await h.call('GET', '/streams/orders/records?from=4')).text).length, 0)
   })
@@ -225,8 +225,8 @@ describe('GET /watch', () => {
     watches.onNext = () => {
       if (!isDue) return null
       isDue = false
-      watches.place = 9
-      return { kind: 'changes', shard: 0, place: 9, changes: [{ ...change, value: fromUtf8('Ada') }] }
+      watches.position = 9
+      return { kind: 'changes', shard: 0, position: 9, changes: [{ ...change, value: fromUtf8('Ada') }] }
     }
     const source = openEvents(h.port, '/watch?prefix=user:', { 'last-event-id': '0:7' })
     await until('a change', () => source.events.length === 1)

@@ -6,7 +6,7 @@ import { after, before, describe, it } from 'node:test'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { RejectionReporter } from '../../../src/net/refusals.ts'
 import { text } from '../../../src/wire/http/exchange.ts'
-import { Http1Wire } from '../../../src/wire/http/http1.ts'
+import { Http1Protocol } from '../../../src/wire/http/http1.ts'
 import { HttpService } from '../../../src/wire/http/service.ts'
 import { Connections } from '../../../src/wire/shared/connections.ts'
 import { Listener } from '../../../src/wire/shared/listener.ts'
@@ -17,8 +17,8 @@ import { openCredentials } from '../unauthenticated.ts'
 const limits = { headersMsMax: 150, requestMsMax: 300, idleMsMax: 200, checkMs: 20 }
 
 describe('the HTTP/1.1 port', () => {
-  const refusals = new RejectionReporter(systemClock, () => {})
-  const connections = new Connections({ ...connectionLimits, handshakeMsMax: 200 }, systemClock, refusals)
+  const rejections = new RejectionReporter(systemClock, () => {})
+  const connections = new Connections({ ...connectionLimits, handshakeMsMax: 200 }, systemClock, rejections)
   const listener = new Listener(connections, () => openCredentials(), systemClock, null)
   const options = {
     onUnexpected: (error: unknown) => assert.fail(String(error)),
@@ -34,19 +34,19 @@ describe('the HTTP/1.1 port', () => {
     names,
     options,
   )
-  const wire = new Http1Wire(service, 1_000, limits)
+  const protocol = new Http1Protocol(service, 1_000, limits)
   let port: number
   before(async () => {
-    port = await listener.listen('127.0.0.1', 0, [wire])
+    port = await listener.listen('127.0.0.1', 0, [protocol])
   })
   after(() => {
     listener.close()
-    wire.close()
+    protocol.close()
   })
 
   const open = (first: string, at = port) => {
-    const client = { socket: connect(at, '127.0.0.1'), heard: '', isClosed: false }
-    client.socket.on('data', data => (client.heard += data))
+    const client = { socket: connect(at, '127.0.0.1'), received: '', isClosed: false }
+    client.socket.on('data', data => (client.received += data))
     client.socket.on('error', () => {})
     client.socket.on('close', () => (client.isClosed = true))
     client.socket.write(first)
@@ -64,10 +64,10 @@ describe('the HTTP/1.1 port', () => {
 
   it('closes a connection whose next request stays incomplete, and an idle one', async () => {
     const client = open(whole + head)
-    await until('the answer', () => client.heard.endsWith('hi'))
+    await until('the answer', () => client.received.endsWith('hi'))
     await until('it is closed', () => client.isClosed, 1_500)
     const idle = open(whole)
-    await until('it is closed', () => idle.heard.endsWith('hi') && idle.isClosed, 1_500)
+    await until('it is closed', () => idle.received.endsWith('hi') && idle.isClosed, 1_500)
   })
 
   it('closes a connection whose body arrives too slowly', async () => {
@@ -75,7 +75,7 @@ describe('the HTTP/1.1 port', () => {
     const drip = setInterval(() => client.socket.write('.'), 20)
     await until('it is closed', () => client.isClosed, 2_000)
     clearInterval(drip)
-    assert.doesNotMatch(client.heard, /200 OK/)
+    assert.doesNotMatch(client.received, /200 OK/)
   })
 
   it('rejects a malformed request and keeps serving other clients', async () => {
@@ -89,24 +89,24 @@ describe('the HTTP/1.1 port', () => {
       `GET / HTTP/1.1\r\nx: ${'a'.repeat(70_000)}\r\n\r\n`,
     ].map(each => open(each))
     const good = open(whole)
-    await until('the good one is answered', () => good.heard.endsWith('hi'), 1_000)
+    await until('the good one is answered', () => good.received.endsWith('hi'), 1_000)
     for (const each of others) {
       await until('it is closed', () => each.isClosed, 1_500)
-      assert.doesNotMatch(each.heard, /200 OK/)
+      assert.doesNotMatch(each.received, /200 OK/)
     }
   })
 
   it('responds to the next request on an open connection while draining, and announces the close', async () => {
     const last = new Listener(connections, () => openCredentials(), systemClock, null)
-    const client = open(whole, await last.listen('127.0.0.1', 0, [wire]))
-    await until('the first answer', () => client.heard.endsWith('hi'))
-    assert.match(client.heard, /connection: keep-alive/i)
-    client.heard = ''
+    const client = open(whole, await last.listen('127.0.0.1', 0, [protocol]))
+    await until('the first answer', () => client.received.endsWith('hi'))
+    assert.match(client.received, /connection: keep-alive/i)
+    client.received = ''
     const drained = last.drain()
     client.socket.write(whole)
     await drained
     await until('it is closed', () => client.isClosed)
-    assert.match(client.heard, /200 OK.*connection: close.*hi$/is)
+    assert.match(client.received, /200 OK.*connection: close.*hi$/is)
     last.close()
   })
 

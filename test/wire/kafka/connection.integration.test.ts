@@ -67,7 +67,7 @@ describe('a Kafka connection', () => {
         client.call(createTopicsSchema, { topics: [{ name: 'late' }] }),
       ])
       assert.deepEqual([before.status, invalid.status], ['fulfilled', 'rejected'])
-      assert.match(node.refusals.at(-1)!.why, reason)
+      assert.match(node.rejections.at(-1)!.why, reason)
     }
     assert.deepEqual(node.service.streams.list(), [])
   })
@@ -143,7 +143,7 @@ describe('a Kafka connection to a node with users', () => {
     for (const token of ['\0ada\0guess', 'root\0ada\0secret', 'ada secret'])
       await assert.rejects(login(token), /closed/)
     await assert.rejects(login('\0'.repeat(65_537)), /closed/)
-    assert.match(node.refusals.at(-1)!.why, /token has more than 65536 bytes/)
+    assert.match(node.rejections.at(-1)!.why, /token has more than 65536 bytes/)
   })
 
   it('closes after another mechanism, a token out of turn or a wrong password', async t => {

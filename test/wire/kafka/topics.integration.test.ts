@@ -177,8 +177,12 @@ describe('random Kafka requests', () => {
         const called = own.call(schema, request, version)
         // This ends the wait of a request with a long timeout.
         own.socket.end()
-        const what = `${schema.name} ${version} ${show(request)}`
-        assert.doesNotMatch(show(await called.catch(() => assert.fail(what))), /"errorCode":-1/, what)
+        const description = `${schema.name} ${version} ${show(request)}`
+        assert.doesNotMatch(
+          show(await called.catch(() => assert.fail(description))),
+          /"errorCode":-1/,
+          description,
+        )
       }
   })
 })

@@ -55,8 +55,8 @@ describe('Loggerhead’s ports', () => {
       const { plan } = commands.get(call.command)!
       if (plan === undefined) return runOn(h.shard, call)
       let step: Plan | Reply = plan(call.args, 1, new Prng(1))
-      while ('ask' in step)
-        step = step.next(step.ask.map(({ args }) => runOn(h.shard, { ...call, args }).reply))
+      while ('request' in step)
+        step = step.next(step.request.map(({ args }) => runOn(h.shard, { ...call, args }).reply))
       return { reply: step, revision: 0, lagMs: 0 }
     }
     ports.read = await h.server.listen('127.0.0.1', 0, 'loggerhead-read')
@@ -67,26 +67,29 @@ describe('Loggerhead’s ports', () => {
   const open = (port: keyof typeof ports): Socket =>
     connect({ port: ports[port], host: '127.0.0.1', allowHalfOpen: true })
   /** Like `printf … | nc`: sends everything, half-closes, and reads until the server closes. */
-  const ask = (port: keyof typeof ports, text: string | Buffer): Promise<string> =>
+  const call = (port: keyof typeof ports, text: string | Buffer): Promise<string> =>
     new Promise((resolve, reject) => {
-      let heard = ''
+      let received = ''
       const socket = open(port).setEncoding('latin1')
-      socket.on('data', data => (heard += data))
-      socket.on('end', () => resolve(heard))
+      socket.on('data', data => (received += data))
+      socket.on('end', () => resolve(received))
       socket.on('error', reject)
       socket.end(text)
     })
 
   it('respond to each line in order after the client has ended its input', async () => {
     assert.equal(
-      await ask(
+      await call(
         'write',
         'SAVE fleet truck7 33.5 -112.2\nSAVE fleet truck7 33.25 -112.2\r\nDELETE fleet none\nGET fleet truck7\n',
       ),
       '1.0,saved\n1.0,saved\n1.0,deleted\n1.0,"invalid query"\n',
     )
     assert.equal(
-      await ask('read', 'GET fleet truck7\nGET fleet none\nPOLY fleet 34 -112 33 -113\nPOLY fleet 0 0 1 1\n'),
+      await call(
+        'read',
+        'GET fleet truck7\nGET fleet none\nPOLY fleet 34 -112 33 -113\nPOLY fleet 0 0 1 1\n',
+      ),
       [
         ...['1.0,fleet,truck7,33.250000,-112.200000', '1.0,done', '1.0,done'],
         ...['1.0,fleet,truck7,33.250000,-112.200000', '1.0,done', '1.0,done', ''],
@@ -105,9 +108,9 @@ describe('Loggerhead’s ports', () => {
       return result
     }
     const moves = Array.from({ length: 20 }, (_, i) => `SAVE o x ${i} ${i}\nSAVE o y${i} 0 0\n`)
-    assert.equal(await ask('write', moves.join('')), '1.0,saved\n'.repeat(40))
+    assert.equal(await call('write', moves.join('')), '1.0,saved\n'.repeat(40))
     h.service.onExecute = run
-    assert.equal(await ask('read', 'GET o x\n'), '1.0,o,x,19.000000,19.000000\n1.0,done\n')
+    assert.equal(await call('read', 'GET o x\n'), '1.0,o,x,19.000000,19.000000\n1.0,done\n')
     assert.deepEqual([new Set(orders.get('x')).size, new Set([...orders.values()].flat()).size], [1, 21])
   })
 
@@ -125,9 +128,9 @@ describe('Loggerhead’s ports', () => {
       'SAVE n i 0': 'invalid query',
       ' ': 'invalid query',
     }
-    const refusals = Object.values(lines).map(words => `1.0,"${words}"\n`)
-    assert.equal(await ask('write', `${Object.keys(lines).join('\n')}\n`), refusals.join(''))
-    assert.equal(await ask('read', 'POLY n 0 0 0 Inf\n'), '1.0,"Invalid float64 value for longitude2"\n')
+    const rejections = Object.values(lines).map(words => `1.0,"${words}"\n`)
+    assert.equal(await call('write', `${Object.keys(lines).join('\n')}\n`), rejections.join(''))
+    assert.equal(await call('read', 'POLY n 0 0 0 Inf\n'), '1.0,"Invalid float64 value for longitude2"\n')
   })
 
   it('accept binary IDs, continue after an oversized line, and never run a partial line', async () => {
@@ -135,18 +138,18 @@ describe('Loggerhead’s ports', () => {
     const line = Buffer.concat([Buffer.from('SAVE b '), id, Buffer.from(' 1 2\n')])
     const long = Buffer.from(`SAVE b ${'x'.repeat(70_000)} 1 2\n`)
     assert.equal(
-      await ask('write', Buffer.concat([long, line, Buffer.from('SAVE b half 1 2')])),
+      await call('write', Buffer.concat([long, line, Buffer.from('SAVE b half 1 2')])),
       '1.0,"invalid query"\n1.0,saved\n1.0,"invalid query"\n',
     )
     assert.equal(
-      await ask('read', 'POLY b 0 0 9 9\n'),
+      await call('read', 'POLY b 0 0 9 9\n'),
       `1.0,b,${id.toString('latin1')},1.000000,2.000000\n1.0,done\n`,
     )
   })
 
   it('find the points on edges, corners, poles and the antimeridian', async () => {
     const points = { a: '0 0', b: '0 11.25', c: '90 180', d: '-90 -180', e: '5 180', f: '5 -180' }
-    await ask(
+    await call(
       'write',
       Object.entries(points)
         .map(([id, at]) => `SAVE g ${id} ${at}\n`)
@@ -163,84 +166,87 @@ describe('Loggerhead’s ports', () => {
       '10 180 0 180': 'ef',
     }
     for (const [box, ids] of Object.entries(boxes)) {
-      const found = [...(await ask('read', `POLY g ${box}\n`)).matchAll(/^1\.0,g,(.)/gm)].map(([, id]) => id)
+      const found = [...(await call('read', `POLY g ${box}\n`)).matchAll(/^1\.0,g,(.)/gm)].map(([, id]) => id)
       assert.equal(found.sort().join(''), ids, box)
     }
   })
 
   it('close the connection at an empty line, and keep an idle one', async () => {
     const silent = open('read')
-    let heard = ''
-    silent.setEncoding('latin1').on('data', data => (heard += data))
-    assert.equal(await ask('read', 'GET n x\n\nGET n x\n'), '1.0,done\n')
+    let received = ''
+    silent.setEncoding('latin1').on('data', data => (received += data))
+    assert.equal(await call('read', 'GET n x\n\nGET n x\n'), '1.0,done\n')
     silent.write('GET n ')
     silent.write('x\n')
-    await until('an answer', () => heard === '1.0,done\n')
+    await until('an answer', () => received === '1.0,done\n')
     silent.destroy()
   })
 
   it('send a subscriber the existing points and then new saves, never inside another response', async () => {
-    const news: Change[] = []
+    const update: Change[] = []
     const wakers = new Set<() => void>()
     const save = (key: string, more: Partial<Change> = {}) => {
       const value = Buffer.from('1.5 2')
-      news.push({ index: 1, number: 0, key, kind: 'set', type: 'enter', timeMs: 0, value, ...more })
+      update.push({ index: 1, number: 0, key, kind: 'set', type: 'enter', timeMs: 0, value, ...more })
       for (const wake of wakers) wake()
     }
-    const asked: string[] = []
+    const requested: string[] = []
     let watches = 0
     let failure: Error | null = null
     h.service.geoWatches = {
       async open({ namespace, area, onObjects }) {
-        asked.push([namespace, ...area].map(String).join(' '))
+        requested.push([namespace, ...area].map(String).join(' '))
         await onObjects?.([{ key: Buffer.from('there'), value: Buffer.from('1 2') }])
         watches++
-        let at = news.length
+        let at = update.length
         return {
           cursor: new Map(),
           close: () => void watches--,
           async next() {
-            while (at === news.length && failure === null)
+            while (at === update.length && failure === null)
               await new Promise<void>(resolve => wakers.add(resolve))
             if (failure !== null) throw failure
-            return { kind: 'changes', shard: 0, changes: [news[at++]!], place: 1 }
+            return { kind: 'changes', shard: 0, changes: [update[at++]!], position: 1 }
           },
         }
       },
     }
     const socket = open('read')
-    let heard = ''
-    socket.setEncoding('latin1').on('data', data => (heard += data))
-    const hears = (text: string) => until(`${text} after ${heard}`, () => heard === text)
+    let received = ''
+    socket.setEncoding('latin1').on('data', data => (received += data))
+    const receives = (text: string) => until(`${text} after ${received}`, () => received === text)
     socket.write('SUBPOLY n s1 true 0 0 3 3\nSUBPOLY n s2 false 0 0 3 3\nGET n none\n')
     let text = '1.0,s1,n,there,1.000000,2.000000\n1.0,subscribed\n1.0,subscribed\n1.0,done\n'
-    await hears(text)
+    await receives(text)
     // A subscription with the same ID replaces the first.
     socket.write('SUBPOLY n s2 false 3 3 0 0\n')
     text += '1.0,subscribed\n'
-    await hears(text)
-    assert.deepEqual([watches, asked], [2, Array(3).fill('n BOX 0 0 3 3')])
+    await receives(text)
+    assert.deepEqual([watches, requested], [2, Array(3).fill('n BOX 0 0 3 3')])
     save('left', { type: 'exit' })
     save('gone', { kind: 'delete', type: 'exit' })
     save('truck', { type: 'inside' })
-    await until('both', () => heard.length === text.length + 2 * '1.0,s1,n,truck,1.500000,2.000000\n'.length)
-    assert.deepEqual(heard.slice(text.length).split('\n').sort(), [
+    await until(
+      'both',
+      () => received.length === text.length + 2 * '1.0,s1,n,truck,1.500000,2.000000\n'.length,
+    )
+    assert.deepEqual(received.slice(text.length).split('\n').sort(), [
       ...['', '1.0,s1,n,truck,1.500000,2.000000', '1.0,s2,n,truck,1.500000,2.000000'],
     ])
-    text = heard
+    text = received
     // A client that has half-closed still receives updates.
     socket.end()
     save('late')
-    await until('the late one', () => heard.length > text.length + 40)
+    await until('the late one', () => received.length > text.length + 40)
     failure = new RoundhouseError('COMPACTED', { shard: 0, after: 1, start: 2, cursor: '' })
     for (const wake of wakers) wake()
     await new Promise(resolve => socket.once('end', resolve))
-    assert.match(heard, /1\.0,"subscription s[12] fell behind"\n$/)
+    assert.match(received, /1\.0,"subscription s[12] fell behind"\n$/)
     assert.equal(watches, 0)
     for (const line of ['SUBPOLY n s yes 0 0 1 1', 'SUBPOLY n  true 0 0 1 1', 'SUBPOLY n s true 0 0 1'])
-      assert.equal(await ask('read', `${line}\n`), '1.0,"invalid query"\n', line)
+      assert.equal(await call('read', `${line}\n`), '1.0,"invalid query"\n', line)
     assert.equal(
-      await ask('read', 'SUBPOLY n s true 0 x 1 1\n'),
+      await call('read', 'SUBPOLY n s true 0 x 1 1\n'),
       '1.0,"Invalid float64 value for longitude1"\n',
     )
   })
@@ -249,32 +255,32 @@ describe('Loggerhead’s ports', () => {
     const held = Array.from({ length: 8 }, () => open('read'))
     for (const each of held) each.write('GET n x\n')
     await Promise.all(held.map(each => new Promise(resolve => each.once('data', resolve))))
-    assert.equal(await ask('read', ''), '1.0,"too many connections"\n')
+    assert.equal(await call('read', ''), '1.0,"too many connections"\n')
     for (const each of held) each.destroy()
-    await until('a free place', async () => (await ask('read', 'GET n x\n')) === '1.0,done\n')
-    for (let i = 0; i < 50; i++) assert.equal(await ask('read', 'GET n x\n'), '1.0,done\n')
+    await until('a free place', async () => (await call('read', 'GET n x\n')) === '1.0,done\n')
+    for (let i = 0; i < 50; i++) assert.equal(await call('read', 'GET n x\n'), '1.0,done\n')
   })
 })
 
 describe('Loggerhead’s ports with TLS', () => {
   it('serve only clients with a certificate of the cluster', async () => {
-    const home = new CertificateDirectory()
-    const server = await startTlsServer('node1', home.of('node1'))
+    const certificates = new CertificateDirectory()
+    const server = await startTlsServer('node1', certificates.of('node1'))
     try {
       server.service.onExecute = async () => ({ reply: { kind: 'nil' }, revision: 0, lagMs: 0 })
       const port = await server.listen('loggerhead-read')
-      const { cert, key, ca } = home.of('admin')
-      const ask = (own: { cert?: Buffer; key?: Buffer }) =>
+      const { cert, key, ca } = certificates.of('admin')
+      const call = (own: { cert?: Buffer; key?: Buffer }) =>
         new Promise<string>(resolve => {
-          let heard = ''
+          let received = ''
           const socket = connectTls({ host: '127.0.0.1', port, ca: readFileSync(ca), servername: '', ...own })
-          socket.on('data', data => (heard += data))
+          socket.on('data', data => (received += data))
           socket.on('error', () => resolve('refused'))
-          socket.on('close', () => resolve(heard))
+          socket.on('close', () => resolve(received))
           socket.end('GET n x\n')
         })
-      assert.equal(await ask({ cert: readFileSync(cert), key: readFileSync(key) }), '1.0,done\n')
-      assert.doesNotMatch(await ask({}), /done/)
+      assert.equal(await call({ cert: readFileSync(cert), key: readFileSync(key) }), '1.0,done\n')
+      assert.doesNotMatch(await call({}), /done/)
     } finally {
       await server.close()
     }

@@ -19,11 +19,11 @@ describe('a blocking pop', () => {
   const block = async (line: string) => {
     const connection = await open()
     const id = await call(connection, 'CLIENT ID')
-    const answer = call(connection, line)
+    const response = call(connection, line)
     await until(`${line} waits`, async () =>
       new RegExp(`^id=${id} .*flags=b`, 'm').test(String(await call(other, 'CLIENT LIST'))),
     )
-    return { id, answer }
+    return { id, response }
   }
   before(async () => {
     cluster = await startCluster({ nodes: 1 })
@@ -38,43 +38,43 @@ describe('a blocking pop', () => {
     const first = await block('BLPOP jobs 10')
     const second = await block('BLPOP jobs urgent 10')
     await call(other, 'RPUSH jobs a b c')
-    assert.deepEqual(await first.answer, ['jobs', 'a'])
-    assert.deepEqual(await second.answer, ['jobs', 'b'])
+    assert.deepEqual(await first.response, ['jobs', 'a'])
+    assert.deepEqual(await second.response, ['jobs', 'b'])
     assert.deepEqual(await call(other, 'LRANGE jobs 0 -1'), ['c'])
   })
 
   it('takes one element even if several of its keys receive elements at once', async () => {
-    const { answer } = await block('BZPOPMIN {z}a {z}b 10')
+    const { response } = await block('BZPOPMIN {z}a {z}b 10')
     await call(other, 'MULTI')
     for (const name of ['a', 'b']) await call(other, `ZADD {z}${name} 1 m`)
     await call(other, 'EXEC')
-    assert.deepEqual(await answer, ['{z}a', 'm', '1'])
+    assert.deepEqual(await response, ['{z}a', 'm', '1'])
     assert.equal(await call(other, 'EXISTS {z}a {z}b'), 1)
   })
 
   it('returns null when it times out or is unblocked', async () => {
     assert.equal(await call(other, 'BLPOP nothing 0.01'), null)
-    const { id, answer } = await block('BLMOVE {q}a {q}b LEFT RIGHT 0')
+    const { id, response } = await block('BLMOVE {q}a {q}b LEFT RIGHT 0')
     assert.match(String(await call(other, 'INFO clients')), /^blocked_clients:1\r$/m)
     assert.equal(await call(other, `CLIENT UNBLOCK ${id}`), 1)
-    assert.equal(await answer, null)
+    assert.equal(await response, null)
     assert.match(String(await call(other, 'INFO clients')), /^blocked_clients:0\r$/m)
   })
 
   it('returns an error if it is unblocked with ERROR', async () => {
-    const { id, answer } = await block('BLPOP nothing 0')
-    const refused = '-ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR'
-    assert.equal(await call(other, `CLIENT UNBLOCK ${id} NOW`), refused)
+    const { id, response } = await block('BLPOP nothing 0')
+    const rejected = '-ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR'
+    assert.equal(await call(other, `CLIENT UNBLOCK ${id} NOW`), rejected)
     assert.equal(await call(other, `CLIENT UNBLOCK ${id} ERROR`), 1)
-    assert.equal(await answer, '-UNBLOCKED client unblocked via CLIENT UNBLOCK')
+    assert.equal(await response, '-UNBLOCKED client unblocked via CLIENT UNBLOCK')
   })
 
   it('keeps waiting if its key changes type, while new callers are rejected', async () => {
-    const { answer } = await block('BLPOP turns 10')
+    const { response } = await block('BLPOP turns 10')
     await call(other, 'SET turns x')
     assert.match(String(await call(await open(), 'BLPOP turns 10')), /^-WRONGTYPE /)
     await call(other, 'DEL turns')
     await call(other, 'LPUSH turns y')
-    assert.deepEqual(await answer, ['turns', 'y'])
+    assert.deepEqual(await response, ['turns', 'y'])
   })
 })

@@ -62,9 +62,9 @@ describe('ioredis', () => {
 
     const listener = redis.duplicate()
     await listener.subscribe('news')
-    const heard = new Promise(resolve => listener.once('message', (...message) => resolve(message)))
+    const received = new Promise(resolve => listener.once('message', (...message) => resolve(message)))
     assert.equal(await redis.publish('news', 'hello'), 1)
-    assert.deepEqual(await heard, ['news', 'hello'])
+    assert.deepEqual(await received, ['news', 'hello'])
     listener.disconnect()
     redis.disconnect()
   })
@@ -84,11 +84,11 @@ describe('redis for Node.js', () => {
     for await (const keys of client.scanIterator({ MATCH: '{w}*' })) found.push(...keys)
     assert.deepEqual(found, ['{w}a'])
 
-    const heard = new Promise(resolve =>
+    const received = new Promise(resolve =>
       other.pSubscribe('new*', (message, channel) => resolve([channel, message])),
     )
     while ((await client.publish('newer', 'hi')) === 0);
-    assert.deepEqual(await heard, ['newer', 'hi'])
+    assert.deepEqual(await received, ['newer', 'hi'])
     other.destroy()
     client.destroy()
   })

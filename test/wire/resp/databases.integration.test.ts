@@ -35,7 +35,7 @@ p, one, key@1:a*, read
 `
 
 describe('databases on two nodes', () => {
-  const home = mkdtempSync(join(tmpdir(), 'roundhouse-databases-'))
+  const directory = mkdtempSync(join(tmpdir(), 'roundhouse-databases-'))
   const opened: RedisConnection[] = []
   let cluster: Cluster
   const portOf = (node: number) => Number(cluster.addresses[node]!.split(':')[1])
@@ -55,8 +55,8 @@ describe('databases on two nodes', () => {
       acl_policy_file: policy,
       peer_secret_file: 'a secret that only nodes know',
     }
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(home, name), text)
-    const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(home, name)]))
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
+    const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(directory, name)]))
     cluster = await startCluster({ nodes: 2, shardCount: 4, settings })
   })
   beforeEach(async () => {
@@ -66,7 +66,7 @@ describe('databases on two nodes', () => {
   after(async () => {
     for (const connection of opened) connection.close()
     await cluster.stop()
-    rmSync(home, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   })
   const cli = async (...words: string[]) => {
     const shell = fakeShell()
@@ -167,23 +167,23 @@ describe('databases on two nodes', () => {
     const listeners = [{}, { username: 'zero', password }].map(
       (login, i) => new Redis({ host: '127.0.0.1', port: portOf(i), ...login }),
     )
-    const heard = listeners.map(() => [] as string[])
+    const received = listeners.map(() => [] as string[])
     try {
       for (const [i, listener] of listeners.entries()) {
-        listener.on('pmessage', (_, channel, message) => heard[i]!.push(`${channel} ${message}`))
+        listener.on('pmessage', (_, channel, message) => received[i]!.push(`${channel} ${message}`))
         await listener.psubscribe('__keyevent@*')
       }
       await first('SELECT 1; SET a 1 PX 1; SELECT 2; SADD b 1')
-      await until('the events arrive', () => heard[0]!.length === 4)
-      assert.deepEqual(heard[0]!.sort(), [
+      await until('the events arrive', () => received[0]!.length === 4)
+      assert.deepEqual(received[0]!.sort(), [
         '__keyevent@1__:expire a',
         '__keyevent@1__:expired a',
         '__keyevent@1__:set a',
         '__keyevent@2__:sadd b',
       ])
       await first('SELECT 0; SET c 1')
-      await until('the last event arrives', () => heard[1]!.length > 0)
-      assert.deepEqual(heard[1], ['__keyevent@0__:set c'])
+      await until('the last event arrives', () => received[1]!.length > 0)
+      assert.deepEqual(received[1], ['__keyevent@0__:set c'])
     } finally {
       for (const listener of listeners) listener.disconnect()
     }
@@ -265,7 +265,7 @@ describe('databases on two nodes', () => {
       const subcommand = backupSubcommand(
         async directory => new LmdbStateStore({ directory, isTemporary: true }),
       )
-      await runCli(['backup', join(home, name), '--full-speed'], shell, [subcommand])
+      await runCli(['backup', join(directory, name), '--full-speed'], shell, [subcommand])
       return shell.stderr.text()
     }
     assert.match(

@@ -3,14 +3,16 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { ProtocolError, RespParser, respLimits } from '../../../src/wire/resp/parser.ts'
 
-/** Parses the commands in `bytes`, fed in chunks that end at `cuts`. */
-function parse(bytes: Buffer, cuts: readonly number[] = []): (string[] | null)[] {
+/** Parses the commands in `bytes`, fed in chunks that end at `splitPoints`. */
+function parse(bytes: Buffer, splitPoints: readonly number[] = []): (string[] | null)[] {
   const commands: (string[] | null)[] = []
   const parser = new RespParser(words => commands.push(words?.map(word => word.toString('latin1')) ?? null))
   let from = 0
-  for (const cut of [...cuts.map(each => each % (bytes.length + 1)), bytes.length].sort((a, b) => a - b)) {
-    if (cut > from) parser.push(bytes.subarray(from, cut))
-    from = cut
+  for (const splitAt of [...splitPoints.map(each => each % (bytes.length + 1)), bytes.length].sort(
+    (a, b) => a - b,
+  )) {
+    if (splitAt > from) parser.push(bytes.subarray(from, splitAt))
+    from = splitAt
   }
   assert.equal(parser.held, 0)
   return commands
@@ -25,11 +27,11 @@ const encode = (words: readonly Uint8Array[]) =>
 describe('commands of a Redis client', () => {
   it('are the same however their bytes are split', () => {
     const words = fc.array(fc.uint8Array({ maxLength: 40 }), { minLength: 1, maxLength: 5 })
-    const cuts = fc.array(fc.nat(), { maxLength: 12 })
+    const splitPoints = fc.array(fc.nat(), { maxLength: 12 })
     fc.assert(
-      fc.property(fc.array(words, { maxLength: 4 }), cuts, (commands, cut) => {
+      fc.property(fc.array(words, { maxLength: 4 }), splitPoints, (commands, truncated) => {
         const expected = commands.map(each => each.map(word => Buffer.from(word).toString('latin1')))
-        assert.deepEqual(parse(Buffer.concat(commands.map(encode)), cut), expected)
+        assert.deepEqual(parse(Buffer.concat(commands.map(encode)), truncated), expected)
       }),
       { numRuns: 300 },
     )

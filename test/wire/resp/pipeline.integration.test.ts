@@ -15,19 +15,19 @@ const redisPort = endpoints.find(({ port }) => port === 'redis')!
 interface Session {
   readonly node: TestNode
   readonly socket: Socket
-  heard(): string
+  received(): string
   commands(): string[]
 }
 
 async function open(t: TestContext): Promise<Session> {
   const node = await startNode(t, redisPort)
   const socket = await node.socket()
-  let heard = ''
-  socket.on('data', chunk => (heard += chunk))
+  let received = ''
+  socket.on('data', chunk => (received += chunk))
   return {
     node,
     socket,
-    heard: () => heard,
+    received: () => received,
     commands: () => node.service.calls.map(({ command }) => command),
   }
 }
@@ -96,10 +96,10 @@ describe('a pipeline', () => {
   })
 
   it('encodes each reply in the protocol version that was in effect for its command', async t => {
-    const { socket, heard } = await open(t)
+    const { socket, received } = await open(t)
     socket.end('LINDEX a 0\r\nHELLO 3\r\nLINDEX a 0\r\n')
     await once(socket, 'end')
-    assert.match(heard(), /^\$-1\r\n%7\r\n[\s\S]*\r\n_\r\n$/)
+    assert.match(received(), /^\$-1\r\n%7\r\n[\s\S]*\r\n_\r\n$/)
   })
 
   it('is served if its client sends everything before it reads', async t => {
@@ -134,7 +134,7 @@ describe('a pipeline', () => {
         assert.ok(sent < 64 * mebibyte)
         await new Promise(resolve => socket.write(next, resolve))
       }
-      assert.match(node.refusals[0]!.why, /hold more than/)
+      assert.match(node.rejections[0]!.why, /hold more than/)
     })
 })
 
@@ -147,10 +147,10 @@ describe('MULTI', () => {
   }
   for (const [name, line] of Object.entries(errors))
     it(`is aborted by ${name}`, async t => {
-      const { socket, heard, commands } = await open(t)
+      const { socket, received, commands } = await open(t)
       socket.end(`MULTI\r\nSET a 1\r\n${line}\r\nEXEC\r\n`)
       await once(socket, 'end')
-      assert.match(heard(), /^\+OK\r\n\+QUEUED\r\n-ERR .*\r\n-EXECABORT/)
+      assert.match(received(), /^\+OK\r\n\+QUEUED\r\n-ERR .*\r\n-EXECABORT/)
       assert.deepEqual(commands(), [])
     })
 })
@@ -188,10 +188,10 @@ describe('a connection that ends', () => {
     })
 
   it('runs every command of a client that has only ended its input', async t => {
-    const { socket, heard } = await open(t)
+    const { socket, received } = await open(t)
     socket.end('GET a\r\n'.repeat(20_000))
     await once(socket, 'end')
-    assert.equal(heard(), '$1\r\nv\r\n'.repeat(20_000))
+    assert.equal(received(), '$1\r\nv\r\n'.repeat(20_000))
   })
 
   for (const how of ['end', 'resetAndDestroy'] as const)
@@ -214,13 +214,13 @@ describe('a connection that ends', () => {
     })
 
   it('is logged and counted if it is a subscriber that does not read', async t => {
-    const { node, socket, heard } = await open(t)
+    const { node, socket, received } = await open(t)
     socket.write('SUBSCRIBE c\r\n')
-    await until('it has subscribed', () => heard() !== '')
+    await until('it has subscribed', () => received() !== '')
     socket.pause()
     const publish = () => node.service.channels.publish(Buffer.from('c'), Buffer.alloc(mebibyte), false)
     await until('it is disconnected', async () => (await publish()) === 0)
     assert.equal((await node.counters()).slow_subscribers, 1)
-    assert.match(node.refusals[0]!.why, /slow subscriber/)
+    assert.match(node.rejections[0]!.why, /slow subscriber/)
   })
 })

@@ -24,7 +24,7 @@ describe('a Redis client on the node’s port', () => {
     })
   })
   /** Sends `lines` and waits for all of `expected`. */
-  const answers = async (lines: string, expected: string) => {
+  const responses = async (lines: string, expected: string) => {
     seen = ''
     socket.write(`${lines}\r\n`)
     await until(`the answer to ${lines}`, () => seen.length >= expected.length)
@@ -32,7 +32,7 @@ describe('a Redis client on the node’s port', () => {
   }
 
   it('gets replies in command order', async () => {
-    await answers(
+    await responses(
       'SET a 1\r\nGET a\r\nINCR a\r\nGET nope\r\nNOPE x',
       [
         ...['+OK', '$1\r\n1', ':2', '$-1'],
@@ -42,19 +42,22 @@ describe('a Redis client on the node’s port', () => {
   })
 
   it('speaks RESP3 after HELLO 3', async () => {
-    await answers('HSET h f v\r\nHGETALL h', ':1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n')
+    await responses('HSET h f v\r\nHGETALL h', ':1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n')
     socket.write('HELLO 3\r\n')
     await until('HELLO', () => seen.includes('modules'))
-    await answers('HGETALL h\r\nGET nope', '%1\r\n$1\r\nf\r\n$1\r\nv\r\n_\r\n')
+    await responses('HGETALL h\r\nGET nope', '%1\r\n$1\r\nf\r\n$1\r\nv\r\n_\r\n')
   })
 
   it('can use the geo object commands', async () => {
-    await answers('geo.save fleet truck 33.5 -112.2\r\nGEO.GET fleet truck', '+OK\r\n$11\r\n33.5 -112.2\r\n')
-    await answers('GEO.NEAREST fleet 33.5 -112.2', '*2\r\n$5\r\ntruck\r\n$13\r\n33.5 -112.2 0\r\n')
+    await responses(
+      'geo.save fleet truck 33.5 -112.2\r\nGEO.GET fleet truck',
+      '+OK\r\n$11\r\n33.5 -112.2\r\n',
+    )
+    await responses('GEO.NEAREST fleet 33.5 -112.2', '*2\r\n$5\r\ntruck\r\n$13\r\n33.5 -112.2 0\r\n')
   })
 
   it('gets Redis’s error texts', async () => {
-    await answers(
+    await responses(
       'HSET h f v\r\nGET h\r\nGET\r\nSELECT 16',
       [
         ':0',
@@ -66,7 +69,7 @@ describe('a Redis client on the node’s port', () => {
   })
 
   it('may enable the supported notifications, but not disable them', async () => {
-    await answers(
+    await responses(
       "CONFIG SET notify-keyspace-events Egx\r\nCONFIG GET notify*\r\nCONFIG SET notify-keyspace-events ''",
       [
         ...['+OK', '*2\r\n$22\r\nnotify-keyspace-events\r\n$3\r\nAKE'],
@@ -76,7 +79,7 @@ describe('a Redis client on the node’s port', () => {
   })
 
   it('may set Redis’s memory layout options and flush the empty function library', async () => {
-    await answers(
+    await responses(
       [
         'CONFIG SET hash-max-ziplist-entries 32 list-compress-depth 1',
         'CONFIG SET list-compress-depth 1 nope 2',
@@ -93,11 +96,11 @@ describe('a Redis client on the node’s port', () => {
   })
 
   it('can list subcommands and modules, and get a rank with its score', async () => {
-    await answers(
+    await responses(
       'MODULE HELP\r\nMODULE LIST',
       '*3\r\n+MODULE <subcommand> [<arg> ...]. Subcommands are:\r\n+LIST\r\n+HELP\r\n*0\r\n',
     )
-    await answers('ZRANK none m WITHSCORE\r\nZRANK none m x', '*-1\r\n-ERR syntax error\r\n')
+    await responses('ZRANK none m WITHSCORE\r\nZRANK none m x', '*-1\r\n-ERR syntax error\r\n')
   })
 
   it('gets no replies after it turns them off', async () => {
@@ -110,12 +113,12 @@ describe('a Redis client on the node’s port', () => {
       'NOPE',
       'CLIENT REPLY ON',
     ]
-    await answers([...lines, 'ECHO 2'].join('\r\n'), '$1\r\n1\r\n+OK\r\n$1\r\n2\r\n')
-    await answers('CLIENT REPLY SKIP\r\nCLIENT REPLY ON\r\nECHO 3', '+OK\r\n$1\r\n3\r\n')
+    await responses([...lines, 'ECHO 2'].join('\r\n'), '$1\r\n1\r\n+OK\r\n$1\r\n2\r\n')
+    await responses('CLIENT REPLY SKIP\r\nCLIENT REPLY ON\r\nECHO 3', '+OK\r\n$1\r\n3\r\n')
   })
 
   it('applies nothing of a transaction that contains an error', async () => {
-    await answers(
+    await responses(
       'MULTI\r\nSET m 1\r\nGET\r\nEXEC\r\nGET m',
       [
         ...['+OK', '+QUEUED', "-ERR wrong number of arguments for 'get' command"],
@@ -127,12 +130,12 @@ describe('a Redis client on the node’s port', () => {
   it('kills the clients that match a filter, and none without a filter', async () => {
     const other = connect(h.port, '127.0.0.1')
     other.write('PING\r\n')
-    let heard = ''
+    let received = ''
     other.on('data', data => {
-      heard += data
+      received += data
     })
-    await until('its answer', () => heard !== '')
-    await answers(
+    await until('its answer', () => received !== '')
+    await responses(
       ['CLIENT KILL', 'CLIENT KILL ID x', 'CLIENT KILL TYPE pubsub', 'CLIENT KILL USER nobody'].join('\r\n'),
       [
         "-ERR wrong number of arguments for 'client|kill' command",
@@ -141,19 +144,19 @@ describe('a Redis client on the node’s port', () => {
     )
     socket.write('INFO clients\r\n')
     await until('INFO', () => seen.includes('connected_clients:2\r\n'))
-    await answers('CLIENT KILL TYPE normal', ':1\r\n')
+    await responses('CLIENT KILL TYPE normal', ':1\r\n')
     await until('its end', () => other.readableEnded)
     other.destroy()
   })
 
   it('finds commands by a pattern or a category', async () => {
-    await answers('COMMAND LIST FILTERBY PATTERN HGETA*', '*1\r\n$7\r\nhgetall\r\n')
-    await answers('COMMAND LIST FILTERBY ACLCAT nope\r\nCOMMAND LIST x', '*0\r\n-ERR syntax error\r\n')
+    await responses('COMMAND LIST FILTERBY PATTERN HGETA*', '*1\r\n$7\r\nhgetall\r\n')
+    await responses('COMMAND LIST FILTERBY ACLCAT nope\r\nCOMMAND LIST x', '*0\r\n-ERR syntax error\r\n')
   })
 
   it('may not save inside a transaction, as in Redis', async () => {
-    const refused = '-ERR Command not allowed inside a transaction'
-    await answers('MULTI\r\nSAVE\r\nDISCARD', ['+OK', refused, '+OK\r\n'].join('\r\n'))
+    const rejected = '-ERR Command not allowed inside a transaction'
+    await responses('MULTI\r\nSAVE\r\nDISCARD', ['+OK', rejected, '+OK\r\n'].join('\r\n'))
   })
 
   it('gets an error and is disconnected after a protocol violation', async () => {

@@ -27,7 +27,7 @@ function inTwoShards(prefix: string): [string, string] {
 }
 
 describe('scripts on three nodes', () => {
-  const home = mkdtempSync(join(tmpdir(), 'roundhouse-scripts-'))
+  const directory = mkdtempSync(join(tmpdir(), 'roundhouse-scripts-'))
   const opened: Redis[] = []
   let cluster: Cluster
   let nodes: [Redis, Redis, Redis]
@@ -43,15 +43,15 @@ describe('scripts on three nodes', () => {
       acl_policy_file: policy,
       peer_secret_file: 'a secret that only nodes know',
     }
-    for (const [name, text] of Object.entries(files)) writeFileSync(join(home, name), text)
-    const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(home, name)]))
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
+    const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(directory, name)]))
     cluster = await startCluster({ nodes: 3, shardCount: 4, settings })
     nodes = [open(0), open(1), open(2)]
   })
   after(async () => {
     for (const redis of opened) redis.disconnect()
     await cluster.stop()
-    rmSync(home, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   })
 
   it('run at every node after being loaded at one, in the order of a pipeline', async () => {

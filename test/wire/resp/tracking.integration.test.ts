@@ -17,7 +17,7 @@ p, rita, key:open*, read
 p, mona, cluster, read
 `
 const password = 'correct-horse'
-const home = mkdtempSync(join(tmpdir(), 'roundhouse-tracking-'))
+const directory = mkdtempSync(join(tmpdir(), 'roundhouse-tracking-'))
 let cluster: Cluster
 const sockets: Socket[] = []
 
@@ -68,8 +68,8 @@ before(async () => {
     acl_policy_file: rules,
     peer_secret_file: 'a secret that only nodes know',
   }
-  for (const [name, text] of Object.entries(files)) writeFileSync(join(home, name), text)
-  const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(home, name)]))
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
+  const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(directory, name)]))
   cluster = await startCluster({ nodes: 2, shardCount: 2, settings })
 })
 afterEach(() => {
@@ -77,7 +77,7 @@ afterEach(() => {
 })
 after(async () => {
   await cluster?.stop()
-  rmSync(home, { recursive: true, force: true })
+  rmSync(directory, { recursive: true, force: true })
 })
 
 describe('CLIENT TRACKING', () => {
@@ -180,7 +180,7 @@ describe('CLIENT TRACKING', () => {
     const peer = await tracking('BCAST', 'rita')
     await write('SET secret{r} 1', 'SET open{r} 1')
     assert.equal(await peer.upTo('open{r}'), invalidation('open{r}'))
-    writeFileSync(join(home, 'acl_policy_file'), rules.replace('key:open*', 'key:other*'))
+    writeFileSync(join(directory, 'acl_policy_file'), rules.replace('key:open*', 'key:other*'))
     assert.equal(await peer.upTo('_'), '>2 invalidate _')
   })
 })

@@ -74,11 +74,11 @@ describe('access rules', () => {
     streams: StreamsClient
     peer: PeerClient
   }
-  const refused: string[] = []
+  const rejected: string[] = []
 
   before(async () => {
     access = new AccessControl(await files(), proofOf(secret), ({ event, who, what }) => {
-      if (event === 'refusal') refused.push(`${who}: ${what}`)
+      if (event === 'refusal') rejected.push(`${who}: ${what}`)
     })
     harness = await startServer(5000, {}, { access })
     const retention = { retentionMs: null, retentionBytes: null }
@@ -168,8 +168,8 @@ describe('access rules', () => {
   const outcomeOf = (name: string, user: string | null): Promise<Outcome> =>
     new Promise(resolve => {
       calls[name]!(metadataOf(user), error => {
-        const isRefused = error?.code === status.PERMISSION_DENIED || error?.code === status.UNAUTHENTICATED
-        resolve(isRefused ? (status[error.code] as Outcome) : 'ok')
+        const isRejected = error?.code === status.PERMISSION_DENIED || error?.code === status.UNAUTHENTICATED
+        resolve(isRejected ? (status[error.code] as Outcome) : 'ok')
       })
     })
 
@@ -256,19 +256,19 @@ describe('access rules', () => {
   const http = async (path: string, user: string | null, method = 'GET', body?: string) => {
     const headers =
       user === null ? {} : { authorization: user === 'wrong' ? basic('rita', 'no') : basic(user) }
-    const answer = await fetch(`http://${harness.address}${path}`, {
+    const response = await fetch(`http://${harness.address}${path}`, {
       method,
       headers,
       ...(body === undefined ? {} : { body }),
     })
-    await answer.arrayBuffer()
-    return answer.status
+    await response.arrayBuffer()
+    return response.status
   }
 
   it('apply to HTTP routes', async () => {
-    const isRefused = async (...request: Parameters<typeof http>) =>
+    const isRejected = async (...request: Parameters<typeof http>) =>
       [401, 403].includes(await http(...request))
-    assert.equal(await isRefused('/kv/a1', 'rita'), false)
+    assert.equal(await isRejected('/kv/a1', 'rita'), false)
     assert.equal(await http('/kv/b1', 'rita'), 403)
     assert.equal(await http('/kv/a1', 'wrong'), 401)
     assert.equal(await http('/kv/a1', 'rita', 'PUT', 'v'), 403)
@@ -284,16 +284,16 @@ describe('access rules', () => {
       '/readyz?verbose',
     ]) {
       assert.equal(await http(path, 'rita'), 403, path)
-      assert.equal(await isRefused(path, 'ops'), false, path)
+      assert.equal(await isRejected(path, 'ops'), false, path)
     }
     assert.equal(await http('/livez', null), 200)
     // Every authenticated user may load the files of the web UI. Its data and actions require permissions.
-    assert.equal(await isRefused('/', null), false)
+    assert.equal(await isRejected('/', null), false)
     assert.equal(await http('/login', null), 401)
-    assert.equal(await isRefused('/login', 'rita'), false)
+    assert.equal(await isRejected('/login', 'rita'), false)
     assert.equal(await http('/page/events', 'rita'), 403)
     assert.equal(await http('/rebalance/pause', 'rita', 'POST'), 403)
-    assert.equal(await isRefused('/rebalance/pause', 'ops', 'POST'), false)
+    assert.equal(await isRejected('/rebalance/pause', 'ops', 'POST'), false)
   })
 
   it('list only the namespaces that the user may read', async () => {
@@ -302,12 +302,12 @@ describe('access rules', () => {
     const before = service.onExecute
     service.onExecute = async () => ({ reply: { kind: 'list', items }, revision: 0, lagMs: 0 })
     access.replace(await files(`${policy}\np, rita, geo:fleet, read`))
-    const answer = await fetch(`http://${harness.address}/command`, {
+    const response = await fetch(`http://${harness.address}/command`, {
       method: 'POST',
       headers: { authorization: basic('rita') },
       body: '{"command": "GEO.LIST"}',
     })
-    const { reply } = (await answer.json()) as { reply: unknown }
+    const { reply } = (await response.json()) as { reply: unknown }
     assert.deepEqual(reply, [{ key: 'fleet', value: '1' }])
     service.onExecute = before
     access.replace(await files())
@@ -337,7 +337,7 @@ describe('access rules', () => {
 
   it('apply to Loggerhead clients, which cannot authenticate', async () => {
     const port = await harness.server.listen('127.0.0.1', 0, 'loggerhead-write')
-    const answer = await new Promise<string>((resolve, reject) => {
+    const response = await new Promise<string>((resolve, reject) => {
       const socket = connectTo(port, '127.0.0.1')
       let text = ''
       socket.on('data', data => {
@@ -346,7 +346,7 @@ describe('access rules', () => {
       socket.on('end', () => resolve(text)).on('error', reject)
       socket.end('SAVE public car 1 2\nSAVE fleet car 1 2\n')
     })
-    assert.match(answer, /^1\.0,saved\n1\.0,".*a caller without a name may not write geo:fleet/)
+    assert.match(response, /^1\.0,saved\n1\.0,".*a caller without a name may not write geo:fleet/)
   })
 
   it('change while connections stay open', async () => {
@@ -363,11 +363,11 @@ describe('access rules', () => {
   })
 
   it('report who was denied what, but never a name that may be a password', async () => {
-    assert.ok(refused.some(line => line.startsWith('rita: ') && line.includes('may not write key:a1')))
+    assert.ok(rejected.some(line => line.startsWith('rita: ') && line.includes('may not write key:a1')))
     assert.ok(
-      refused.some(line => line.startsWith('a caller without a name: ') && line.includes('as a peer')),
+      rejected.some(line => line.startsWith('a caller without a name: ') && line.includes('as a peer')),
     )
     await http('/kv/a1', 'hunter2')
-    assert.ok(!refused.some(line => line.includes('hunter2')))
+    assert.ok(!rejected.some(line => line.includes('hunter2')))
   })
 })

@@ -6,7 +6,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import { type Rejection, RejectionReporter } from '../../../src/net/refusals.ts'
 import type { Connection } from '../../../src/wire/shared/connections.ts'
 import { Connections } from '../../../src/wire/shared/connections.ts'
-import { Listener, listenerLimits, type Session, type Wire } from '../../../src/wire/shared/listener.ts'
+import { Listener, listenerLimits, type Protocol, type Session } from '../../../src/wire/shared/listener.ts'
 import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { CertificateDirectory } from '../../tls/certificates.ts'
 import { startTlsServer } from '../../tls/tls-server.ts'
@@ -14,7 +14,7 @@ import { startServer, until } from '../grpc/harness.ts'
 import { openCredentials } from '../unauthenticated.ts'
 
 /** A protocol that responds to lines that start with its name. */
-class LineWire implements Wire {
+class LineProtocol implements Protocol {
   readonly name: string
   readonly alpn = []
   readonly drained: string[] = []
@@ -34,36 +34,36 @@ class LineWire implements Wire {
     connection.spoke()
     socket.on('data', bytes => socket.write(`${this.name}: ${bytes}`))
     socket.on('end', () => socket.end())
-    return { drain: () => socket.end(`${this.name} ends`), cut: () => socket.destroy() }
+    return { drain: () => socket.end(`${this.name} ends`), forceClose: () => socket.destroy() }
   }
 }
 
 interface Client {
   readonly socket: Socket
-  heard: string
+  received: string
   isClosed: boolean
 }
 
 describe('a port with several protocols', () => {
-  const refusals: Rejection[] = []
+  const rejections: Rejection[] = []
   const limits = { ...connectionLimits, handshakeMsMax: 300 }
   const connections = new Connections(
     limits,
     systemClock,
-    new RejectionReporter(systemClock, each => refusals.push(each)),
+    new RejectionReporter(systemClock, each => rejections.push(each)),
   )
   const listener = new Listener(connections, () => openCredentials(), systemClock, null)
-  const [apple, apricot] = [new LineWire('apple'), new LineWire('apricot')]
+  const [apple, apricot] = [new LineProtocol('apple'), new LineProtocol('apricot')]
   let port: number
   before(async () => {
     port = await listener.listen('127.0.0.1', 0, [apple, apricot])
   })
   after(() => listener.close())
-  afterEach(() => refusals.splice(0))
+  afterEach(() => rejections.splice(0))
 
   const open = (at = port): Client => {
-    const client: Client = { socket: connect(at, '127.0.0.1'), heard: '', isClosed: false }
-    client.socket.on('data', bytes => (client.heard += bytes))
+    const client: Client = { socket: connect(at, '127.0.0.1'), received: '', isClosed: false }
+    client.socket.on('data', bytes => (client.received += bytes))
     client.socket.on('error', () => {})
     client.socket.on('close', () => (client.isClosed = true))
     return client
@@ -77,9 +77,9 @@ describe('a port with several protocols', () => {
       pieces.socket.write(each)
       await new Promise(resolve => setImmediate(resolve))
     }
-    await until('both are answered', () => whole.heard !== '' && pieces.heard.includes('\n'))
-    assert.equal(whole.heard, 'apricot: apricot one\n')
-    assert.equal(pieces.heard, 'apple: apple two\n')
+    await until('both are answered', () => whole.received !== '' && pieces.received.includes('\n'))
+    assert.equal(whole.received, 'apricot: apricot one\n')
+    assert.equal(pieces.received, 'apple: apple two\n')
     for (const { socket } of [whole, pieces]) socket.destroy()
   })
 
@@ -87,27 +87,27 @@ describe('a port with several protocols', () => {
     const [silent, unsure] = [open(), open()]
     unsure.socket.write('ap')
     await until('both are closed', () => silent.isClosed && unsure.isClosed)
-    assert.deepEqual([silent.heard, unsure.heard], ['', ''])
+    assert.deepEqual([silent.received, unsure.received], ['', ''])
     assert.deepEqual(
-      refusals.map(({ why }) => why),
+      rejections.map(({ why }) => why),
       ['it sent no complete request within 300 ms'],
     )
   })
 
   it('closes and reports a connection with an unknown protocol or an endless prefix', async () => {
-    const [stranger, endless] = [open(), open()]
-    stranger.socket.write('GET / HTTP/1.1\r\n')
+    const [outsider, endless] = [open(), open()]
+    outsider.socket.write('GET / HTTP/1.1\r\n')
     endless.socket.write(`apple${'x'.repeat(listenerLimits.headBytesMax)}`)
-    await until('both are closed', () => stranger.isClosed && endless.isClosed)
-    assert.deepEqual([stranger.heard, endless.heard], ['', ''])
-    assert.equal(refusals.length, 2)
+    await until('both are closed', () => outsider.isClosed && endless.isClosed)
+    assert.deepEqual([outsider.received, endless.received], ['', ''])
+    assert.equal(rejections.length, 2)
   })
 
   it('may serve a single protocol', async () => {
     const own = open(await listener.listen('127.0.0.1', 0, [apricot]))
     own.socket.write('apple\n')
     await until('it is closed', () => own.isClosed)
-    assert.equal(own.heard, '')
+    assert.equal(own.received, '')
   })
 
   it('lets each protocol end its connections while draining, and accepts no new ones', async () => {
@@ -115,10 +115,10 @@ describe('a port with several protocols', () => {
     const at = await last.listen('localhost', 0, [apple])
     const client = open(at)
     client.socket.write('apple\n')
-    await until('it is answered', () => client.heard !== '')
+    await until('it is answered', () => client.received !== '')
     await last.drain()
     await until('it is closed', () => client.isClosed)
-    assert.match(client.heard, /apple ends$/)
+    assert.match(client.received, /apple ends$/)
     const late = open(at)
     await until('it is refused', () => late.isClosed)
     last.close()
@@ -127,10 +127,10 @@ describe('a port with several protocols', () => {
 
 describe('the node’s port', () => {
   it('sends nothing to a client whose protocol is not known yet, with or without TLS', async () => {
-    const home = new CertificateDirectory('node1')
+    const certificates = new CertificateDirectory('node1')
     const servers = [
       await startServer(5_000, { handshakeMsMax: 200 }),
-      await startTlsServer('node1', home.of('node1'), { handshakeMsMax: 200 }),
+      await startTlsServer('node1', certificates.of('node1'), { handshakeMsMax: 200 }),
     ] as const
     const sockets: Socket[] = [
       connect(servers[0].port, '127.0.0.1', () => sockets[0]!.write('P')),
@@ -141,13 +141,13 @@ describe('the node’s port', () => {
         ALPNProtocols: ['h2'],
       }),
     ]
-    const heard = sockets.map(socket => {
+    const received = sockets.map(socket => {
       let bytes = 0
       socket.on('data', chunk => (bytes += chunk.length))
       socket.on('error', () => {})
       return new Promise<number>(resolve => socket.once('close', () => resolve(bytes)))
     })
-    assert.deepEqual(await Promise.all(heard), [0, 0])
+    assert.deepEqual(await Promise.all(received), [0, 0])
     for (const server of servers) await server.close()
   })
 })

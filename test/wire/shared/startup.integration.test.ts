@@ -29,9 +29,9 @@ describe('the port of a node that is opening its data', () => {
       ),
     )
     assert.equal((await fetch(`${address}/readyz`)).status, 503)
-    const answer = await fetch(`${address}/kv/a`)
-    assert.equal(answer.status, 503)
-    assert.match(await answer.text(), /"code":"NOT_READY"/)
+    const response = await fetch(`${address}/kv/a`)
+    assert.equal(response.status, 503)
+    assert.match(await response.text(), /"code":"NOT_READY"/)
     for (const path of ['/watch?prefix=', '/streams/s/records', '/page/events']) {
       const events = await fetch(address + path, { headers: { accept: 'text/event-stream' } })
       assert.deepEqual([events.status, events.headers.get('content-type')], [200, 'text/event-stream'])
@@ -61,14 +61,14 @@ describe('the port of a node that is opening its data', () => {
       problems => new Error(problems.join()),
     )
     const close = openStartupPort({ host: '127.0.0.1', port, clock: systemClock, certificates, afterMs: 0 })
-    const answer = () =>
+    const respond = () =>
       new Promise<string>(resolve => {
         const sent = get(`https://127.0.0.1:${port}/livez`, { ca: readFileSync(own.ca) }, response =>
           response.setEncoding('utf8').on('data', resolve),
         )
         sent.on('error', error => resolve(error.message))
       })
-    await until('it answers', async () => (await answer()) === 'ok\n')
+    await until('it answers', async () => (await respond()) === 'ok\n')
     await close()
     certificates.close()
   })

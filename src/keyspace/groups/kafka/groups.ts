@@ -183,9 +183,13 @@ export class KafkaGroups {
   }
 
   /** Keeps members of our own protocol out of a group of Kafka clients. Throws GROUP_STRATEGY. */
-  rejectIfActive(group: Bytes, asked: string): void {
+  rejectIfActive(group: Bytes, requested: string): void {
     if ((this.reads.row(toLatin1(group))?.state ?? 'Empty') !== 'Empty')
-      throw new RoundhouseError('GROUP_STRATEGY', { group: quote(group), asked, strategy: 'Kafka' })
+      throw new RoundhouseError('GROUP_STRATEGY', {
+        group: quote(group),
+        asked: requested,
+        strategy: 'Kafka',
+      })
   }
 
   /** Hands a group without members over to our own protocol. */

@@ -33,10 +33,10 @@ export function join(group: KafkaGroup, rows: KafkaRows, request: JoinRequest, n
     group.delay(request.delayMs)
     group.put(member, metadata)
   } else {
-    const kept = isNew
+    const retained = isNew
       ? replace(group, rows, old, member, metadata)
       : rejoin(group, rows, old, member, metadata)
-    if (kept !== null) return kept
+    if (retained !== null) return retained
   }
   group.rebalance()
   return waiting

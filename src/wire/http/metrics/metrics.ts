@@ -24,7 +24,7 @@ export function metricsRoute(
     method: 'GET',
     path: '/metrics',
     summary: 'Metrics for Prometheus',
-    gives: ['text/plain'],
+    produces: ['text/plain'],
     need: 'monitor',
     async serve() {
       const { text, contentType } = await metrics.scrape()
@@ -54,7 +54,7 @@ class Metrics {
     // Set up lazily, so that a node that is never scraped pays nothing.
     this.registry ??= this.register()
     const registry = await this.registry
-    this.current = this.look()
+    this.current = this.collect()
     return { text: await registry.metrics(), contentType: registry.contentType }
   }
 
@@ -74,7 +74,7 @@ class Metrics {
     return registry
   }
 
-  private look(): Scrape {
+  private collect(): Scrape {
     const { node: service, clock, measured = null } = this.options
     const status = service.status()
     const { nodeId } = service

@@ -12,7 +12,7 @@ import type { StatusResponse } from '../../../gen/roundhouse/v1/admin.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { ClusterStatus, NodeMetrics, NodeStatus, Service } from '../../../node/ports.ts'
 import { statusMessage } from '../../grpc/admin.ts'
-import type { HttpResponse, Outlet } from '../exchange.ts'
+import type { HttpResponse, ResponseSink } from '../exchange.ts'
 import { GroupLags } from '../metrics/group-lag.ts'
 import { Seconds } from './seconds.ts'
 
@@ -32,7 +32,7 @@ const byName = new Intl.Collator('en', { numeric: true })
 type Part = keyof Overview
 
 interface Reader {
-  readonly out: Outlet
+  readonly out: ResponseSink
   readonly sinceMs: number
   /** The reader has accepted everything sent so far. */
   isReady: boolean
@@ -54,7 +54,7 @@ export class Feed {
   private readonly readers = new Set<Reader>()
   private readonly seconds = new Seconds()
   private readonly reports = new Map<string, Report>()
-  private readonly asked = new Set<string>()
+  private readonly requested = new Set<string>()
   /** The last known leader of each shard. */
   private readonly leaders = new Map<number, string>()
   /** The parts as last sent. */
@@ -68,7 +68,7 @@ export class Feed {
     this.lags = new GroupLags(service, clock)
   }
 
-  answer(): HttpResponse {
+  respond(): HttpResponse {
     return {
       status: 200,
       headers: { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' },
@@ -76,7 +76,7 @@ export class Feed {
     }
   }
 
-  private follow(out: Outlet): Promise<void> {
+  private follow(out: ResponseSink): Promise<void> {
     return new Promise(resolve => {
       const reader: Reader = {
         ...{ out, sinceMs: this.clock.now(), isReady: true, isBehind: true },
@@ -147,7 +147,7 @@ export class Feed {
     const members = new Set(nodes.map(({ nodeId }) => nodeId))
     this.seconds.keep(members)
     for (const node of this.reports.keys()) if (!members.has(node)) this.reports.delete(node)
-    for (const { nodeId, state } of nodes) if (state !== 'dead') this.ask(nodeId)
+    for (const { nodeId, state } of nodes) if (state !== 'dead') this.poll(nodeId)
     const message = statusMessage(status)
     const next: Readonly<Record<Part, string>> = {
       cluster: JSON.stringify(this.cluster(status, message, nowMs)),
@@ -167,9 +167,9 @@ export class Feed {
     return JSON.stringify(this.seconds.rows(this.seconds.lastOf(this.service.nodeId) - 1, count))
   }
 
-  private ask(node: string): void {
-    if (this.asked.has(node)) return
-    this.asked.add(node)
+  private poll(node: string): void {
+    if (this.requested.has(node)) return
+    this.requested.add(node)
     this.service.metrics
       .of(node, this.seconds.lastOf(node))
       .then(
@@ -186,7 +186,7 @@ export class Feed {
         // The node is down or too old to report metrics, so it is shown without them.
         () => {},
       )
-      .finally(() => this.asked.delete(node))
+      .finally(() => this.requested.delete(node))
   }
 
   /** Prefers the leader's replica. A learner may hold only part of the data. */

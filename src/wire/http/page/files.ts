@@ -90,7 +90,7 @@ async function fileResponse(
   }
 }
 
-export async function pageResponse(request: HttpRequest): Promise<HttpResponse> {
+export async function indexResponse(request: HttpRequest): Promise<HttpResponse> {
   const found = await fileResponse(request, 'index.html', {
     'content-security-policy': pagePolicy,
     'referrer-policy': 'no-referrer',

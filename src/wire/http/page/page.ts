@@ -5,12 +5,12 @@ import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'
 import { assetResponse } from './files.ts'
-import { streamPageRoutes } from './streams.ts'
+import { streamUiRoutes } from './streams.ts'
 
 /** Prompts for credentials. No other route does so if anonymous callers have some rights. */
 const loginPath = '/login'
 
-export function pageRoutes(options: ProtocolOptions, monitored: Service): readonly Route[] {
+export function webUiRoutes(options: ProtocolOptions, monitored: Service): readonly Route[] {
   const feed = new Feed(monitored, options.clock)
   return [
     {
@@ -18,7 +18,7 @@ export function pageRoutes(options: ProtocolOptions, monitored: Service): readon
       path: '/page/events',
       summary: 'The state of the cluster, once per second',
       need: 'status',
-      serve: () => feed.answer(),
+      serve: () => feed.respond(),
     },
     {
       method: 'GET',
@@ -39,6 +39,6 @@ export function pageRoutes(options: ProtocolOptions, monitored: Service): readon
       need: 'client',
       serve: (request, [name]) => assetResponse(request, name!),
     },
-    ...streamPageRoutes(options),
+    ...streamUiRoutes(options),
   ]
 }

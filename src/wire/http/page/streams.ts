@@ -17,22 +17,22 @@ const sharedMs = 900
 const partitionsMax = 256
 const groupsMax = 50
 
-export function streamPageRoutes({ clock, messageTimeoutMs }: ProtocolOptions): readonly Route[] {
+export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): readonly Route[] {
   const shared = new Shared(clock)
 
   const list = async ({ streams }: Service): Promise<StreamSummary[]> => {
-    let asked = 0
+    let requestCount = 0
     return Promise.all(
       streams.list().map(async stream => {
-        asked += stream.partitions
-        if (asked > partitionsMax) return summaryOf(stream, null)
+        requestCount += stream.partitions
+        if (requestCount > partitionsMax) return summaryOf(stream, null)
         // A stream that was just deleted is listed without sizes until the next update.
         return summaryOf(stream, await streams.describe(stream.name).catch(() => null))
       }),
     )
   }
 
-  const ask = async (service: Service, command: string, arg: string) => {
+  const call = async (service: Service, command: string, arg: string) => {
     const call = plainCall(command, [Buffer.from(arg)], messageTimeoutMs)
     return (await service.execute(call)).reply
   }
@@ -41,12 +41,12 @@ export function streamPageRoutes({ clock, messageTimeoutMs }: ProtocolOptions): 
     service: Service,
     { stream, partitions }: StreamDescription,
   ): Promise<GroupView[]> => {
-    const listed = await ask(service, 'GROUP.LIST', String(stream.id))
+    const listed = await call(service, 'GROUP.LIST', String(stream.id))
     const names = listed.kind === 'list' ? listed.items.map(({ key }) => toUtf8(key!)) : []
     const groups = await Promise.all(
       names.slice(0, groupsMax).map(async name => {
         // The group may have been deleted since it was listed.
-        const reply = await ask(service, 'GROUP.DESCRIBE', name).catch(() => null)
+        const reply = await call(service, 'GROUP.DESCRIBE', name).catch(() => null)
         if (reply?.kind !== 'value') return []
         return [groupView(name, JSON.parse(toUtf8(reply.value)) as DescribedGroup, stream.id, partitions)]
       }),
@@ -128,19 +128,19 @@ function groupView(
 
 class Shared {
   private readonly clock: Clock
-  private readonly made = new Map<string, { readonly atMs: number; readonly value: Promise<unknown> }>()
+  private readonly created = new Map<string, { readonly atMs: number; readonly value: Promise<unknown> }>()
 
   constructor(clock: Clock) {
     this.clock = clock
   }
 
-  get<Value>(key: string, make: () => Promise<Value>): Promise<Value> {
+  get<Value>(key: string, create: () => Promise<Value>): Promise<Value> {
     const nowMs = this.clock.now()
-    for (const [old, { atMs }] of this.made) if (nowMs - atMs >= sharedMs) this.made.delete(old)
-    const found = this.made.get(key)
+    for (const [old, { atMs }] of this.created) if (nowMs - atMs >= sharedMs) this.created.delete(old)
+    const found = this.created.get(key)
     if (found !== undefined) return found.value as Promise<Value>
-    const value = make()
-    this.made.set(key, { atMs: nowMs, value })
+    const value = create()
+    this.created.set(key, { atMs: nowMs, value })
     return value
   }
 }

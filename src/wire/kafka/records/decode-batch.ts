@@ -19,10 +19,10 @@ const recordBytesMin = 7
 /** The most by which a record grows, not counting the null bits of its headers: its checksum and a full timestamp. */
 const growthBytesMax = 16
 
-const invalid = (why: string) => new KafkaError('INVALID_RECORD', why)
+const invalid = (reason: string) => new KafkaError('INVALID_RECORD', reason)
 
-const tooLarge = (what: string, bytes: number, max: number) =>
-  new KafkaError('MESSAGE_TOO_LARGE', `the ${what} has ${bytes} bytes, but the limit is ${max}`)
+const tooLarge = (description: string, bytes: number, max: number) =>
+  new KafkaError('MESSAGE_TOO_LARGE', `the ${description} has ${bytes} bytes, but the limit is ${max}`)
 
 /** Returns the number of the batch's codec, or 0 if it is not compressed or not a batch. */
 export function compressionOf(batch: Buffer): number {
@@ -206,9 +206,9 @@ class Converter {
   }
 
   /** Reads a length or a count, which cannot exceed the bytes that remain. */
-  private length(least: number): number {
+  private length(min: number): number {
     const length = this.varint()
-    if (length < least || length > this.end - this.at)
+    if (length < min || length > this.end - this.at)
       throw invalid(`a record has an invalid length of ${length}`)
     return length
   }

@@ -40,7 +40,7 @@ export interface FetchCursor {
   readonly topic: string
   readonly partition: number
   /** Null until it is known, and after an error. */
-  place: PartitionLocation | null
+  location: PartitionLocation | null
   errorCode: number
   start: number
   end: number
@@ -79,7 +79,7 @@ export class Fetcher {
     const cursor: FetchCursor = {
       topic,
       partition,
-      place: null,
+      location: null,
       errorCode: 0,
       start: -1,
       end: -1,
@@ -107,11 +107,11 @@ export class Fetcher {
   }
 
   private async open(cursor: FetchCursor): Promise<void> {
-    const place = await locate(this.context, cursor.topic, cursor.partition)
-    const { start, end } = await this.streams.rangeOf(place, this.timeoutMs)
+    const location = await locate(this.context, cursor.topic, cursor.partition)
+    const { start, end } = await this.streams.rangeOf(location, this.timeoutMs)
     if (cursor.next < start || cursor.next > end)
       throw new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${cursor.next} is not within ${start} to ${end}`)
-    cursor.place = place
+    cursor.location = location
     cursor.start = start
     cursor.end = end
     cursor.hasMore = cursor.next < end
@@ -138,22 +138,22 @@ export class Fetcher {
 
   private async read(cursor: FetchCursor, bytesMax: number): Promise<void> {
     const { next } = cursor
-    const place = cursor.place!
+    const location = cursor.location!
     const options = {
       bytesMax: Math.max(0, bytesMax - batchAt.records),
       isLinearizable: false,
       timeoutMs: this.timeoutMs,
       signal: this.context.connection.closedSignal,
     }
-    let found = await this.streams.read(place, next, options)
+    let found = await this.streams.read(location, next, options)
     // The nearest replica is behind.
     if (found.stored.length === 0)
-      found = await this.streams.read(place, next, { ...options, isLinearizable: true })
+      found = await this.streams.read(location, next, { ...options, isLinearizable: true })
     cursor.start = Math.max(cursor.start, found.start)
     cursor.end = Math.max(cursor.end, found.end)
     cursor.hasMore = false
     if (found.stored.length === 0) return
-    const batch = encodeBatch(found, next, place.isCompacted === true)
+    const batch = encodeBatch(found, next, location.isCompacted === true)
     const { length } = batch.bytes
     // The first record of the response may have any size, and that of a partition may exceed the partition's limit.
     if (
@@ -180,7 +180,7 @@ export class Fetcher {
     await Promise.all(
       this.cursors.map(async cursor => {
         try {
-          cursor.hasMore = await this.streams.wait(cursor.place!, cursor.next, waitMs, done.signal)
+          cursor.hasMore = await this.streams.wait(cursor.location!, cursor.next, waitMs, done.signal)
         } catch (error) {
           this.fail(cursor, error)
         }
@@ -193,7 +193,7 @@ export class Fetcher {
 
   private fail(cursor: FetchCursor, error: unknown): void {
     this.isComplete = true
-    cursor.place = null
+    cursor.location = null
     cursor.hasMore = false
     // The records already read are returned, and the next request meets the error again.
     if (cursor.batches.length > 0) return

@@ -80,8 +80,8 @@ async function find(
       `timestamp ${timestampMs} needs a later version of ListOffsets`,
     )
   const { streams } = context.service
-  const place = await locate(context, topic, partition)
-  if (timestampMs >= 0) return streams.search(place, Math.min(timestampMs, Number.MAX_SAFE_INTEGER))
-  const { start, end } = await streams.rangeOf(place)
+  const location = await locate(context, topic, partition)
+  if (timestampMs >= 0) return streams.search(location, Math.min(timestampMs, Number.MAX_SAFE_INTEGER))
+  const { start, end } = await streams.rangeOf(location)
   return { offset: timestampMs === specialTimes.latest ? end : start }
 }

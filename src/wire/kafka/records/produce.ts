@@ -52,7 +52,7 @@ const lines = new WeakMap<ClientConnection, AppendLine>()
 
 export const produce = defineApi(produceSchema, {
   resource: 'topic',
-  lane: { group: 'produce', returnsData: false },
+  concurrency: { group: 'produce', returnsData: false },
   async handle(request, context) {
     check(request, context)
     const { connection, options } = context

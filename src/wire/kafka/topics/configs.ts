@@ -3,7 +3,7 @@
 import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { streamLimits } from '../../../metadata/streams.ts'
 import { produceLimits } from '../../../node/streams/batch.ts'
-import { keeperLimits } from '../../../node/streams/keeper.ts'
+import { maintenanceLimits } from '../../../node/streams/keeper.ts'
 import { KafkaError } from '../errors.ts'
 
 export type TopicSettings = Pick<StreamRecord, 'retentionMs' | 'retentionBytes' | 'compactAfterMs'>
@@ -118,7 +118,7 @@ export function configsOf(
   return [
     settable('cleanup.policy', compactAfterMs === undefined ? null : compacting, 'delete'),
     fixed('compression.type', 'uncompressed'),
-    fixed('delete.retention.ms', keeperLimits.deletionMs),
+    fixed('delete.retention.ms', maintenanceLimits.deletionMs),
     fixed('max.message.bytes', produceLimits.recordBytesMax),
     fixed('message.timestamp.type', 'CreateTime'),
     settable('min.compaction.lag.ms', compactAfterMs, defaultCompactAfterMs),

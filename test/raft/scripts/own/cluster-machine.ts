@@ -18,7 +18,7 @@ import type { Settled } from '../../../../src/shard/proposal.ts'
 import type { Replica } from '../../../../src/shard/replica.ts'
 import { SimCluster, type SimMachine } from '../../../sim/sim-cluster.ts'
 import { argOf, type Directive } from '../datadriven.ts'
-import { ask, describeSettled, parseCall, peek, Sessions } from './operations.ts'
+import { describeSettled, parseCall, peek, request, Sessions } from './operations.ts'
 import type { Machine } from './script.ts'
 
 const shard = 0
@@ -43,19 +43,19 @@ export class ClusterMachine implements Machine {
       case 'boot':
         return this.boot(Number(argOf(directive, 'kept') ?? 1_000))
       case 'propose': {
-        const told: string[] = []
-        for (const line of directive.input) told.push(await this.propose(line))
-        return told
+        const reported: string[] = []
+        for (const line of directive.input) reported.push(await this.propose(line))
+        return reported
       }
       case 'write':
         return this.write(Number(argOf(directive, 'count')))
       case 'get':
         return [peek(this.replica(node), argOf(directive, 'key') ?? '')]
       case 'cut':
-        this.made.network.isolate(this.machine(node).address)
+        this.created.network.isolate(this.machine(node).address)
         return ['ok']
       case 'heal':
-        this.made.network.heal()
+        this.created.network.heal()
         await this.until('all have applied the same', () => this.isEven())
         return ['all have applied the same']
       case 'crash':
@@ -84,7 +84,7 @@ export class ClusterMachine implements Machine {
     }
   }
 
-  private get made(): SimCluster {
+  private get created(): SimCluster {
     assert.ok(this.cluster !== null, 'boot comes first')
     return this.cluster
   }
@@ -114,15 +114,16 @@ export class ClusterMachine implements Machine {
     return this.replicas().find(({ replica }) => replica.isLeader && replica.raft.term === term) ?? null
   }
 
-  private async until(what: string, isSo: () => boolean): Promise<void> {
-    const { world } = this.made
-    if (!(await world.run(world.nowMs + waitMs, isSo))) throw new Error(`not within ${waitMs} ms: ${what}`)
+  private async until(description: string, isSo: () => boolean): Promise<void> {
+    const { world } = this.created
+    if (!(await world.run(world.nowMs + waitMs, isSo)))
+      throw new Error(`not within ${waitMs} ms: ${description}`)
   }
 
-  private async boot(entriesKept: number): Promise<string[]> {
+  private async boot(entriesRetained: number): Promise<string[]> {
     this.cluster = new SimCluster(1, {
       shardCount: 1,
-      hostLimits: { entriesKept, entriesBetweenCheckpointsMax: 2 * entriesKept, busySharesMax: 1 },
+      hostLimits: { entriesRetained, entriesBetweenCheckpointsMax: 2 * entriesRetained, busySharesMax: 1 },
     })
     assert.ok(await this.cluster.boot(3), 'the cluster does not settle')
     const [...left] = this.cluster.machines
@@ -135,28 +136,28 @@ export class ClusterMachine implements Machine {
 
   private async propose(line: string): Promise<string> {
     const call = parseCall(line)
-    const settled = await this.ask(call)
+    const settled = await this.call(call)
     return `${call.caller}: ${settled === null ? 'no answer' : describeSettled(settled, false)}`
   }
 
-  private async ask(call: ReturnType<typeof parseCall>): Promise<Settled | null> {
+  private async call(call: ReturnType<typeof parseCall>): Promise<Settled | null> {
     if (call.where === '*') await this.until('a leader', () => this.leader() !== null)
     const name = call.where === '*' ? this.leader()!.name : call.where
     const { clock, node } = this.machine(name)
     const replica = this.replica(name)
-    const told: Settled[] = []
+    const reported: Settled[] = []
     const session = this.sessions.use(call.session, clock.wall())
-    ask(replica, call, session, clock.now() + deadlineMs, settled => void told.push(settled))
+    request(replica, call, session, clock.now() + deadlineMs, settled => void reported.push(settled))
     node!.host.touch(replica)
-    const { world } = this.made
-    await world.run(world.nowMs + 2 * deadlineMs, () => told.length > 0)
-    return told[0] ?? null
+    const { world } = this.created
+    await world.run(world.nowMs + 2 * deadlineMs, () => reported.length > 0)
+    return reported[0] ?? null
   }
 
   private async write(count: number): Promise<string[]> {
     let done = 0
     for (let i = 0; i < count; i++) {
-      const settled = await this.ask(parseCall(`w * SET key${i} v`))
+      const settled = await this.call(parseCall(`w * SET key${i} v`))
       if (settled?.ok) done++
     }
     return [`${done} done`]
@@ -169,7 +170,7 @@ export class ClusterMachine implements Machine {
   }
 
   private async handOver(to: string): Promise<string[]> {
-    const { world } = this.made
+    const { world } = this.created
     for (let tries = 0; tries < 20 && this.leader()?.name !== to; tries++) {
       const leader = this.leader()
       if (leader !== null) {
@@ -218,7 +219,7 @@ export class ClusterMachine implements Machine {
       const halted = replica.halted === null ? '' : `, quarantined: ${replica.halted}`
       return `${name} ${role}${received === 0 ? '' : `, has received ${received} snapshot`}${halted}`
     })
-    this.made.compareReplicas()
-    return [...lines, ...this.made.violations.map(violation => `violation: ${violation}`)]
+    this.created.compareReplicas()
+    return [...lines, ...this.created.violations.map(violation => `violation: ${violation}`)]
   }
 }

@@ -34,11 +34,11 @@ import { draft, type Entry, type Message, type MessageKind } from '../../../../s
 import { encodeConfiguration, noConfState } from '../../../../src/shard/configuration.ts'
 import type { JournalRecord } from '../../../../src/shard/ports.ts'
 import type { Replica } from '../../../../src/shard/replica.ts'
-import { firstSegment, type Life, LoneHost } from '../../../shard/lone-host.ts'
+import { firstSegment, type ProcessRun, SingleHost } from '../../../shard/lone-host.ts'
 import { watchJournal } from '../../../sim/watched.ts'
 import { argOf, argsOf, type Directive } from '../datadriven.ts'
 import { describeMessage } from '../describe.ts'
-import { ask, describeSettled, parseCall, peek, Sessions } from './operations.ts'
+import { describeSettled, parseCall, peek, request, Sessions } from './operations.ts'
 import type { Machine } from './script.ts'
 
 /** Long enough for a write and all of its effects, but shorter than a tick. */
@@ -46,28 +46,28 @@ const settleMs = 20
 /** How long a caller waits. */
 const deadlineMs = 5_000
 
-class WatchedHost extends LoneHost {
+class WatchedHost extends SingleHost {
   readonly happened: string[] = []
   isQuiet = false
 
-  private tell(...lines: readonly string[]): void {
+  private report(...lines: readonly string[]): void {
     if (!this.isQuiet) this.happened.push(...lines)
   }
 
-  override open(): Life {
-    const life = super.open()
-    watchJournal(life.journal, {
-      writing: batch => this.tell('write', ...batch.map(record => `  ${describeRecord(record)}`)),
-      written: () => this.tell('synced'),
+  override open(): ProcessRun {
+    const incarnation = super.open()
+    watchJournal(incarnation.journal, {
+      writing: batch => this.report('write', ...batch.map(record => `  ${describeRecord(record)}`)),
+      written: () => this.report('synced'),
       removing: () => {},
-      removed: replica => this.tell(`tombstone of ${replica} synced`),
+      removed: replica => this.report(`tombstone of ${replica} synced`),
     })
     // Frames are recorded as they are sent, so that they appear in order with the writes around them.
-    const { sent } = life
+    const { sent } = incarnation
     const push = sent.push.bind(sent)
     sent.push = (...frames) => {
       for (const { node, frame } of frames)
-        this.tell(
+        this.report(
           ...describeFrame(
             node,
             frame.map(({ message }) => message),
@@ -75,39 +75,39 @@ class WatchedHost extends LoneHost {
         )
       return push(...frames)
     }
-    return life
+    return incarnation
   }
 }
 
 export class NodeMachine implements Machine {
-  private readonly lone = new WatchedHost()
+  private readonly host = new WatchedHost()
   private readonly sessions = new Sessions()
   private readonly frames: number[] = []
   /** The last printed state of each replica. */
-  private said = new Map<number, string>()
+  private output = new Map<number, string>()
   private isRunning = false
 
   async run(directive: Directive): Promise<readonly string[]> {
-    const { happened } = this.lone
+    const { happened } = this.host
     happened.length = 0
-    this.lone.isQuiet = directive.args.some(({ key }) => key === 'quiet')
+    this.host.isQuiet = directive.args.some(({ key }) => key === 'quiet')
     await this.act(directive)
     if (this.isRunning) {
-      await this.lone.run(settleMs)
-      this.lone.isQuiet = false
-      this.tellOfReplicas()
+      await this.host.run(settleMs)
+      this.host.isQuiet = false
+      this.reportReplicas()
     }
     return [...happened]
   }
 
   private async act(directive: Directive): Promise<void> {
-    const { lone } = this
+    const { host } = this
     const replica = Number(argOf(directive, 'replica') ?? 0)
     switch (directive.name) {
       case 'disk':
         return this.leave(directive.input)
       case 'rot':
-        return this.rot(Number(argOf(directive, 'frame')), Number(argOf(directive, 'byte')))
+        return this.corrupt(Number(argOf(directive, 'frame')), Number(argOf(directive, 'byte')))
       case 'kill':
         return this.kill()
       case 'restart':
@@ -116,14 +116,14 @@ export class NodeMachine implements Machine {
       case 'start':
         return this.start()
       case 'found':
-        return this.soon(lone.host.found(groupOf(directive), replica))
+        return this.soon(host.host.found(groupOf(directive), replica))
       case 'create':
-        return this.soon(lone.host.create(groupOf(directive), replica))
+        return this.soon(host.host.create(groupOf(directive), replica))
       case 'destroy':
-        return this.soon(lone.host.destroy(replica))
+        return this.soon(host.host.destroy(replica))
       case 'campaign':
         this.at(replica).raft.campaign()
-        return lone.host.touch(this.at(replica))
+        return host.host.touch(this.at(replica))
       case 'propose':
         return this.propose(directive.input)
       case 'fill':
@@ -131,22 +131,22 @@ export class NodeMachine implements Machine {
       case 'receive':
         return this.receive(directive)
       case 'stall':
-        return lone.disk.stall()
+        return host.disk.stall()
       case 'unstall':
-        return lone.disk.unstall()
+        return host.disk.unstall()
       case 'checkpoint':
         return this.checkpoint(replica)
       case 'run':
-        await lone.run(Number(argOf(directive, 'ms')) - settleMs)
+        await host.run(Number(argOf(directive, 'ms')) - settleMs)
         return
       case 'get': {
         const key = argOf(directive, 'key') ?? ''
-        lone.happened.push(peek(this.at(replica), key))
+        host.happened.push(peek(this.at(replica), key))
         return
       }
       case 'status':
-        this.said.clear()
-        if (this.replicaStates().size === 0) lone.happened.push('no replicas')
+        this.output.clear()
+        if (this.replicaStates().size === 0) host.happened.push('no replicas')
         return
       default:
         throw new Error(`unknown directive ${directive.name}`)
@@ -154,85 +154,85 @@ export class NodeMachine implements Machine {
   }
 
   private at(id: number): Replica {
-    const replica = this.lone.host.replica(id)
+    const replica = this.host.host.replica(id)
     if (replica === undefined) throw new Error(`no replica ${id} here`)
     return replica
   }
 
   /** Waits only briefly, because the promise may depend on a hung disk and the script must continue. */
   private async soon(promise: Promise<void>): Promise<void> {
-    promise.catch((error: Error) => void this.lone.happened.push(`failed: ${error.message}`))
-    await this.lone.run(settleMs)
+    promise.catch((error: Error) => void this.host.happened.push(`failed: ${error.message}`))
+    await this.host.run(settleMs)
   }
 
   private async leave(lines: readonly string[]): Promise<void> {
-    this.lone.open()
-    this.lone.isQuiet = true
+    this.host.open()
+    this.host.isQuiet = true
     for (const line of lines) {
-      const before = this.lone.journalBytes()
-      await this.lone.write(parseRecord(line))
-      const after = this.lone.journalBytes()
+      const before = this.host.journalBytes()
+      await this.host.write(parseRecord(line))
+      const after = this.host.journalBytes()
       this.frames.push(after.findIndex((byte, i) => byte !== before[i]))
     }
-    this.lone.kill()
-    this.lone.isQuiet = false
+    this.host.kill()
+    this.host.isQuiet = false
   }
 
-  private rot(frame: number, byte: number): void {
+  private corrupt(frame: number, byte: number): void {
     const at = this.frames[frame - 1]
     if (at === undefined || this.isRunning) throw new Error('no such frame, or a process runs')
-    this.lone.disk.flipBit(firstSegment, at + byte)
+    this.host.disk.flipBit(firstSegment, at + byte)
   }
 
   private kill(): void {
-    this.lone.kill()
+    this.host.kill()
     this.isRunning = false
-    this.said.clear()
+    this.output.clear()
   }
 
   private start(): void {
-    this.lone.start()
+    this.host.start()
     this.isRunning = true
   }
 
   private propose(lines: readonly string[]): void {
-    const { clock, host } = this.lone.life
+    const { clock, host } = this.host.incarnation
     for (const line of lines) {
       const call = parseCall(line)
       const replica = this.at(Number(call.where))
       const session = this.sessions.use(call.session, clock.wall())
-      ask(replica, call, session, clock.now() + deadlineMs, settled => {
-        this.lone.happened.push(`${call.caller}: ${describeSettled(settled, true)}`)
+      request(replica, call, session, clock.now() + deadlineMs, settled => {
+        this.host.happened.push(`${call.caller}: ${describeSettled(settled, true)}`)
       })
       host.touch(replica)
     }
   }
 
   private async fill(directive: Directive, replica: number): Promise<void> {
-    const { clock, host } = this.lone.life
+    const { clock, host } = this.host.incarnation
     const name = argOf(directive, 'session') ?? ''
-    const told = new Map<string, number>()
-    this.lone.isQuiet = true
+    const reported = new Map<string, number>()
+    this.host.isQuiet = true
     let left = 0
     for (let n = Number(argOf(directive, 'from')); n <= Number(argOf(directive, 'to')); n++) {
       const call = parseCall(`a ${replica} INCR n session=${name}/${n}/1`)
       const session = this.sessions.use(call.session, clock.wall())
       left++
-      ask(this.at(replica), call, session, clock.now() + deadlineMs, settled => {
+      request(this.at(replica), call, session, clock.now() + deadlineMs, settled => {
         left--
         const outcome = settled.ok ? 'done' : describeSettled(settled, false)
-        told.set(outcome, (told.get(outcome) ?? 0) + 1)
+        reported.set(outcome, (reported.get(outcome) ?? 0) + 1)
       })
     }
     host.touch(this.at(replica))
-    await this.lone.run(deadlineMs, () => left === 0)
-    for (const [outcome, count] of told) this.lone.happened.push(`${count} ${outcome}`)
+    await this.host.run(deadlineMs, () => left === 0)
+    for (const [outcome, count] of reported) this.host.happened.push(`${count} ${outcome}`)
   }
 
   private receive(directive: Directive): void {
     const messages = directive.input.map(parseMessage)
     // The group of a peer's message is not used for lookups, because the replica ID is enough.
-    this.lone.host.receive(
+    this.host.host.receive(
       argOf(directive, 'from') ?? '',
       messages.map(message => ({ group: 0, message })),
     )
@@ -240,13 +240,13 @@ export class NodeMachine implements Machine {
 
   private async checkpoint(id: number): Promise<void> {
     const replica = this.at(id)
-    void this.lone.host.checkpointer.checkpoint(replica)
-    await this.lone.run(settleMs)
-    this.lone.happened.push(`checkpoint of ${id} at ${replica.state.checkpointed?.index}`)
+    void this.host.host.checkpointer.checkpoint(replica)
+    await this.host.run(settleMs)
+    this.host.happened.push(`checkpoint of ${id} at ${replica.state.checkpointed?.index}`)
   }
 
   private replicaStates(): Map<number, string> {
-    const { host } = this.lone
+    const { host } = this.host
     const states = new Map<number, string>()
     for (const replica of host.all()) {
       const { term, lead } = replica.raft
@@ -254,16 +254,16 @@ export class NodeMachine implements Machine {
       const role = replica.isLeader ? 'leads' : led
       states.set(replica.id, `${role} in term ${term}, applied ${replica.appliedIndex}`)
     }
-    for (const [id, { why }] of host.quarantined) states.set(id, `is quarantined: ${why}`)
+    for (const [id, { reason }] of host.quarantined) states.set(id, `is quarantined: ${reason}`)
     return states
   }
 
-  private tellOfReplicas(): void {
+  private reportReplicas(): void {
     const states = this.replicaStates()
     for (const [id, state] of [...states].sort(([a], [b]) => a - b))
-      if (this.said.get(id) !== state) this.lone.happened.push(`${id} ${state}`)
-    for (const id of this.said.keys()) if (!states.has(id)) this.lone.happened.push(`${id} is not here`)
-    this.said = states
+      if (this.output.get(id) !== state) this.host.happened.push(`${id} ${state}`)
+    for (const id of this.output.keys()) if (!states.has(id)) this.host.happened.push(`${id} is not here`)
+    this.output = states
   }
 }
 

@@ -43,13 +43,13 @@ export class Sessions {
   use(session: Call['session'], wallMs: number): SessionUse | null {
     if (session === null) return null
     const { name, minutes, sequence, ackedBelow } = session
-    const id = this.ids.get(name) ?? makeId(name, wallMs + minutes * 60_000)
+    const id = this.ids.get(name) ?? createId(name, wallMs + minutes * 60_000)
     this.ids.set(name, id)
     return { id, sequence, ackedBelow }
   }
 }
 
-function makeId(name: string, wallMs: number): Uint8Array {
+function createId(name: string, wallMs: number): Uint8Array {
   const id = new Uint8Array(16)
   let ms = Math.floor(wallMs)
   for (let i = 5; i >= 0; i--) {
@@ -60,7 +60,7 @@ function makeId(name: string, wallMs: number): Uint8Array {
   return id
 }
 
-export function ask(
+export function request(
   replica: Replica,
   { command, args }: Call,
   session: SessionUse | null,

@@ -17,7 +17,7 @@ import { play } from './script.ts'
 
 const folder = import.meta.dirname
 /** Matches the output of a machine that failed, or whose replicas hold different rows. */
-const trouble = /^(error|violation|failed): /m
+const failure = /^(error|violation|failed): /m
 const isRewriting = process.argv.includes('--rewrite')
 const names = readdirSync(folder)
   .filter(name => name.endsWith('.txt'))
@@ -34,14 +34,14 @@ describe('our own scripts', () => {
       const happened = await play(text, isCluster ? new ClusterMachine() : new NodeMachine())
       if (isRewriting) writeFileSync(path, happened)
       else assert.deepEqual(happened.split('\n'), text.split('\n'))
-      assert.doesNotMatch(happened, trouble, 'never right, though it were written there')
+      assert.doesNotMatch(happened, failure, 'never right, though it were written there')
     })
 })
 
 describe('a script', () => {
   const text = '# what it shows\nfirst\n7 a=(b,c)\n----\none\ntwo\n\n# more\nsecond\n----\nx\n'
-  const answering = (...answers: readonly (() => string[])[]) => {
-    const left = [...answers]
+  const responding = (...responses: readonly (() => string[])[]) => {
+    const left = [...responses]
     return { run: async () => left.shift()!() }
   }
 
@@ -50,7 +50,7 @@ describe('a script', () => {
     assert.equal(
       await play(
         text,
-        answering(first, () => ['x']),
+        responding(first, () => ['x']),
       ),
       text,
     )
@@ -60,7 +60,7 @@ describe('a script', () => {
     const first = () => ['one']
     const happened = await play(
       text,
-      answering(first, () => []),
+      responding(first, () => []),
     )
     assert.equal(happened, text.replace('two\n', '').replace('\nx\n', '\nnothing\n'))
   })
@@ -69,8 +69,8 @@ describe('a script', () => {
     const broken = () => {
       throw new Error('no such thing')
     }
-    const happened = await play(text, answering(broken))
-    assert.match(happened, trouble)
+    const happened = await play(text, responding(broken))
+    assert.match(happened, failure)
     assert.ok(happened.includes('----\nerror: no such thing\n\n# more\nsecond\n----\nx\n'))
   })
 })

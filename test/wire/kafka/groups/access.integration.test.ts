@@ -31,13 +31,13 @@ const users = ['ops', 'alice', 'bob'] as const
 const [groupDenied, topicDenied] = ['GROUP_AUTHORIZATION_FAILED', 'TOPIC_AUTHORIZATION_FAILED']
 
 describe('access rules for Kafka groups', () => {
-  const home = mkdtempSync(join(tmpdir(), 'roundhouse-kafka-groups-'))
+  const directory = mkdtempSync(join(tmpdir(), 'roundhouse-kafka-groups-'))
   const clients = new Map<string, RawKafkaClient>()
   let cluster: Cluster
   before(async () => {
     const write = (name: string, text: string) => {
-      writeFileSync(join(home, name), text)
-      return join(home, name)
+      writeFileSync(join(directory, name), text)
+      return join(directory, name)
     }
     const hash = lineFor('', password)
     const settings = {
@@ -58,7 +58,7 @@ describe('access rules for Kafka groups', () => {
   after(async () => {
     for (const client of clients.values()) client.close()
     await cluster.stop()
-    rmSync(home, { recursive: true, force: true })
+    rmSync(directory, { recursive: true, force: true })
   })
   const as = (user: (typeof users)[number], group: string, ...topics: string[]) =>
     new RawMember(clients.get(user)!, group, topics)

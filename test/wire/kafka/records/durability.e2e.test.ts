@@ -119,14 +119,14 @@ describe('Kafka records', () => {
     child.stderr.on('data', chunk => {
       errors += chunk
     })
-    const progress = (why: string) => {
+    const progress = (reason: string) => {
       // This is more than the producer has in flight, so some of these records were sent afterward.
       const goal = Number(last) + 1_000
       const isReached = () => {
         assert.equal(child.exitCode, null, errors)
         return Number(last) >= goal
       }
-      return until(`records are acknowledged ${why}`, isReached, waitMs)
+      return until(`records are acknowledged ${reason}`, isReached, waitMs)
     }
 
     await progress('at the start')
