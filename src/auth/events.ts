@@ -2,7 +2,7 @@
 import { LRUCache } from 'lru-cache'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
-import { RejectionReporter } from '../net/refusals.ts'
+import { RejectionReporter } from '../net/rejections.ts'
 import type { AccessEvent, AuditTrail } from './audit.ts'
 
 export type OnAccess = (event: AccessEvent) => void

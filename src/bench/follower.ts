@@ -5,9 +5,9 @@
  */
 import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js'
 import { ConsumeRequest, type LogClient, LogService } from '../gen/log/v1/log.ts'
-import { type Arrived, readArrived } from './arrived.ts'
 import type { BenchStream } from './bench-stream.ts'
-import { failureOf } from './lane.ts'
+import { type Arrived, readArrived } from './consume-decoder.ts'
+import { failureOf } from './load-connection.ts'
 
 /** Delay before a failed call is reopened. */
 const pauseMs = 100

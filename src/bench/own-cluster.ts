@@ -6,9 +6,9 @@
 
 import { join } from 'node:path'
 import { expectedReplicas, unsettledReason } from '../api/cluster-readiness.ts'
+import type { Stub, UnaryMethod } from '../client/core/node-connection.ts'
 import { NodeLink } from '../client/core/node-link.ts'
 import { securityWith } from '../client/core/tls.ts'
-import type { Stub, UnaryMethod } from '../client/core/wire.ts'
 import { AdminClient, type StatusResponse } from '../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../gen/roundhouse/v1/streams.ts'
 import { OwnProcess, ownPort, removeDirectory, temporaryDirectory } from './own-process.ts'

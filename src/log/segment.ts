@@ -15,7 +15,7 @@ import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { HeapIndex, type OffsetIndex, offsetWithin, SealedIndex, writeIndexFile } from './offset-index.ts'
 import { type RecordBlock, recordHeaderBytes } from './record-block.ts'
-import { indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-home.ts'
+import { indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-context.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from './store.ts'
 import { around, timeIntervalBytes } from './time-index.ts'
 

@@ -22,7 +22,13 @@ import { indexDraftSuffix } from './offset-index.ts'
 import type { Disk } from './ports.ts'
 import { RecordBlock } from './record-block.ts'
 import { type DataLoss, Segment } from './segment.ts'
-import { baseOffsetOf, indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-home.ts'
+import {
+  baseOffsetOf,
+  indexSuffix,
+  type SegmentContext,
+  segmentName,
+  storeSuffix,
+} from './segment-context.ts'
 import { storeHeaderBytes } from './store.ts'
 import type { TimeOf } from './time-index.ts'
 import { WarmSegments } from './warm-segments.ts'

@@ -5,12 +5,12 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { describe, it } from 'node:test'
 import { programArguments } from '../lib/program.ts'
+import { shortage, sparedBytes } from './suites/disk-space.ts'
 import type { Facts } from './suites/facts.ts'
 import { factsNow } from './suites/facts.ts'
 import { cellText, kneeOf, kneeText, sectionOf, tableText } from './suites/markdown.ts'
 import { memoryIn } from './suites/memory.ts'
 import { axisOf, type Chart, countText, svgOf } from './suites/plot.ts'
-import { shortage, sparedBytes } from './suites/room.ts'
 import { type Context, eachOf, progressReporter, sizeText } from './suites/suite.ts'
 
 describe('an axis', () => {

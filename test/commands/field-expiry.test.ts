@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { PureRedis, type Seen } from './redis/door.ts'
+import { PureRedis, type Seen } from './redis/target.ts'
 
 const startMs = 1_700_000_000_000
 

@@ -1,8 +1,8 @@
 /** Fuzzes Redis commands with arguments that no real program would send. */
 import { commands } from '../../src/commands/table.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { PureRedis } from '../commands/redis/door.ts'
 import { randomCall } from '../commands/redis/random-calls.ts'
+import { PureRedis } from '../commands/redis/target.ts'
 import type { Family } from './family.ts'
 
 const isKnown = (name: string) => commands.get(name)?.redis !== undefined

@@ -2,6 +2,7 @@ import { commandFamilies } from './command-families.ts'
 import { diskFamilies } from './disk-families.ts'
 import type { Family } from './family.ts'
 import { forwardingFamilies } from './forwarding-families.ts'
+import { grpcFamilies } from './grpc-families.ts'
 import { httpFamilies } from './http-families.ts'
 import { http2Families } from './http2-families.ts'
 import { importFamilies } from './import-families.ts'
@@ -14,7 +15,6 @@ import { stateFamilies } from './state-families.ts'
 import { streamFamilies } from './stream-families.ts'
 import { textFamilies } from './text-families.ts'
 import { watchFamilies } from './watch-families.ts'
-import { grpcFamilies } from './wire-families.ts'
 
 /** Every decoder of untrusted bytes. */
 export const families: readonly Family[] = [

@@ -2,7 +2,7 @@
 
 import { systemClock } from '../../src/lib/clock.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { RejectionReporter } from '../../src/net/refusals.ts'
+import { RejectionReporter } from '../../src/net/rejections.ts'
 import type { IncomingRequest } from '../../src/wire/http/exchange.ts'
 import { httpService } from '../../src/wire/http/routes.ts'
 import { type Connection, Connections } from '../../src/wire/shared/connections.ts'

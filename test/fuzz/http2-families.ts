@@ -40,8 +40,8 @@ import {
 import { openConnection } from '../wire/unauthenticated.ts'
 import type { Family } from './family.ts'
 import { connections, gateOptions, OneShard, throwUnexpected } from './gate.ts'
+import { inputsOfOneShard, requestBytes, requestCorpus } from './grpc-families.ts'
 import { Mutator } from './mutate.ts'
-import { inputsOfOneShard, requestBytes, requestCorpus } from './wire-families.ts'
 
 const initialWindow = 4
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Intervals } from '../../src/lib/intervals.ts'
-import { ManualClock } from './hand-clock.ts'
+import { ManualClock } from './manual-clock.ts'
 
 describe('intervals', () => {
   it('run each task at its own period, with one timer per period', async () => {

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { MetadataReader } from '../../src/metadata/commands.ts'
 import { groupNaming, isOut, metaGroup } from '../../src/metadata/metadata.ts'
-import { bootstrapRequest, joinRequest, MetaShard, settings } from '../node/cluster-register.ts'
+import { bootstrapRequest, joinRequest, MetaShard, settings } from '../node/meta-shard.ts'
 
 const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 const fresh = (...nodes: readonly string[]) => nodes.map(node => ({ node, replica: null }))

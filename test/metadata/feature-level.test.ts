@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { commonLevel } from '../../src/metadata/feature-level.ts'
-import { joinRequest, MetaShard } from '../node/cluster-register.ts'
+import { joinRequest, MetaShard } from '../node/meta-shard.ts'
 
 const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 /** Builds a cluster whose members support these levels. */

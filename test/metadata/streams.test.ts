@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { StreamRecord } from '../../src/metadata/metadata.ts'
 import { type CreateStreamRequest, streamLimits } from '../../src/metadata/streams.ts'
-import { MetaShard } from '../node/cluster-register.ts'
+import { MetaShard } from '../node/meta-shard.ts'
 
 const rejection = (code: string) => ({ name: 'RoundhouseError', code })
 

@@ -8,7 +8,7 @@ import { deferred } from '../../src/lib/deferred.ts'
 import { type CallResult, plainCall } from '../../src/node/ports.ts'
 import { inFlightCallsMax, PackedWriter } from '../../src/peer/call-messages.ts'
 import { CallStream, callStreamLimits } from '../../src/peer/call-stream.ts'
-import { ManualClock } from '../lib/hand-clock.ts'
+import { ManualClock } from '../lib/manual-clock.ts'
 import { startServer, until } from '../wire/grpc/harness.ts'
 
 const resultOf = (text: string): CallResult => ({

@@ -18,8 +18,8 @@ import {
   type Message,
   type Snapshot,
 } from '../../src/raft/types.ts'
+import { InspectableNode } from './inspectable-node.ts'
 import { MemoryStorage } from './memory-storage.ts'
-import { InspectableNode } from './shown-node.ts'
 
 const electionTick = 6
 /** The number of applied entries that compaction retains. Followers often need just these. */

@@ -13,8 +13,8 @@ import {
   type Message,
   type MessageKind,
 } from '../../src/raft/types.ts'
+import { InspectableNode } from './inspectable-node.ts'
 import { MemoryStorage } from './memory-storage.ts'
-import { InspectableNode } from './shown-node.ts'
 
 /** Replica 1 of a group bootstrapped at (term 1, index 1), with its disk. */
 class Bench {

@@ -12,8 +12,8 @@ import {
   localApplyThread,
   type Message,
 } from '../../src/raft/types.ts'
+import { InspectableNode } from './inspectable-node.ts'
 import { MemoryStorage } from './memory-storage.ts'
-import { InspectableNode } from './shown-node.ts'
 
 export interface TestNode {
   readonly raft: InspectableNode

@@ -1,6 +1,6 @@
 /** Members, placements and their loads, for the tests in this folder. */
 import xxhash from 'xxhash-wasm'
-import type { PlacementMember, ShardPlacement } from '../../src/ring/place.ts'
+import type { PlacementMember, ShardPlacement } from '../../src/ring/placement.ts'
 import type { Hash64 } from '../../src/ring/ring.ts'
 
 const { h64 } = await xxhash()

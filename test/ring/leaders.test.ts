@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Prng } from '../../src/lib/prng.ts'
-import { computePlacement, type ShardPlacement } from '../../src/ring/place.ts'
+import { computePlacement, type ShardPlacement } from '../../src/ring/placement.ts'
 import { hash64, leadersOn, members } from './cluster.ts'
 
 const placementOn = (nodes: number, shardCount: number, today: readonly ShardPlacement[]) =>

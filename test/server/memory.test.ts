@@ -10,7 +10,7 @@ import { memoryBytesMin, memoryLimitOf, planMemory } from '../../src/server/memo
 import { grpcLimits } from '../../src/wire/grpc/limits.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
 import { ScriptedNode } from '../commands/scripts/harness.ts'
-import { ManualClock } from '../lib/hand-clock.ts'
+import { ManualClock } from '../lib/manual-clock.ts'
 
 const mebibyte = 1024 * 1024
 const none = Number.POSITIVE_INFINITY

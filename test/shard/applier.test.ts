@@ -5,7 +5,7 @@ import { RoundhouseError } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { draft, type Entry, type Message, type MessageKind } from '../../src/raft/types.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
-import { SingleHost } from './lone-host.ts'
+import { SingleHost } from './single-host.ts'
 
 const heartbeatMs = 250
 

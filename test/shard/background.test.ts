@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { sweep } from '../../src/commands/server/sweep.ts'
 import { commands } from '../../src/commands/table.ts'
 import { backgroundMsPerTurn } from '../../src/shard/background.ts'
-import { SingleHost } from './lone-host.ts'
+import { SingleHost } from './single-host.ts'
 
 const shards = 8
 const keysPerShard = 600

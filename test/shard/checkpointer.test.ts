@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { HostLimits } from '../../src/shard/host-options.ts'
-import { SingleHost } from './lone-host.ts'
+import { SingleHost } from './single-host.ts'
 
 const replicas = [1, 2, 3, 4]
 

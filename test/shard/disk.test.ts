@@ -9,7 +9,7 @@ import { encodeConfiguration, noConfState } from '../../src/shard/configuration.
 import type { Settled } from '../../src/shard/proposal.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { SimCluster, type SimMachine } from '../sim/sim-cluster.ts'
-import { SingleHost } from './lone-host.ts'
+import { SingleHost } from './single-host.ts'
 
 /** The election timeout of the simulated cluster: 20 ticks of 50 ms. */
 const electionMs = 1_000

@@ -5,7 +5,7 @@ import { commands } from '../../src/commands/table.ts'
 import { encodePosition } from '../../src/raft/position.ts'
 import { draft, type Entry, type Message } from '../../src/raft/types.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
-import { firstSegment, SingleHost } from './lone-host.ts'
+import { firstSegment, SingleHost } from './single-host.ts'
 
 const data = new Uint8Array(300)
 const entries = (term: number, from: number, to: number): Entry[] =>

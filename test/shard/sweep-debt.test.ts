@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { paidSweepRows, SweepDebt } from '../../src/shard/sweep-debt.ts'
-import { SingleHost } from './lone-host.ts'
+import { SingleHost } from './single-host.ts'
 
 const names = (prefix: string, count: number) => Array.from({ length: count }, (_, i) => `${prefix}.${i}`)
 

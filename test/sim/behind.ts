@@ -9,9 +9,9 @@
  */
 import type { Prng } from '../../src/lib/prng.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
+import type { FaultInjector } from './fault-injector.ts'
 import { writeTail } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
-import type { FaultInjector } from './trouble.ts'
 
 const commitMs = 500
 const electMs = 60_000

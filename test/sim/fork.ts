@@ -11,8 +11,8 @@ import type { Prng } from '../../src/lib/prng.ts'
 import { encodeChange } from '../../src/shard/configuration.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { textOf } from './client.ts'
+import type { FaultInjector } from './fault-injector.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
-import type { FaultInjector } from './trouble.ts'
 
 /** Some seeds delay a process by seconds. */
 const electMs = 20_000

@@ -1,6 +1,6 @@
 /**
  * The invariants that must hold after every event. They are checked on the node of the event, against ledgers that are
- * kept alongside the program (books.ts), so that a check costs only a few integer comparisons:
+ * kept alongside the program (ledgers.ts), so that a check costs only a few integer comparisons:
  *
  * - Each term has one leader (Raft §5.2), which has everything committed before it (§5.4). Nothing is committed without
  *   a durable quorum.
@@ -10,7 +10,7 @@
  * - Consecutive quorums intersect (§6). No replica campaigns under a configuration that it knows to be replaced.
  *   Removed IDs never return.
  * - A quarantined replica is silent.
- * - Journals keep what they confirmed (journal-rules.ts), results stay true (answers.ts), and memory and queues are
+ * - Journals keep what they confirmed (journal-rules.ts), results stay true (result-checks.ts), and memory and queues are
  *   bounded (bounds.ts).
  */
 import { metaGroup } from '../../src/metadata/metadata.ts'
@@ -18,11 +18,11 @@ import type { Node } from '../../src/node/node.ts'
 import type { Configuration } from '../../src/shard/configuration.ts'
 import type { PeerMessage } from '../../src/shard/ports.ts'
 import type { Replica } from '../../src/shard/replica.ts'
-import { ResultChecks } from './answers.ts'
-import { Ledgers } from './books.ts'
 import { Bounds } from './bounds.ts'
 import { JournalRules } from './journal-rules.ts'
 import { doIntersect, type GroupTruth, isQuorum, type ReplicaLedger } from './ledger.ts'
+import { Ledgers } from './ledgers.ts'
+import { ResultChecks } from './result-checks.ts'
 import { watchSessions } from './session-rows.ts'
 import type { Coverage } from './sometimes.ts'
 import { rowsDigestOf, sessionsOf } from './watched.ts'

@@ -13,8 +13,8 @@ import type { Entry } from '../../src/raft/types.ts'
 import { decodeConfiguration } from '../../src/shard/configuration.ts'
 import type { JournalRecord } from '../../src/shard/ports.ts'
 import type { OpenedJournal } from '../../src/storage/journal/journal.ts'
-import type { Ledgers } from './books.ts'
 import { bornHash, entryHash, type GroupTruth, type ReplicaLedger } from './ledger.ts'
+import type { Ledgers } from './ledgers.ts'
 import { asRead } from './releases.ts'
 
 /** A clock entry or a sweep is smaller than this. */

@@ -1,6 +1,6 @@
 /**
  * Reads from every replica of a group just after one of them has changed its role or configuration. Clients rarely read
- * within those few milliseconds, which is when a wrong quorum or commit index shows. answers.ts checks the results.
+ * within those few milliseconds, which is when a wrong quorum or commit index shows. result-checks.ts checks the results.
  */
 import { commands } from '../../src/commands/table.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'

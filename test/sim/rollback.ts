@@ -8,9 +8,9 @@
  * happens meanwhile.
  */
 import type { Prng } from '../../src/lib/prng.ts'
+import type { FaultInjector } from './fault-injector.ts'
 import { writeTail } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
-import type { FaultInjector } from './trouble.ts'
 
 const evenMs = 2_000
 const downMs = 100

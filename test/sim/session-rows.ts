@@ -3,7 +3,7 @@
  * applied write. A write whose reply is already stored was applied twice, and a mark that decreases would let others be
  * applied twice.
  */
-import { decodeResult } from '../../src/commands/shared/answer.ts'
+import { decodeResult } from '../../src/commands/shared/entry-result.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows/rows.ts'
 import { unwrittenBytesMax } from '../../src/keyspace/session-store.ts'

@@ -101,7 +101,7 @@ export interface Swarm {
   readonly newCommand: string
   /** Whether the run ends with two logs that fork (fork.ts). */
   readonly isForked: boolean
-  /** Whether the run ends with a leader that is partitioned while its connections stay open (cut.ts). */
+  /** Whether the run ends with a leader that is partitioned while its connections stay open (partitioned-leader.ts). */
   readonly partitionsLeader: boolean
   /** Null unless the run is about transactions across shards. Otherwise it names their time limits. */
   readonly transactions: 'usual' | 'early resolver' | 'early deadline' | null

@@ -1,6 +1,6 @@
 /**
  * The messages of `/page/events`, one per second. A reader first receives all parts, then only those that have changed.
- * `src/wire/http/page` writes them and `src/web` reads them.
+ * `src/wire/http/web-ui` writes them and `src/web` reads them.
  */
 import type { ShardState } from '../health/availability.ts'
 import type { Verdict } from '../health/verdict.ts'

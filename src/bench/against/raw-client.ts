@@ -3,7 +3,7 @@
  * use it, so only the servers differ. Calls to a killed node fail immediately and are not retried.
  */
 import type { Security } from '../../client/core/tls.ts'
-import { NodeConnection } from '../wire.ts'
+import { NodeConnection } from '../node-connection.ts'
 
 export type RawCallback = (failure: string | null, response: Uint8Array) => void
 

@@ -1,8 +1,9 @@
 /** The clients of a recorded workload. */
-import { digestOf, largeBytes, noteFailure, outcomeOf, recordedRead, shortOf, textOf } from './answers.ts'
+
 import type { Caller, CallOutcome, Deadline } from './calls.ts'
 import type { Kind, Once, Series, SeriesKind } from './ledger.ts'
 import type { WorkloadState } from './ports.ts'
+import { digestOf, largeBytes, noteFailure, outcomeOf, recordedRead, shortOf, textOf } from './responses.ts'
 
 const weights: Readonly<Record<Kind, number>> = {
   ...{ get: 34, set: 12, cas: 8, del: 4, incr: 12, append: 9, put: 12, remove: 5, expire: 4 },

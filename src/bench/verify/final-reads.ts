@@ -2,7 +2,7 @@
  * After the load, reads every written key through every node. The reads go into the history and are checked against the
  * ledger.
  */
-import { recordedRead, shortOf, textOf } from './answers.ts'
+import { recordedRead, shortOf, textOf } from './responses.ts'
 import type { Workload } from './workload.ts'
 
 /** Number of concurrent reads. */

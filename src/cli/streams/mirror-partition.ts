@@ -5,8 +5,8 @@ import { isError, isTransient, RemoteError, RoundhouseError } from '../../errors
 import { ConsumeRequest, type ConsumeResponse, LogClient, type Record } from '../../gen/log/v1/log.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
+import { gathered } from '../core/batches.ts'
 import type { Nodes } from '../core/connection.ts'
-import { gathered } from '../core/gathered.ts'
 import { errorOf } from '../core/remote-error.ts'
 import type { StreamRanges } from './stream-ranges.ts'
 

@@ -3,9 +3,9 @@
 import type { SequenceNumber } from '../../api/sessions.ts'
 import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { CallError, type CallErrorCode, type Outcome } from './call-error.ts'
+import type { CallQueue } from './call-queue.ts'
+import type { CommandStream } from './command-stream.ts'
 import { type Failure, failureOf } from './failure.ts'
-import type { CommandStream } from './lane.ts'
-import type { CallQueue } from './line.ts'
 
 export interface CallSpec {
   /** In uppercase. */

@@ -28,7 +28,9 @@ import {
   requestOf,
 } from './call.ts'
 import type { CallError } from './call-error.ts'
+import { CallQueue } from './call-queue.ts'
 import { ClusterNodes } from './cluster-nodes.ts'
+import type { Listener } from './command-stream.ts'
 import {
   type ActiveCall,
   type ActiveCallFacts,
@@ -37,8 +39,6 @@ import {
   type RetryPolicy,
 } from './engine-options.ts'
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
-import type { Listener } from './lane.ts'
-import { CallQueue } from './line.ts'
 import type { NodeLink } from './node-link.ts'
 import { mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 

@@ -14,11 +14,11 @@ import {
   type CommandRequest,
   type CommandResponse,
 } from '../../gen/clusterpb/cluster.ts'
-import { AtomicStreams, failureIn } from './atomic-lanes.ts'
+import { AtomicStreams, failureIn } from './atomic-streams.ts'
+import { CommandStream, type Listener } from './command-stream.ts'
 import { type Attempt, brokenOff, inBandFailure, statusFailure } from './failure.ts'
-import { CommandStream, type Listener } from './lane.ts'
+import { NodeConnection, type StreamMethod, type Stub, type UnaryMethod } from './node-connection.ts'
 import type { Security } from './tls.ts'
-import { NodeConnection, type StreamMethod, type Stub, type UnaryMethod } from './wire.ts'
 
 /** The shard selects the lane. A response waits for all earlier ones on its lane, whatever their shards. */
 const orderedStreams = 4

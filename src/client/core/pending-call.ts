@@ -10,9 +10,9 @@ import { type AttemptResult, aborted, destroyedError, givenUp } from './call.ts'
 import { CallError } from './call-error.ts'
 import type { Engine } from './engine.ts'
 import { type Attempt, type Failure, isOfSession, unreachable } from './failure.ts'
+import type { Stub, UnaryMethod } from './node-connection.ts'
 import type { NodeLink } from './node-link.ts'
 import { hasTimeForAttempt, mayRetry, recordFailure, retryPauseMs } from './retry.ts'
-import type { Stub, UnaryMethod } from './wire.ts'
 
 type Send<Response> = (link: NodeLink, timeoutMs: number, signal: AbortSignal) => Promise<Attempt<Response>>
 

@@ -13,9 +13,9 @@ import {
 import type { Duration } from '../commands/table.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
+import type { UnaryMethod } from '../core/node-connection.ts'
 import { duration, flag, integer, type Options, oneOf, optionsOf, orNull, size } from '../core/options.ts'
 import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
-import type { UnaryMethod } from '../core/wire.ts'
 import type { Partitions } from './partitions.ts'
 
 export interface Retention {

@@ -4,8 +4,8 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { parseBitFields, runBitFields } from '../shared/bit-fields.ts'
 import { bitAt, bitsOf, grownTo, parseBitOffset, parseBitRange, stringAt } from '../shared/bits.ts'
+import { rejectOptions, rejectSyntax } from '../shared/errors.ts'
 import { parseAmount, parseSafeInteger } from '../shared/integer.ts'
-import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count } from '../shared/replies.ts'
 
 const setbit = write({

@@ -4,7 +4,7 @@ import { distanceOf, positionOf, scoreOf, world } from '../../geometry/cells.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
-import { rejectNotANumber, rejectOptions, rejectSyntax } from '../shared/refusals.ts'
+import { rejectNotANumber, rejectOptions, rejectSyntax } from '../shared/errors.ts'
 import { count, nil } from '../shared/replies.ts'
 import { radiusCommand } from './radius.ts'
 import {

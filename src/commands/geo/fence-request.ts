@@ -3,7 +3,7 @@ import type { Shape } from '../../geometry/area.ts'
 import { type FenceEvent, fenceEvents } from '../../keyspace/geo/fences.ts'
 import { type Bytes, equalBytes, fromUtf8, quote, toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Command } from '../command.ts'
-import { rejectSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/errors.ts'
 import { checkNamespace, readShape } from './arguments.ts'
 
 /** A geofence to create. The fence commands run against the catalog, not on a shard (node/geo/fences.ts). */

@@ -2,7 +2,7 @@ import { byDistance } from '../../keyspace/geo/objects.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read } from '../command.ts'
-import { rejectSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/errors.ts'
 import { checkNamespace, positionText, readMeters, readObjectsMax, readPosition } from './arguments.ts'
 
 const countDefault = 10

@@ -1,9 +1,9 @@
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
+import { rejectSyntax } from '../shared/errors.ts'
 import { absoluteMs, expiryUnits, parseExpiry, readAbsoluteMs } from '../shared/expiry.ts'
 import { integerBytes } from '../shared/integer.ts'
-import { rejectSyntax } from '../shared/refusals.ts'
 import { done, notDone } from '../shared/replies.ts'
 import { checkNamespace, degreesText, readPosition } from './arguments.ts'
 

@@ -3,6 +3,7 @@
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { allGroupStreams, groupMember, groupStreams } from '../rights.ts'
+import { rejectSyntax } from '../shared/errors.ts'
 import {
   checkGroup,
   checkMember,
@@ -13,7 +14,6 @@ import {
   parseOffsets,
   parseStream,
 } from '../shared/groups.ts'
-import { rejectSyntax } from '../shared/refusals.ts'
 import { done } from '../shared/replies.ts'
 import { groupDescribe } from './group-describe.ts'
 import { groupJoin } from './group-join.ts'

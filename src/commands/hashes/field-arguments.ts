@@ -1,9 +1,9 @@
 /** Parses `… [options] FIELDS numfields field [field …]`, the form of Redis's commands for the expiry of hash fields. */
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
+import { rejectOptions } from '../shared/errors.ts'
 import { absoluteMs, expiryUnits, type TimeUnit } from '../shared/expiry.ts'
 import { integerBytes, parseAmount, parseSafeInteger } from '../shared/integer.ts'
-import { rejectOptions } from '../shared/refusals.ts'
 
 /** Redis stores the expiry of a field in 46 bits. */
 const expiresAtMsMax = 2 ** 46 - 1

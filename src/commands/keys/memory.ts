@@ -5,8 +5,8 @@ import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import { type ScannedType, scanElements } from '../../keyspace/scan.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
+import { rejectOptions, rejectSyntax } from '../shared/errors.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
-import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 
 const samplesDefault = 5

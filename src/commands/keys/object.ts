@@ -1,7 +1,7 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { encodingOf } from '../shared/encoding.ts'
-import { rejectOptions } from '../shared/refusals.ts'
+import { rejectOptions } from '../shared/errors.ts'
 import { count, nil } from '../shared/replies.ts'
 
 /** For tools that inspect keys. */

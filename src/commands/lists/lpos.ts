@@ -1,9 +1,9 @@
 import type { ListSearch } from '../../keyspace/types/lists.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
+import { rejectOptions, rejectSyntax } from '../shared/errors.ts'
 import { int64Min, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 
 export const lpos = read({

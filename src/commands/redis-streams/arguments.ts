@@ -11,8 +11,8 @@ import {
   previousId,
 } from '../../keyspace/redis-streams/ids.ts'
 import { type Bytes, toLatin1, toUpperName } from '../../lib/bytes.ts'
+import { rejectOptions } from '../shared/errors.ts'
 import { parseAmount, parseInt64 } from '../shared/integer.ts'
-import { rejectOptions } from '../shared/refusals.ts'
 
 /** Returns a keyword in upper case, or '' for a missing argument. */
 export function wordOf(arg: Bytes | undefined): string {

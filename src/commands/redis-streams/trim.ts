@@ -2,7 +2,7 @@
 import type { EntryId } from '../../keyspace/redis-streams/ids.ts'
 import type { Stream } from '../../keyspace/redis-streams/stream.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { rejectOptions } from '../shared/refusals.ts'
+import { rejectOptions } from '../shared/errors.ts'
 import { readId, readInteger, wordOf } from './arguments.ts'
 
 /** An approximate trim removes whole blocks of this many entries, as Redis does by default. */

@@ -5,7 +5,7 @@ import { limitEntriesRead } from '../../keyspace/redis-streams/progress.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Reply, write } from '../command.ts'
-import { rejectOptions } from '../shared/refusals.ts'
+import { rejectOptions } from '../shared/errors.ts'
 import { count, done } from '../shared/replies.ts'
 import {
   readId,

@@ -5,7 +5,7 @@ import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import type { RedisValue } from '../redis/value.ts'
-import { rejectNoSuchKey } from '../shared/refusals.ts'
+import { rejectNoSuchKey } from '../shared/errors.ts'
 import { nested } from '../shared/replies.ts'
 import {
   readInteger,

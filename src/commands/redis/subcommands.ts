@@ -1,6 +1,6 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Command } from '../command.ts'
-import { rejectOptions } from '../shared/refusals.ts'
+import { rejectOptions } from '../shared/errors.ts'
 
 /**
  * Throws SYNTAX for a subcommand that we lack. Call it before reporting a wrong number of arguments, because the command's

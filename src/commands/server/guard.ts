@@ -12,8 +12,8 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { readOnly } from '../rights.ts'
+import { rejectSyntax } from '../shared/errors.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
-import { rejectSyntax } from '../shared/refusals.ts'
 import { count, done } from '../shared/replies.ts'
 
 export const revision = read({

@@ -4,8 +4,8 @@ import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type ListItem, type Plan, type Reply, read } from '../command.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../shared/cursor.ts'
+import { rejectCursor } from '../shared/errors.ts'
 import { pageLimits, parseScanOptions } from '../shared/paging.ts'
-import { rejectCursor } from '../shared/refusals.ts'
 
 /** The most shards that one call visits to fill a page. All but the first are queried concurrently, in groups. */
 const shardsPerPageMax = 256

@@ -1,8 +1,8 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { bitAt, parseBitOffset } from './bits.ts'
+import { rejectOptions, rejectSyntax } from './errors.ts'
 import { integerBytes, parseAmount } from './integer.ts'
-import { rejectOptions, rejectSyntax } from './refusals.ts'
 
 /** One BITFIELD operation on an integer of any width at any offset in a string. */
 export interface BitField {

@@ -1,9 +1,9 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { rejectOptions, rejectOverLimit, rejectSyntax } from './errors.ts'
 import { parseInt64 } from './integer.ts'
 import { parseIndex } from './lists.ts'
-import { rejectOptions, rejectOverLimit, rejectSyntax } from './refusals.ts'
 
 /** Bitmap commands treat a string as a sequence of bits. Bit 0 is the highest bit of the first byte. */
 const bitsMax = BigInt(largeLimits.valueBytesMax) * 8n

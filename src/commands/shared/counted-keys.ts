@@ -1,6 +1,6 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { rejectOptions, rejectSyntax } from './errors.ts'
 import { parseSafeInteger } from './integer.ts'
-import { rejectOptions, rejectSyntax } from './refusals.ts'
 
 /** The arguments of a command that starts with its number of keys: `numkeys key [key …] …`. */
 export interface CountedKeys {

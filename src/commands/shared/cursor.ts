@@ -1,5 +1,5 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { rejectCursor } from './refusals.ts'
+import { rejectCursor } from './errors.ts'
 
 /**
  * A cursor is the position of a scan as text. It holds a name and refers to no state on a node. Shards keep their slots

@@ -4,8 +4,8 @@ import { assert } from '../../lib/assert.ts'
 import { type Bytes, quote, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Reply, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
+import { rejectOptions } from './errors.ts'
 import { integerBytes, parseAmount, parseSafeInteger } from './integer.ts'
-import { rejectOptions } from './refusals.ts'
 import { count } from './replies.ts'
 
 /** The unit of a time argument. Clients may send relative times, but entries always store Unix milliseconds. */

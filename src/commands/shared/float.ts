@@ -1,6 +1,6 @@
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
+import { rejectFloat, rejectOptions } from './errors.ts'
 import { addLongDoubles, type LongDouble, longDoubleText, parseLongDouble } from './long-double.ts'
-import { rejectFloat, rejectOptions } from './refusals.ts'
 
 /** Throws NOT_FLOAT. */
 export function readFloat(text: Bytes): LongDouble | 'infinite' {

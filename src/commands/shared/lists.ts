@@ -4,8 +4,8 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { type Command, write } from '../command.ts'
 import { removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
+import { rejectNotPositive } from './errors.ts'
 import { parseAmount, parseInt64 } from './integer.ts'
-import { rejectNotPositive } from './refusals.ts'
 import { count, nil, valueList, valueOrNil } from './replies.ts'
 
 /** Defines LPUSH and RPUSH. */

@@ -7,9 +7,9 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type ListItem, read } from '../command.ts'
 import { readElementCursor, scanEnd, writeElementCursor } from './cursor.ts'
 import { flatElementsMax, isFlat } from './encoding.ts'
+import { rejectSyntax } from './errors.ts'
 import { Glob } from './glob.ts'
 import { parseAmount } from './integer.ts'
-import { rejectSyntax } from './refusals.ts'
 import { scoreBytes } from './score.ts'
 
 /** The options that all four scan commands share. */

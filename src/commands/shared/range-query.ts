@@ -2,9 +2,9 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read } from '../command.ts'
+import { rejectOptions, rejectSyntax } from './errors.ts'
 import { parseIndex } from './lists.ts'
 import { byMember, byRank, byScore, type Range } from './ranges.ts'
-import { rejectOptions, rejectSyntax } from './refusals.ts'
 import { memberList } from './replies.ts'
 
 /**

@@ -1,8 +1,8 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Bound } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { rejectMemberBound, rejectScoreBound } from './errors.ts'
 import { parseIndex } from './lists.ts'
-import { rejectMemberBound, rejectScoreBound } from './refusals.ts'
 import { parseScore } from './score.ts'
 
 /**

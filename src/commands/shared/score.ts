@@ -1,6 +1,6 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { rejectFloat } from './errors.ts'
 import { parseSmallInteger } from './integer.ts'
-import { rejectFloat } from './refusals.ts'
 
 /**
  * Parses a score as C parses a decimal double, but without spaces, hexadecimal or NaN. A number that is too large or

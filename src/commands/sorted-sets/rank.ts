@@ -1,6 +1,6 @@
 import { toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read } from '../command.ts'
-import { rejectSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/errors.ts'
 import { count, nested, nil } from '../shared/replies.ts'
 import { scoreBytes } from '../shared/score.ts'
 

@@ -2,7 +2,7 @@ import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { readWrite, writeOnly } from '../rights.ts'
-import { rejectNotANumber, rejectOptions, rejectSyntax } from '../shared/refusals.ts'
+import { rejectNotANumber, rejectOptions, rejectSyntax } from '../shared/errors.ts'
 import { count, nil, valueOrNil } from '../shared/replies.ts'
 import { readScore, scoreBytes } from '../shared/score.ts'
 

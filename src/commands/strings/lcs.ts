@@ -2,9 +2,9 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, type Reply, read } from '../command.ts'
 import type { RedisValue } from '../redis/value.ts'
+import { rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/refusals.ts'
 import { count } from '../shared/replies.ts'
 
 /** The algorithm fills one cell per pair of bytes and blocks the node meanwhile. This allows 4,000 by 4,000 bytes. */

@@ -4,6 +4,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
+import { rejectFloat, rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/errors.ts'
 import {
   absoluteMs,
   expiryUnits,
@@ -16,7 +17,6 @@ import { addFloat, readFloat } from '../shared/float.ts'
 import { increment } from '../shared/increment.ts'
 import { int64Min, integerBytes, parseAmount } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { rejectFloat, rejectOptions, rejectOverLimit, rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
 import { mergeItems } from '../shared/scatter.ts'
 import { setWithExpiry } from '../shared/set-with-expiry.ts'

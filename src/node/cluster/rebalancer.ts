@@ -1,6 +1,6 @@
 import type { OpenRequest } from '../../metadata/commands.ts'
 import { type ClusterMetadata, membersOf, metaGroup, type ShardRecord } from '../../metadata/metadata.ts'
-import { computePlacement, type Placement, type ShardPlacement, votersFor } from '../../ring/place.ts'
+import { computePlacement, type Placement, type ShardPlacement, votersFor } from '../../ring/placement.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import { votersAcrossZones } from '../../ring/zones.ts'
 import type { Member } from '../../shard/configuration.ts'

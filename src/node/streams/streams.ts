@@ -61,7 +61,7 @@ import type { Router } from '../routing/router.ts'
 import { AppendQueue } from './append-queue.ts'
 import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
 import { CatalogSync } from './catalog-sync.ts'
-import { goneOf, maintenanceLimits, StreamMaintenance } from './keeper.ts'
+import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
 import { named, StreamNames } from './names.ts'
 import { StreamTails } from './tails.ts'
 

@@ -8,7 +8,7 @@ import {
 } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Disk } from '../../log/ports.ts'
-import { baseOffsetOf, segmentName, storeSuffix } from '../../log/segment-home.ts'
+import { baseOffsetOf, segmentName, storeSuffix } from '../../log/segment-context.ts'
 import { Store, storeHeaderBytes } from '../../log/store.ts'
 
 /**

@@ -13,8 +13,8 @@ import type { Respond, ServerCall, ServerMethod } from '../../net/grpc/server-ca
 import { type GrpcStatus, statusOf } from '../../net/grpc/status.ts'
 import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
-import { okTrailers, responseHeaders, statusAlone, statusTrailers } from './answer.ts'
 import { grpcLimits } from './limits.ts'
+import { okTrailers, responseHeaders, statusAlone, statusTrailers } from './response-headers.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
 
 /** A call with its caller and the account of the memory that it holds. */

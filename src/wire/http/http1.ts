@@ -8,7 +8,7 @@ import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
-import { sinkOf } from './outlet.ts'
+import { sinkOf } from './response-sink.ts'
 import type { Responder } from './service.ts'
 
 export const http1Limits = {

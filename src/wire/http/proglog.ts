@@ -10,9 +10,9 @@ import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
-import { indexResponse } from './page/files.ts'
 import { idempotency, sessionOf } from './run.ts'
 import type { Route } from './service.ts'
+import { indexResponse } from './web-ui/files.ts'
 
 const bodyBytesMax = 12 * 1024 * 1024
 

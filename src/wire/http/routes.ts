@@ -12,7 +12,6 @@ import { consumeRoute } from './consume.ts'
 import { kvRoutes } from './kv.ts'
 import { metricsRoute } from './metrics/metrics.ts'
 import { openapiRoute } from './openapi.ts'
-import { webUiRoutes } from './page/page.ts'
 import { produceRoute } from './produce.ts'
 import { proglogRoutes } from './proglog.ts'
 import { runner } from './run.ts'
@@ -20,6 +19,7 @@ import { HttpService, type Route } from './service.ts'
 import { streamRoutes } from './streams.ts'
 import { subscribeRoute } from './subscribe.ts'
 import { watchRoute } from './watch.ts'
+import { webUiRoutes } from './web-ui/routes.ts'
 
 /** How long the members' addresses are cached. Reading the status visits every shard. */
 const namesMsMax = 1_000

@@ -1,8 +1,8 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
 import type { GeoWatchService, OpenWatch } from '../../node/watch/ports.ts'
-import { areaLines } from './answers.ts'
 import type { Query } from './queries.ts'
+import { areaLines } from './responses.ts'
 
 /** The connection that receives the lines of subscriptions. */
 export interface Listener {

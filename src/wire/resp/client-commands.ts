@@ -2,7 +2,7 @@
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
-import type { RespClient } from './conversation.ts'
+import type { RespClient } from './client.ts'
 import {
   container,
   describe,

@@ -6,8 +6,8 @@ import { toLatin1 } from '../../lib/bytes.ts'
 import { splitAddress } from '../../net/address.ts'
 import type { ClusterStatus } from '../../node/ports.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
+import type { RespClient } from './client.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
-import type { RespClient } from './conversation.ts'
 import {
   container,
   describe,

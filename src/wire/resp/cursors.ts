@@ -6,7 +6,7 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../../commands/shared/cursor.ts'
 import { type Bytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Scan } from '../../node/ports.ts'
-import type { RespClient } from './conversation.ts'
+import type { RespClient } from './client.ts'
 import { array, text } from './values.ts'
 
 /** Names are in upper case throughout this file. */

@@ -7,7 +7,7 @@ import { hasCode } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { plainCall, type Service } from '../../node/ports.ts'
-import type { RespClient } from './conversation.ts'
+import type { RespClient } from './client.ts'
 import { describe, type OwnCommand, plain } from './own-command.ts'
 import { ok, RespError } from './values.ts'
 

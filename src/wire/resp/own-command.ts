@@ -5,7 +5,7 @@ import type { RedisCommandInfo } from '../../commands/redis/facts.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { RespClient } from './conversation.ts'
+import type { RespClient } from './client.ts'
 import type { Handler, LocalCommand, RespReply } from './ports.ts'
 import { RespError } from './values.ts'
 

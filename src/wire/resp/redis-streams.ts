@@ -5,7 +5,7 @@ import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { startRead } from '../../node/redis-streams/blocking-read.ts'
-import type { RespClient } from './conversation.ts'
+import type { RespClient } from './client.ts'
 import { RespError } from './values.ts'
 
 export async function blockingRead(

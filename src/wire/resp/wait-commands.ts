@@ -2,7 +2,7 @@
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { parseInt64 } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { RespClient } from './conversation.ts'
+import type { RespClient } from './client.ts'
 import { describe, type OwnCommand } from './own-command.ts'
 import { array, integer, RespError } from './values.ts'
 

@@ -8,7 +8,7 @@
  */
 import type { Server, Socket } from 'node:net'
 import type { Clock } from '../../lib/clock.ts'
-import type { RejectionReporter } from '../../net/refusals.ts'
+import type { RejectionReporter } from '../../net/rejections.ts'
 import { type ConnectionLimits, reservedConnections } from './options.ts'
 
 /** Idle time before TCP keep-alive probes start. They close the connections of machines that have disappeared. */

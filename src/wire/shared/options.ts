@@ -1,7 +1,7 @@
 import type { AccessControl } from '../../auth/access.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Durations } from '../../lib/durations.ts'
-import type { Rejection } from '../../net/refusals.ts'
+import type { Rejection } from '../../net/rejections.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import type { PeerService, Service } from '../../node/ports.ts'

@@ -4,8 +4,8 @@
  */
 import { connect } from '../../../src/client/entry.ts'
 import { RealRedis, RedisConnection } from '../../commands/redis/real-redis.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { MeasuredRedis } from './measured-redis.ts'
-import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, type Suite, withCluster } from './suite.ts'
 
 const inFlight = 64

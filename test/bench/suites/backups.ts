@@ -10,8 +10,8 @@ import { EtcdSide } from '../../../src/bench/against/etcd-side.ts'
 import { RoundhouseSide } from '../../../src/bench/against/roundhouse-side.ts'
 import type { Side } from '../../../src/bench/against/side.ts'
 import { inPath, removeDirectory, temporaryDirectory } from '../../../src/bench/own-process.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { pause } from './pause.ts'
-import { spaceNeeded } from './room.ts'
 import { type Context, eachOf, type Suite } from './suite.ts'
 
 interface Window {

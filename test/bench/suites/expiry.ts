@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { removeDirectory, temporaryDirectory } from '../../../src/bench/own-process.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { pause } from './pause.ts'
-import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, eachOf, type Suite } from './suite.ts'
 
 const keysPerTransaction = 250

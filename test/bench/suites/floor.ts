@@ -15,8 +15,8 @@ import {
 } from '../../../src/bench/own-process.ts'
 import { freePort } from '../../../src/net/free-port.ts'
 import { RealRedis } from '../../commands/redis/real-redis.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { pause } from './pause.ts'
-import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, measure, type Suite } from './suite.ts'
 import { timedRate } from './timed-redis.ts'
 

@@ -1,9 +1,9 @@
 /** How cost scales with the number of nodes, shards and keys, and with the value size. */
 import type { CaseResult } from '../../../src/bench/ports.ts'
 import { calm } from './calm.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { kneeText } from './markdown.ts'
 import { type Memory, memoryOf } from './memory.ts'
-import { spaceNeeded } from './room.ts'
 import {
   caseCells,
   caseHead,

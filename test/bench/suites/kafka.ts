@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { BenchStream } from '../../../src/bench/bench-stream.ts'
 import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
-import { spaceForStreams } from './room.ts'
+import { spaceForStreams } from './disk-space.ts'
 import { type Context, failedOf, measure, nodesCpuOf, type Suite, withCluster } from './suite.ts'
 
 const shape = { valueBytes: 1_024, partitions: 8 }

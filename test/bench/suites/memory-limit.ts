@@ -1,9 +1,9 @@
 /** The private memory of nodes under load and afterward, with and without `--memory`. */
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { memoryOf } from './memory.ts'
 import { pause } from './pause.ts'
-import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, eachOf, type Suite } from './suite.ts'
 
 const connections = 20

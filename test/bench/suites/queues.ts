@@ -1,7 +1,8 @@
 /** BullMQ on three nodes and on Redis: jobs per second, and jobs lost in failovers. */
+
+import { spaceNeeded } from './disk-space.ts'
 import { failoverParts, measureFailovers } from './queue-failover.ts'
 import { measureRates, rateParts } from './queue-rate.ts'
-import { spaceNeeded } from './room.ts'
 import type { Suite } from './suite.ts'
 
 export const queueParts: readonly string[] = [...rateParts, ...failoverParts]

@@ -1,6 +1,6 @@
 /** The quick check of a change: writes and reads with both kinds of call, and streams. */
 import type { CaseResult } from '../../../src/bench/ports.ts'
-import { spaceForStreams, spaceNeeded } from './room.ts'
+import { spaceForStreams, spaceNeeded } from './disk-space.ts'
 import { caseCells, caseHead, measure, type Suite, withCluster } from './suite.ts'
 
 export const quick: Suite = {

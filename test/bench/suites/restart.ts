@@ -8,10 +8,10 @@ import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import type { OwnCluster, OwnNode } from '../../../src/bench/own-cluster.ts'
 import { keyPrefix } from '../../../src/bench/workload.ts'
 import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { filling } from './growth.ts'
 import { pause } from './pause.ts'
 import { Records, recordBytes } from './records.ts'
-import { spaceNeeded } from './room.ts'
 import { type Context, eachOf, measure, type Suite, sizeText, withCluster } from './suite.ts'
 
 interface Restart {

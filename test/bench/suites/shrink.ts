@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { pause } from './pause.ts'
-import { spaceNeeded } from './room.ts'
 import { type Cell, type Context, eachOf, type Suite, sizeText } from './suite.ts'
 
 const mebibyte = 2 ** 20

@@ -1,7 +1,7 @@
 /** Simulates only the ring, placement and gossip, to measure clusters that are too large to run on one machine. */
 import xxhash from 'xxhash-wasm'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
-import { computePlacement, type Placement, type PlacementMember } from '../../../src/ring/place.ts'
+import { computePlacement, type Placement, type PlacementMember } from '../../../src/ring/placement.ts'
 import { Ring, vNodeCountDefault } from '../../../src/ring/ring.ts'
 import { Network } from '../../gossip/network.ts'
 import type { Suite } from './suite.ts'

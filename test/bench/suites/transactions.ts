@@ -10,8 +10,8 @@ import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import type { Latency } from '../../../src/bench/shared/ports.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { Prng } from '../../../src/lib/prng.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { cellText } from './markdown.ts'
-import { spaceNeeded } from './room.ts'
 import type { Context, Suite } from './suite.ts'
 
 const shardCount = 64

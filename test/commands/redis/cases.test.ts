@@ -2,7 +2,7 @@ import { describe, it } from 'node:test'
 import { commands } from '../../../src/commands/table.ts'
 import { ScriptedNode } from '../scripts/harness.ts'
 import { inOneSlot, redisCases, runCase, wordsOf } from './cases.ts'
-import { PureRedis } from './door.ts'
+import { PureRedis } from './target.ts'
 
 /** Commands that a connection or a node handles, rather than a shard, need a real server. */
 const isLocal = (line: string) => commands.get(wordsOf(line)[0]!.toUpperCase())?.redis !== undefined

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { RedisTarget, Seen } from './door.ts'
+import type { RedisTarget, Seen } from './target.ts'
 
 /**
  * The test cases of resp-compatibility (MIT): commands and their expected replies. They are not in this repository, and

@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import type { Seen } from './door.ts'
+import type { Seen } from './target.ts'
 
 /**
  * The transcript holds its creation time, then sequences of calls with the replies of Redis 7.0.15. Each call is one

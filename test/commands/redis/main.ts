@@ -10,9 +10,9 @@ import { parseCommandLine, usage } from '../../command-line.ts'
 import { scriptDifferences } from '../scripts/compare.ts'
 import { inOneSlot } from './cases.ts'
 import { differs, transcriptPath } from './compare.ts'
-import { PureRedis } from './door.ts'
 import { randomCall } from './random-calls.ts'
 import { RealRedis, RedisConnection } from './real-redis.ts'
+import { PureRedis } from './target.ts'
 
 const help = `Usage: npm run compare-redis -- [--calls N] [--seed S] [--only NAME[,NAME]] [--port PORT]
 

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { ErrorReply, type RedisReply, ReplyParser } from '../../../src/backup/redis-import/replies.ts'
-import type { RedisTarget, Seen } from './door.ts'
+import type { RedisTarget, Seen } from './target.ts'
 
 /** A RESP2 connection. Replies arrive in request order. */
 export class RedisConnection implements RedisTarget {

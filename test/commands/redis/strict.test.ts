@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { PureRedis } from './door.ts'
+import { PureRedis } from './target.ts'
 
 /** Sequences of calls, each with the reply of Redis 7.0.15. */
 const reported: Readonly<Record<string, readonly (readonly [call: string, response: unknown])[]>> = {

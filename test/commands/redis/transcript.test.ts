@@ -8,8 +8,8 @@ import { toLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { Shard } from '../shard.ts'
 import { differs, transcriptPath } from './compare.ts'
-import { PureRedis, type Seen } from './door.ts'
 import { randomCall } from './random-calls.ts'
+import { PureRedis, type Seen } from './target.ts'
 
 const isKnown = (name: string) => commands.get(name)?.redis !== undefined
 

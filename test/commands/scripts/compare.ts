@@ -1,6 +1,6 @@
 import type { Prng } from '../../../src/lib/prng.ts'
 import { randomParse } from '../../fuzz/script-families.ts'
-import type { RedisTarget } from '../redis/door.ts'
+import type { RedisTarget } from '../redis/target.ts'
 import { scriptCases } from './cases.ts'
 import { ScriptedNode } from './harness.ts'
 

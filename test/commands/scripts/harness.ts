@@ -21,7 +21,7 @@ import type { ClusterMetadata } from '../../../src/metadata/metadata.ts'
 import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
 import { Scripts, type ScriptsOptions } from '../../../src/node/scripts/scripts.ts'
 import type { Interaction } from '../../../src/node/transactions/transactions.ts'
-import { type RedisTarget, type Seen, seen } from '../redis/door.ts'
+import { type RedisTarget, type Seen, seen } from '../redis/target.ts'
 import { Shard } from '../shard.ts'
 
 export class ScriptedNode implements RedisTarget {

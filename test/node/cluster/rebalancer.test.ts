@@ -7,7 +7,7 @@ import {
   type ShardRecord,
 } from '../../../src/metadata/metadata.ts'
 import { planRebalance, type RebalancePlan } from '../../../src/node/cluster/rebalancer.ts'
-import { bootstrapRequest, hash64, MetaShard, settings } from '../cluster-register.ts'
+import { bootstrapRequest, hash64, MetaShard, settings } from '../meta-shard.ts'
 
 interface Around {
   readonly down?: readonly string[]

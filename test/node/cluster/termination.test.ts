@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { Termination } from '../../../src/node/cluster/termination.ts'
-import { ManualClock } from '../../lib/hand-clock.ts'
+import { ManualClock } from '../../lib/manual-clock.ts'
 
 /** The nodes in `old` run a release that lacks the method. */
 function cluster(names: readonly string[], old: readonly string[] = []) {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { metaGroup } from '../../../src/metadata/metadata.ts'
 import { planRebalance } from '../../../src/node/cluster/rebalancer.ts'
-import { hash64, joinRequest, MetaShard, settings } from '../cluster-register.ts'
+import { hash64, joinRequest, MetaShard, settings } from '../meta-shard.ts'
 
 /** Completes every planned operation until the plan is empty. */
 function settle(meta: MetaShard, down: readonly string[] = []): void {

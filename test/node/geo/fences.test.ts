@@ -14,7 +14,7 @@ import type { PlaceStreamRequest } from '../../../src/metadata/streams.ts'
 import { Fences } from '../../../src/node/geo/fences.ts'
 import type { Call } from '../../../src/node/ports.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
-import { MetaShard, settings } from '../cluster-register.ts'
+import { MetaShard, settings } from '../meta-shard.ts'
 
 const { shardCount } = settings
 const rejection = (code: string) => ({ name: 'RoundhouseError', code })

@@ -9,7 +9,7 @@ import { Channels } from '../../../src/node/pubsub/channels.ts'
 import { KeyNotifications } from '../../../src/node/pubsub/key-notifications.ts'
 import { PromptExpiry } from '../../../src/node/pubsub/prompt-expiry.ts'
 import type { OpenWatch, WatchResult, WatchService } from '../../../src/node/watch/ports.ts'
-import { ManualClock } from '../../lib/hand-clock.ts'
+import { ManualClock } from '../../lib/manual-clock.ts'
 
 /** One shard: all of its entries, and how many of them have reached this node. */
 class Keys implements WatchService {

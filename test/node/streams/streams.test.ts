@@ -8,7 +8,7 @@ import { Prng } from '../../../src/lib/prng.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { Batch, Call, CallResult, ReadOptions, Session } from '../../../src/node/ports.ts'
 import { Streams, type StreamsOptions } from '../../../src/node/streams/streams.ts'
-import { hash64 } from '../cluster-register.ts'
+import { hash64 } from '../meta-shard.ts'
 
 const stream = (name: string, id: number, partitions = 1): StreamRecord => ({
   name,

@@ -6,7 +6,7 @@ import type { Keyspace } from '../../../src/keyspace/keyspace.ts'
 import { parsePeerRequest, type WaitRequest } from '../../../src/node/peer-methods.ts'
 import { StreamTails, tailLimits } from '../../../src/node/streams/tails.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
-import { ManualClock, settle } from '../../lib/hand-clock.ts'
+import { ManualClock, settle } from '../../lib/manual-clock.ts'
 
 /** A node whose replica end offsets and peer responses the test controls. */
 class Bench {

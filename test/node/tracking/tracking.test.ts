@@ -4,7 +4,7 @@ import { RoundhouseError } from '../../../src/errors.ts'
 import { Tracking, trackingLimits } from '../../../src/node/tracking/tracking.ts'
 import { allKeysLimits } from '../../../src/node/watch/all-keys-watch.ts'
 import type { OpenWatch } from '../../../src/node/watch/ports.ts'
-import { ManualClock } from '../../lib/hand-clock.ts'
+import { ManualClock } from '../../lib/manual-clock.ts'
 
 /** One tracker on a shard whose leader, reachability and feed the test controls. */
 async function setUp(bytesMax?: number) {

@@ -11,7 +11,7 @@ import { parsePeerRequest } from '../../../src/node/peer-methods.ts'
 import type { OpenWatch, WatchOptions } from '../../../src/node/watch/ports.ts'
 import { Watches, watchLimits } from '../../../src/node/watch/watches.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
-import { ManualClock, settle } from '../../lib/hand-clock.ts'
+import { ManualClock, settle } from '../../lib/manual-clock.ts'
 
 const rows = new MemoryRows()
 const shard = 0

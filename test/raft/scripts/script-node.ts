@@ -13,7 +13,7 @@ import {
   type Role,
   type Snapshot,
 } from '../../../src/raft/types.ts'
-import { InspectableNode } from '../shown-node.ts'
+import { InspectableNode } from '../inspectable-node.ts'
 
 interface SoftState {
   /** 0 when unknown. */

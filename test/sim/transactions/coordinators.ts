@@ -3,9 +3,9 @@ import { RoundhouseError } from '../../../src/errors.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
 import { afterUnknown, failureOf } from '../../../src/node/routing/call-outcome.ts'
+import type { FaultInjector } from '../fault-injector.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import type { Sometimes } from '../sometimes.ts'
-import type { FaultInjector } from '../trouble.ts'
 import { repeatEarlierSteps } from './late-steps.ts'
 
 const statesByStep = {

@@ -5,7 +5,7 @@ import type { Bytes } from '../../../src/lib/bytes.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import type { Random } from '../../../src/lib/prng.ts'
-import { segmentName, storeSuffix } from '../../../src/log/segment-home.ts'
+import { segmentName, storeSuffix } from '../../../src/log/segment-context.ts'
 import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/shard/ports.ts'
 import {
   directoryOf,

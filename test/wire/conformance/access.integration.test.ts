@@ -9,7 +9,7 @@ import { readUsers } from '../../../src/auth/rules/users.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
-import { RejectionReporter } from '../../../src/net/refusals.ts'
+import { RejectionReporter } from '../../../src/net/rejections.ts'
 import { CertificateWatch } from '../../../src/net/tls/certificate-watch.ts'
 import {
   loadNodeCertificates,

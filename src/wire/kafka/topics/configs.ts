@@ -3,7 +3,7 @@
 import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { streamLimits } from '../../../metadata/streams.ts'
 import { produceLimits } from '../../../node/streams/batch.ts'
-import { maintenanceLimits } from '../../../node/streams/keeper.ts'
+import { maintenanceLimits } from '../../../node/streams/maintenance.ts'
 import { KafkaError } from '../errors.ts'
 
 export type TopicSettings = Pick<StreamRecord, 'retentionMs' | 'retentionBytes' | 'compactAfterMs'>

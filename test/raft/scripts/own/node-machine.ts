@@ -34,7 +34,7 @@ import { draft, type Entry, type Message, type MessageKind } from '../../../../s
 import { encodeConfiguration, noConfState } from '../../../../src/shard/configuration.ts'
 import type { JournalRecord } from '../../../../src/shard/ports.ts'
 import type { Replica } from '../../../../src/shard/replica.ts'
-import { firstSegment, type ProcessRun, SingleHost } from '../../../shard/lone-host.ts'
+import { firstSegment, type ProcessRun, SingleHost } from '../../../shard/single-host.ts'
 import { watchJournal } from '../../../sim/watched.ts'
 import { argOf, argsOf, type Directive } from '../datadriven.ts'
 import { describeMessage } from '../describe.ts'

@@ -10,8 +10,8 @@ import type { Security } from '../client/core/tls.ts'
 import { ClusterNodeService, type CommandRequest, type CommandResponse } from '../gen/clusterpb/cluster.ts'
 import { LogService, type ProduceRequest, type ProduceResponse } from '../gen/log/v1/log.ts'
 import { Fifo } from '../lib/fifo.ts'
+import { type ActiveCall, NodeConnection } from './node-connection.ts'
 import type { CallKind } from './ports.ts'
-import { type ActiveCall, NodeConnection } from './wire.ts'
 
 /** Receives a failure message, or null on success. */
 export type Callback = (failure: string | null) => void

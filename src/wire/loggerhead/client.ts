@@ -6,9 +6,9 @@ import { CallOrder } from '../../node/routing/call-order.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type ConcurrencyClass, exclusiveClass, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
-import { areaLines, errorLine, lineOf } from './answers.ts'
 import { LineSplitter, lineBytesMax } from './lines.ts'
 import { invalidQuery, type PortKind, type Query, readQuery } from './queries.ts'
+import { areaLines, errorLine, lineOf } from './responses.ts'
 import { Subscriptions } from './subscriptions.ts'
 
 /** Objects of an area that are held for a client at a time. */

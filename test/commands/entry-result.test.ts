@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { ListItem, Reply } from '../../src/commands/command.ts'
-import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/answer.ts'
+import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/entry-result.ts'
 import { countOf } from '../../src/commands/shared/integer.ts'
 import { isError, RoundhouseError } from '../../src/errors.ts'
 

@@ -16,7 +16,7 @@ describe('the web UI in a browser', { skip }, () => {
   /** Unexpected browser events: errors, dialogs and requests to other hosts. */
   const mishaps: string[] = []
   before(async () => {
-    execFileSync(process.execPath, [resolve(import.meta.dirname, '../../scripts/build-page.mjs')])
+    execFileSync(process.execPath, [resolve(import.meta.dirname, '../../scripts/build-web-ui.mjs')])
     browser = await openChromium(program!)
   })
   after(() => browser?.close())

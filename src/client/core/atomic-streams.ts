@@ -3,9 +3,9 @@
  * transaction may wait for a lock, so each lane carries one at a time and none waits behind another.
  */
 import { type AtomicRequest, type AtomicResponse, ClusterNodeClient } from '../../gen/clusterpb/cluster.ts'
+import { CommandStream } from './command-stream.ts'
 import { type Attempt, brokenOff, type Failure, inBandFailure, isUnsupported } from './failure.ts'
-import { CommandStream } from './lane.ts'
-import type { NodeConnection } from './wire.ts'
+import type { NodeConnection } from './node-connection.ts'
 
 /** Further transactions are unary calls. */
 const streamsMax = 64

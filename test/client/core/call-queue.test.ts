@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { CallQueue } from '../../../src/client/core/line.ts'
+import { CallQueue } from '../../../src/client/core/call-queue.ts'
 
 interface Member {
   readonly name: number

@@ -1,4 +1,4 @@
-/** The state of one Redis connection. The pipeline and lanes.ts keep its commands in order. */
+/** The state of one Redis connection. The pipeline and concurrency.ts keep its commands in order. */
 import { setMaxListeners } from 'node:events'
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import type { Principal } from '../../auth/principal.ts'
@@ -14,8 +14,8 @@ import {
   pipelineLimits,
 } from '../shared/pipeline.ts'
 import { failedBeforeExecution } from './command-stats.ts'
+import { concurrencyOf } from './concurrency.ts'
 import { KeyCall } from './key-call.ts'
-import { concurrencyOf } from './lanes.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
 import type {
   DispatcherPort,

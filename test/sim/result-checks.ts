@@ -15,8 +15,8 @@ import type { ConfState, Message } from '../../src/raft/types.ts'
 import { confirmationCells, queryCells, type RoundFrame } from '../../src/shard/ports.ts'
 import type { Read, Write } from '../../src/shard/proposal.ts'
 import type { Replica } from '../../src/shard/replica.ts'
-import type { Ledgers } from './books.ts'
 import { isQuorum } from './ledger.ts'
+import type { Ledgers } from './ledgers.ts'
 
 /** What a replica has received that can confirm its reads. Times are positions in the order of events. */
 class Evidence {

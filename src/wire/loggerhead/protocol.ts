@@ -4,9 +4,9 @@ import type { RoundhouseError } from '../../errors.ts'
 import type { Connection } from '../shared/connections.ts'
 import { type Protocol, reject, type Session } from '../shared/listener.ts'
 import { type LoggerheadLimits, loggerheadLimits, type ProtocolOptions } from '../shared/options.ts'
-import { errorLine } from './answers.ts'
-import { LoggerheadClient } from './conversation.ts'
+import { LoggerheadClient } from './client.ts'
 import type { PortKind } from './queries.ts'
+import { errorLine } from './responses.ts'
 
 /** Loggerhead's own text. */
 const tooMany = 'too many connections'

@@ -3,7 +3,7 @@ import { get } from 'node:http'
 import { after, before, describe, it } from 'node:test'
 import type { Overview } from '../../../src/api/json/cluster-view.ts'
 import type { StreamView } from '../../../src/api/json/stream-view.ts'
-import { quantile, Seconds } from '../../../src/wire/http/page/seconds.ts'
+import { quantile, Seconds } from '../../../src/wire/http/web-ui/seconds.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
 

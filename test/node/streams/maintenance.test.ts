@@ -5,7 +5,7 @@ import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { Call, CallResult } from '../../../src/node/ports.ts'
-import { goneOf, StreamMaintenance } from '../../../src/node/streams/keeper.ts'
+import { goneOf, StreamMaintenance } from '../../../src/node/streams/maintenance.ts'
 
 const clusterMs = 1_000_000
 const stream = (id: number, changed: Partial<StreamRecord> = {}): StreamRecord => ({

@@ -1,7 +1,7 @@
 import type { Choice } from '../../keyspace/types/choice.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { rejectOptions, rejectSyntax } from './errors.ts'
 import { int64Min, parseAmount } from './integer.ts'
-import { rejectOptions, rejectSyntax } from './refusals.ts'
 
 /** More choices than this cannot fit in a reply. */
 const choicesMax = 2 ** 20 + 1

@@ -8,7 +8,7 @@ import {
   type PlacementMember,
   type ShardPlacement,
   votersFor,
-} from '../../src/ring/place.ts'
+} from '../../src/ring/placement.ts'
 import { Ring, vNodeCountDefault } from '../../src/ring/ring.ts'
 import { votersAcrossZones, votersPerZoneMax } from '../../src/ring/zones.ts'
 import { difference, hash64, leadersOn, member, members, replicasOn } from './cluster.ts'

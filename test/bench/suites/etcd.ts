@@ -1,8 +1,8 @@
 /** Compares unary calls and leader failover with etcd, in alternating runs. */
 import { runAgainst } from '../../../src/bench/against/against.ts'
 import type { AgainstPlan, AgainstRun, Ratio } from '../../../src/bench/against/ports.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { cellText } from './markdown.ts'
-import { spaceNeeded } from './room.ts'
 import type { Cell, Context, Suite } from './suite.ts'
 
 function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPlan {

@@ -1,9 +1,9 @@
 /** The cost of idle nodes, and of moving data under a write load. */
 import { calm } from './calm.ts'
+import { spaceNeeded } from './disk-space.ts'
 import { filling } from './growth.ts'
 import { type Memory, memoryOf } from './memory.ts'
 import { pause } from './pause.ts'
-import { spaceNeeded } from './room.ts'
 import {
   type Cell,
   caseCells,
