@@ -1,8 +1,8 @@
 /**
- * A lane is one benchmark client's connection to one node. Unlike the real client, it has no retries, promises or
+ * One benchmark client's connection to one node. Unlike the real client, it has no retries, promises or
  * deadlines (a node responds within its message_timeout).
  *
- * A unary lane makes one call per request. A pipelined lane uses StreamCommand or ProduceStream, which respond in
+ * A unary connection makes one call per request. A pipelined connection uses StreamCommand or ProduceStream, which respond in
  * request order. It opens several streams, because a node processes at most 256 requests per stream at a time.
  */
 import { type ServiceError, status } from '@grpc/grpc-js'
@@ -22,7 +22,7 @@ export interface LoadConnection<Request> {
   close(): void
 }
 
-/** The service methods that a lane uses. */
+/** The service methods that a connection uses. */
 interface Contract<Request, Response> {
   readonly unary: Method<Request, Response>
   readonly stream: Method<Request, Response>

@@ -1,4 +1,4 @@
-/** Selects the lane for a key: the one to its shard's leader or, if the plan says so, to a random node. */
+/** Selects the connection for a key: the one to its shard's leader or, if the plan says so, to a random node. */
 
 import { shardOfSlot, slotOf } from '../api/slot.ts'
 import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'

@@ -156,7 +156,7 @@ export class Keys {
    */
   load(name: string, hasValue = true, isReplaced = false): Header | undefined {
     this.onAccess?.(name)
-    // Without the value a glance is safe: no other field is a view of the bytes, and only a string's header is long
+    // Without the value a header-only read is safe: no other field is a view of the bytes, and only a string's header is long
     // enough to be truncated.
     const row = this.rowOf(name)
     const bytes = isReplaced ? getReplaced(this.rows, row) : this.rows.get(row, !hasValue)

@@ -33,7 +33,7 @@ import {
 import { encodeRound } from './round-codec.ts'
 
 export const linkLimits = {
-  /** Limit on encoded bytes that the connection has not yet written, across both lanes. */
+  /** Limit on encoded bytes that the connection has not yet written, across both traffic classes. */
   queuedBytesMax: 64 * 1024 * 1024,
   /** The part of that limit reserved for heartbeats, votes and acks. */
   controlReserveBytes: 4 * 1024 * 1024,
@@ -83,7 +83,7 @@ export interface LinkOptions {
 
 const framesPath = '/roundhouse.v1.Peer/Frames'
 
-/** A frame queued while dialing. The frames of a lane stay in order. */
+/** A frame queued while dialing. The frames of a traffic class stay in order. */
 interface Early {
   readonly trafficClass: TrafficClass
   readonly frame: LinkFrame

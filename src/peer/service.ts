@@ -30,7 +30,7 @@ export const peerMethods = {
 
 /**
  * Without TLS, any caller can open a frame stream or send requests in a node's name, so both are limited. A node needs
- * one stream per lane; the extra capacity is for streams on broken connections that have not been detected yet.
+ * one stream per traffic class; the extra capacity is for streams on broken connections that have not been detected yet.
  */
 export const peerLimits = {
   /** Limit on all incoming frame streams. */

@@ -178,9 +178,9 @@ export interface PeerMessage {
 /** The frames of a read round (read-rounds.ts). Their `cells` are rows of numbers, one after another. */
 export type RoundFrame = RoundRequest | RoundResponse
 
-/** A question is the replica that is asked, the replica that asks, and the term. */
+/** A query is the queried replica, the querying replica, and the term. */
 export const queryCells = 3
-/** A grant is the position of its question, and the leader's commit index, configuration index and clock. */
+/** A confirmation is the position of its query, and the leader's commit index, configuration index and clock. */
 export const confirmationCells = 4
 
 export interface RoundRequest {
@@ -188,7 +188,7 @@ export interface RoundRequest {
   /** Together, these two never repeat. The response echoes them. */
   readonly epoch: number
   readonly number: number
-  /** The questions. */
+  /** The queries. */
   readonly cells: readonly number[]
 }
 
@@ -196,19 +196,19 @@ export interface RoundResponse {
   readonly kind: 'response'
   readonly epoch: number
   readonly number: number
-  /** One bit per question, lowest bit first: whether the replica is in that term. */
+  /** One bit per query, lowest bit first: whether the replica is in that term. */
   readonly agreed: Bytes
-  /** The grants. */
+  /** The confirmations. */
   readonly cells: readonly number[]
 }
 
 /** Sends frames to other nodes without blocking. Frames that do not fit in the queue are dropped and counted. */
 export interface Outbox {
   /**
-   * The `appends` lane carries MsgApp and MsgSnap. The `control` lane carries heartbeats, votes and acknowledgments, so
-   * that a vote never waits behind a megabyte of entries.
+   * The `appends` traffic class carries MsgApp and MsgSnap. The `control` traffic class carries heartbeats, votes and
+   * acknowledgments, so that a vote never waits behind a megabyte of entries.
    */
   send(node: string, trafficClass: 'appends' | 'control', frame: readonly PeerMessage[]): void
-  /** Uses the `control` lane. */
+  /** Uses the `control` traffic class. */
   sendRound(node: string, frame: RoundFrame): void
 }

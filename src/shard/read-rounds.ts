@@ -5,7 +5,7 @@
  * A request lists (replica, term) for each group, and the response has a bit for each replica that is still in that
  * term. If a quorum was in term T after a read arrived, no later leader had been elected when it arrived. The commit
  * index of the leader of T then covers every write that was acknowledged before the read. A leader knows that index. A
- * follower gets it as a *grant* in the leader's response, so with three voters it needs only that one response.
+ * follower gets it as a *confirmation* in the leader's response, so with three voters it needs only that one response.
  *
  * Rounds are not retransmitted. Reads that a round fails to confirm fall back to Raft or to forwarding (reads.ts).
  */
@@ -25,7 +25,7 @@ import type { Replicas } from './replicas.ts'
 const roundsLevel = 4
 /** A round is forgotten after this many ticks. Its reads have fallen back by then. */
 const roundTicksMax = 4
-/** A follower that lacks more committed entries than this gets no grant, because forwarding is faster. */
+/** A follower that lacks more committed entries than this gets no confirmation, because forwarding is faster. */
 const lagEntriesMax = 1_000
 
 /** One group's part of a round. */
@@ -35,18 +35,18 @@ interface ReadQuery {
   readonly batch: number
   /** The replicas that were in the term after the round had started. */
   readonly agreed: number[]
-  /** The leader's commit index, or 0 until its grant arrives. */
+  /** The leader's commit index, or 0 until its confirmation arrives. */
   index: number
-  /** On a follower, the leader's clock and configuration index from the grant. */
+  /** On a follower, the leader's clock and configuration index from the confirmation. */
   confirmation: { readonly stampMs: number; readonly configurationIndex: number } | null
-  /** The number of outstanding responses, or 0 once the question is decided. */
+  /** The number of outstanding responses, or 0 once the query is decided. */
   awaited: number
 }
 
 interface Round {
   /** The requests without a response, by node. */
   readonly requests: Map<string, { readonly queries: ReadQuery[]; readonly cells: number[] }>
-  /** The number of questions that wait for responses. */
+  /** The number of queries that wait for responses. */
   undecided: number
   ticks: number
 }

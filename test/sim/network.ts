@@ -31,9 +31,9 @@ export interface NetworkFaults {
   delayMinMs: number
   /** The mean of the exponentially distributed extra delay. */
   delayMeanMs: number
-  /** Whether the frames of a lane overtake each other. Intact streams preserve their order. */
+  /** Whether the frames of a traffic class overtake each other. Intact streams preserve their order. */
   isReordering: boolean
-  /** The maximum number of frames in flight per lane between two nodes. Further frames are dropped. */
+  /** The maximum number of frames in flight per traffic class between two nodes. Further frames are dropped. */
   queueMax: number
   /** The loss probability by message kind: Raft's kinds, `round`, `request`, `heartbeat`, `execute` and `fetchChunk`. */
   lossByKind: ReadonlyMap<string, number>
@@ -53,7 +53,7 @@ const copyMsMax = 4_000
 const oldRoundsMax = 200
 
 type TrafficClass = 'appends' | 'control'
-/** A lane from one address to another: the frames in flight, and when the last of them arrives. */
+/** A stream from one address to another: the frames in flight, and when the last of them arrives. */
 interface Stream {
   inFlight: number
   lastAtMs: number

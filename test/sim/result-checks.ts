@@ -25,11 +25,11 @@ class Evidence {
   private readonly started = new Map<string, number>()
   /** For each voter, the start of the latest heartbeat that it has responded to. */
   readonly byHeartbeat = new Map<number, number>()
-  /** For each voter, when it last agreed to a question of a round. */
+  /** For each voter, when it last agreed to a query of a round. */
   readonly byRound = new Map<number, number>()
-  /** When a leader last sent a grant, for each configuration that it had. */
+  /** When a leader last sent a confirmation, for each configuration that it had. */
   readonly grants = new Map<ConfState, number>()
-  /** The leader's clock at each grant. */
+  /** The leader's clock at each confirmation. */
   readonly clocks: { readonly order: number; readonly ms: number }[] = []
 
   start({ term, context }: Message, order: number): void {
@@ -68,7 +68,7 @@ export class ResultChecks {
   private order = 0
   private readonly arrivals = new WeakMap<Read, number>()
   private readonly nodes = new WeakSet<Node>()
-  /** The questions of each request that was received, by route and round. */
+  /** The queries of each request that was received, by route and round. */
   private readonly queries = new Map<string, readonly number[]>()
   /** What each response proves to its receiver. */
   private readonly proofs = new WeakMap<RoundFrame, (() => void)[]>()

@@ -1,6 +1,6 @@
 /**
  * Sends transactions to one node on StreamAtomic calls that stay open, which costs a third of a unary call each. A
- * transaction may wait for a lock, so each lane carries one at a time and none waits behind another.
+ * transaction may wait for a lock, so each stream carries one at a time and none waits behind another.
  */
 import { type AtomicRequest, type AtomicResponse, ClusterNodeClient } from '../../gen/clusterpb/cluster.ts'
 import { CommandStream } from './command-stream.ts'
@@ -59,7 +59,7 @@ export class AtomicStreams {
     })
   }
 
-  /** Stops using the lanes, for example because their connection is abandoned. Pending calls may still finish. */
+  /** Stops using the streams, for example because their connection is abandoned. Pending calls may still finish. */
   retire(): void {
     this.isSupported = true
     for (const stream of this.all) stream.retire()

@@ -1,7 +1,7 @@
 /**
- * A line holds calls that must be applied in the order they were made: the writes to one shard, and the reads after
+ * A queue holds calls that must be applied in the order they were made: the writes to one shard, and the reads after
  * them. Normally they are all in flight together, because a node preserves the order of a stream. When one needs a
- * retry, the line waits until all others have returned and then sends only the oldest. Once a leader has responded to
+ * retry, the queue waits until all others have returned and then sends only the oldest. Once a leader has responded to
  * it, the rest are sent together again.
  *
  * oldest → [ in flight | in flight | waiting | waiting ]
@@ -28,7 +28,7 @@ export class CallQueue<Member extends { isWaiting: boolean }> {
     this.members.add(member)
   }
 
-  /** Removes the call from the line in any state. */
+  /** Removes the call from the queue in any state. */
   remove(member: Member, wasAttempting: boolean): void {
     if (wasAttempting) this.inFlight--
     this.wake(member)

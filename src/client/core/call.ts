@@ -36,7 +36,7 @@ export interface Call extends CallSpec {
   deadlineMs: number
   readonly resolve: (reply: EngineReply) => void
   readonly reject: (error: CallError) => void
-  /** The shard of all its keys (see `ShardMap.placeOf`). It is null if it has no keys, or keys in several shards. */
+  /** The shard of all its keys (see `ShardMap.shardOf`). It is null if it has no keys, or keys in several shards. */
   shard: number | null
   /** null for a read, and for a write that may be sent only once. */
   sequence: SequenceNumber | null
@@ -67,11 +67,11 @@ export interface Call extends CallSpec {
   sentMs: number
   /** True if the attempt was sent to the leader with forwarding disabled. */
   isToLeader: boolean
-  /** The lane of the current attempt. It is null for a unary call, and before the call is sent. */
+  /** The stream of the current attempt. It is null for a unary call, and before the call is sent. */
   commandStream: CommandStream | null
-  /** True while the call waits for its turn in its line. */
+  /** True while the call waits for its turn in its queue. */
   isWaiting: boolean
-  /** True while the call is the oldest in its line and pauses before a retry. */
+  /** True while the call is the oldest in its queue and pauses before a retry. */
   isPausing: boolean
   notBeforeMs: number
   timer: NodeJS.Timeout | null

@@ -1,7 +1,7 @@
 /**
- * A lane is one streaming call to a node: many commands in flight on one HTTP/2 stream, with responses in request
- * order. A command costs a fifth of a unary call on both sides, but each response waits for the earlier ones. Lanes
- * therefore carry only commands that the node does not forward, and a lane that stops responding is retired.
+ * A command stream is one streaming call to a node: many commands in flight on one HTTP/2 stream, with responses in request
+ * order. A command costs a fifth of a unary call on both sides, but each response waits for the earlier ones. Command streams
+ * therefore carry only commands that the node does not forward, and a stream that stops responding is retired.
  */
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js'
 import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
@@ -24,7 +24,7 @@ export class CommandStream<Request = CommandRequest, Response = CommandResponse>
   /** Called when the stream has ended. */
   onGone: () => void = () => {}
 
-  /** `onEnd` is called when the lane stops accepting calls. */
+  /** `onEnd` is called when the stream stops accepting calls. */
   constructor(
     stream: ClientDuplexStream<Request, Response>,
     address: string,
@@ -50,7 +50,7 @@ export class CommandStream<Request = CommandRequest, Response = CommandResponse>
     this.stream.write(request)
   }
 
-  /** Stops accepting calls. The lane closes when the pending calls have their responses. */
+  /** Stops accepting calls. The stream closes when the pending calls have their responses. */
   retire(): void {
     if (this.isRetired) return
     this.isRetired = true
@@ -96,5 +96,5 @@ export class CommandStream<Request = CommandRequest, Response = CommandResponse>
   }
 }
 
-/** The calls of a retired lane have been retried elsewhere long before this. */
+/** The calls of a retired stream have been retried elsewhere long before this. */
 const retiredMsMax = 5_000

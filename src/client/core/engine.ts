@@ -3,7 +3,7 @@
  * timeout. A write keeps its session and sequence number across attempts, so it is applied at most once. If no node
  * reports its result in time, its outcome is unknown.
  *
- * execute → [ queue, bounded by bytes ] → [ in flight, bounded ] → lane or unary call → settled
+ * execute → [ queue, bounded by bytes ] → [ in flight, bounded ] → stream or unary call → settled
  *
  * If the leader is known, the call disables forwarding, so that a former leader responds with the name of the new one.
  * If no leader is known or it does not respond, any other node receives the call and forwards it, waiting for an
@@ -449,7 +449,7 @@ export class Engine {
     }
     if (!isOver) {
       const silentSince = now - this.options.retry.attemptMs
-      // The lane is slow but still delivers earlier responses, so a retry would only add load.
+      // The stream is slow but still delivers earlier responses, so a retry would only add load.
       if (call.commandStream !== null && call.commandStream.lastContactMs > silentSince) {
         this.wait(
           call,
@@ -457,7 +457,7 @@ export class Engine {
         )
         return
       }
-      // A stuck lane must not delay later calls.
+      // A stuck stream must not delay later calls.
       call.commandStream?.retire()
     }
     if (call.isSent) this.nodes.known(address)?.timedOut(call.sentMs)

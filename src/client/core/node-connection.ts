@@ -106,7 +106,7 @@ export class NodeConnection {
     if (this.openCalls === 0) this.close()
   }
 
-  /** Closes even with calls in flight. It does so outside the connection's callbacks; see `Lane.cancel`. */
+  /** Closes even with calls in flight. It does so outside the connection's callbacks; see `CommandStream.cancel`. */
   close(): void {
     setImmediate(() => this.channel.close())
   }

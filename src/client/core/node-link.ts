@@ -1,6 +1,6 @@
 /**
- * The connections to one node, and what is known about its health. Ordered calls and reads use separate lanes, because
- * a node runs the reads of one lane and shard sequentially. Slow calls are unary, and long-lived streams use their own
+ * The connections to one node, and what is known about its health. Ordered calls and reads use separate streams, because
+ * a node runs the reads of one stream and shard sequentially. Slow calls are unary, and long-lived streams use their own
  * connections.
  *
  * A connection that does not respond is abandoned, and the next attempt opens a new one. A NAT, a firewall or a
@@ -20,11 +20,11 @@ import { type Attempt, brokenOff, inBandFailure, statusFailure } from './failure
 import { NodeConnection, type StreamMethod, type Stub, type UnaryMethod } from './node-connection.ts'
 import type { Security } from './tls.ts'
 
-/** The shard selects the lane. A response waits for all earlier ones on its lane, whatever their shards. */
+/** The shard selects the stream. A response waits for all earlier ones on its stream, whatever their shards. */
 const orderedStreams = 4
-/** Reads rotate through these lanes. */
+/** Reads rotate through these streams. */
 const readStreams = 4
-/** With more retired lanes than this still holding calls, the node is avoided until some of them finish. */
+/** With more retired streams than this still holding calls, the node is avoided until some of them finish. */
 const retiredStreamsMax = 8
 /** How long an unresponsive node is avoided. The time doubles with each consecutive failure. */
 const suspectMs = { min: 1_000, max: 10_000 }

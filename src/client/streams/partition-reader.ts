@@ -166,7 +166,7 @@ export class PartitionReader {
       // Records that were not taken from the call are requested again.
       this.call = null
       this.end = () => {}
-      // Cancel outside the connection's callbacks; see `Lane.cancel`.
+      // Cancel outside the connection's callbacks; see `CommandStream.cancel`.
       setImmediate(() => call.cancel())
     }
   }

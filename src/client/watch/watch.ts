@@ -255,7 +255,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
       }
     } finally {
       this.state.broken()
-      // Cancel outside the connection's callbacks; see `Lane.cancel`.
+      // Cancel outside the connection's callbacks; see `CommandStream.cancel`.
       setImmediate(() => call.cancel())
     }
   }

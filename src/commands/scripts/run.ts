@@ -116,7 +116,7 @@ const put = write({
 const get = read({
   ...internal,
   name: internalNames.get,
-  summary: 'Returns the body of a script from its home shard',
+  summary: 'Returns the body of a script from its owner shard',
   usage: 'sha1',
   run: (keyspace, [sha]) => valueOrNil(findScript(keyspace.root.rows, toLatin1(sha!))?.body()),
 })
@@ -124,7 +124,7 @@ const get = read({
 const has = read({
   ...internal,
   name: internalNames.has,
-  summary: 'Returns 1 if a script is in its home shard',
+  summary: 'Returns 1 if a script is in its owner shard',
   usage: 'sha1',
   run: (keyspace, [sha]) => count(findScript(keyspace.root.rows, toLatin1(sha!)) === null ? 0 : 1),
 })

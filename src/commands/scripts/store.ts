@@ -1,5 +1,5 @@
 /**
- * The scripts that a shard stores. Each script has a home shard, chosen by its SHA-1 as if that were a key. Other shards
+ * The scripts that a shard stores. Each script has an owner shard, chosen by its SHA-1 as if that were a key. Other shards
  * get a copy when they first run it (node/scripts/scripts.ts).
  *
  * ```

@@ -34,7 +34,7 @@ export const prepare = write({
 export const commit = write({
   ...step,
   name: 'TXN.COMMIT',
-  summary: 'Applies the home piece of a transaction and records that it has committed',
+  summary: 'Applies the primary piece of a transaction and records that it has committed',
   freesOf: args => hasFlag(args, 'frees'),
   takesOf: args => hasFlag(args, 'takes'),
   run: (keyspace, args) => participantOf(keyspace).commit(decodeCommit(args)),

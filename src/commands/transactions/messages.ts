@@ -233,7 +233,7 @@ const committedMark = 'committed '
 export interface Committed {
   readonly id: string
   readonly note: Bytes
-  /** The home piece's encoded replies. Empty if they were expected, or if this is a duplicate without a session. */
+  /** The primary piece's encoded replies. Empty if they were expected, or if this is a duplicate without a session. */
   readonly replies: Bytes
 }
 

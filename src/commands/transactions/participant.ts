@@ -49,14 +49,14 @@ const headerCode = prefixes.header.charCodeAt(0)
 const preparedCode = prefixes.prepared.charCodeAt(0)
 
 /**
- * A shard's side of two-phase commit. A transaction has one piece per shard, and one shard is its *home*.
+ * A shard's side of two-phase commit. A transaction has one piece per shard, and one shard is its *primary shard*.
  *
  * 1. PREPARE, at each other shard, runs the piece without applying it, locks the keys that it accessed, and stores it.
- * 2. COMMIT, at home, applies the home piece and records the outcome. This entry is the commit point.
+ * 2. COMMIT, at the primary shard, applies the primary piece and records the outcome. This entry is the commit point.
  * 3. FINISH applies a stored piece, or drops it, and releases its locks.
  *
- * RESOLVE asks home for the outcome, and records an abort if there is none. Any node can therefore end a transaction,
- * and the coordinator has no state that matters.
+ * RESOLVE asks the primary shard for the outcome, and records an abort if there is none. Any node can therefore end a
+ * transaction, and the coordinator has no state that matters.
  *
  * Invariant: from PREPARE to FINISH, nothing changes a locked key and no linearizable read sees an exclusively locked
  * one. The whole transaction therefore appears to happen at its commit point.
@@ -135,7 +135,7 @@ export class Participant {
     } catch (error) {
       return replyOf(error)
     }
-    // The coordinator may already have reported the stored revision to home, so a duplicate must not change it.
+    // The coordinator may already have reported the stored revision to the primary shard, so a duplicate must not change it.
     if (isRepeated) return responseOf([held.revision], replies)
     const locks = new Map(held?.locks)
     for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)

@@ -68,7 +68,7 @@ export class Overlay implements RowStore {
   get(key: string, isHeaderOnly = false): Bytes | undefined {
     const at = this.indexOf(key)
     const value = at === -1 ? this.base.get(key, isHeaderOnly) : (this.values[at] ?? undefined)
-    // The length of a glance depends on where this replica has the row, so it must not count.
+    // The length of a header-only read depends on where this replica has the row, so it must not count.
     this.meter?.read(isHeaderOnly ? 0 : (value?.length ?? 0))
     return value
   }

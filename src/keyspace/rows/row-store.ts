@@ -19,8 +19,8 @@ export interface RowStore {
    */
   get(key: string, isHeaderOnly?: boolean): Bytes | undefined
   /**
-   * A glance at a header row that is about to be replaced. For a string without an expiry, the result may be a stand-in
-   * with another revision and value, so the store need not read the row.
+   * A header-only read of a header row that is about to be replaced. For a string without an expiry, the result may be a
+   * stand-in with another revision and value, so the store need not read the row.
    */
   getReplaced?(key: string): Bytes | undefined
   put(key: string, value: Bytes): void

@@ -12,10 +12,10 @@ export const transactionLimits = {
   pieceBytesMax: 9 * 1024 * 1024,
   /**
    * From this number on, pieces that only read are checked by reading again instead of being prepared. That saves two entries
-   * for each, but costs one at home and a round of reads.
+   * for each, but costs one at the primary shard and a round of reads.
    */
   checkedPiecesMin: 4,
-  /** An attempt must commit within this time. Home retains its outcome for at least as long. */
+  /** An attempt must commit within this time. The primary shard retains its outcome for at least as long. */
   attemptMs: 30_000,
   /** A leader assumes that the coordinator of a piece is gone if it has not renewed its lease for this long. */
   abandonedMs: 2_000,

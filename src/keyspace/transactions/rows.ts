@@ -8,8 +8,8 @@ import { endOf, prefixes, readCount, systemRows } from '../rows/rows.ts'
  * The rows of transactions across shards (commands/transactions/participant.ts has the protocol).
  *
  * ```
- *  't' id(16)      a prepared piece: varint home · varint revision · varint step · locks · sized writes
- *  'u' id(16)      at home, the outcome: committed(1) · varint count · each: varint shard · varint revision
+ *  't' id(16)      a prepared piece: varint primary shard · varint revision · varint step · locks · sized writes
+ *  'u' id(16)      at the primary shard, the outcome: committed(1) · varint count · each: varint shard · varint revision
  *  'c' transacted  the revision of the last entry that applied a piece with writes (8)
  *
  *  locks           varint count · each: exclusive(1) · sized key

@@ -1,4 +1,4 @@
-/** Moves script bodies between their home shards and the shards that run them (commands/scripts/store.ts). */
+/** Moves script bodies between their owner shards and the shards that run them (commands/scripts/store.ts). */
 import { LRUCache } from 'lru-cache'
 import { internalNames } from '../../commands/scripts/run.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
@@ -13,7 +13,10 @@ import type { CallOrder } from '../routing/call-order.ts'
 const defaultCacheBytes = 4 * 1024 * 1024
 const knownEntryBytes = 200
 const confirmedMax = 1_000
-/** After its home has confirmed a script, a node assumes for this long that it is still stored. SCRIPT FLUSH outwaits that. */
+/**
+ * After its owner shard has confirmed a script, a node assumes for this long that it is still stored. SCRIPT FLUSH
+ * outwaits that.
+ */
 export const confirmationMs = 200
 const evaluated = fromLatin1('evaluated')
 
@@ -27,7 +30,7 @@ export class ScriptBodies {
   private known: LRUCache<string, true> | null = null
   /** The bodies that a connection has sent to a shard. Its later calls arrive there after them. */
   private readonly sent = new WeakMap<CallOrder, Set<string>>()
-  /** The bodies of the EVAL calls in flight. A pipelined EVALSHA may need one before its home shard has it. */
+  /** The bodies of the EVAL calls in flight. A pipelined EVALSHA may need one before its owner shard has it. */
   private readonly inFlight = new Map<string, { readonly body: Bytes; calls: number }>()
   private sources: LRUCache<string, ScriptSource> | null = null
 
@@ -76,7 +79,7 @@ export class ScriptBodies {
 
   /**
    * Returns a script for a run on this node, or null if it is not stored, and stores the body of an EVAL. It asks the
-   * script's home even if the body is cached, because another node may have flushed the scripts.
+   * script's owner shard even if the body is cached, because another node may have flushed the scripts.
    */
   async source({ sha, body }: Evaluation, timeoutMs: number): Promise<ScriptSource | null> {
     if (body !== null) {
@@ -128,8 +131,8 @@ export class ScriptBodies {
   }
 
   /**
-   * Stores the script in a shard, by default its home, and resolves with whether that worked. A failure must not fail the
-   * call that ran the script; a later EVALSHA returns NOSCRIPT instead.
+   * Stores the script in a shard, by default its owner shard, and resolves with whether that worked. A failure must not
+   * fail the call that ran the script; a later EVALSHA returns NOSCRIPT instead.
    */
   async store(sha: string, body: Bytes, timeoutMs: number, shard: number | null = null): Promise<boolean> {
     try {

@@ -3,8 +3,9 @@
  * shard reports missing (commands/scripts/outcome.ts), and publishes the script's messages after the commit. A script that
  * uses keys of several shards runs on this node instead, as an interactive transaction (across.ts).
  *
- * All attempts of a call use its session. An attempt that ends in a detour leaves no trace there, and any other attempt is
- * recognized by the same shard, which is also the home of the transaction. The script is therefore applied at most once.
+ * All attempts of a call use its session. An attempt that ends in a retry request leaves no trace there, and any other
+ * attempt is recognized by the same shard, which is also the primary shard of the transaction. The script is therefore
+ * applied at most once.
  */
 import { LRUCache } from 'lru-cache'
 import { shardOfDatabase } from '../../api/databases.ts'
@@ -360,7 +361,9 @@ export class Scripts {
     })
   }
 
-  /** Stores a script that was new to its shard in its home, so that EVALSHA finds it for any key. A read stored nothing. */
+  /**
+   * Stores a script that was new to its shard in its owner shard, so that EVALSHA finds it for any key. A read stored nothing.
+   */
   private async spread(
     { sha, body: given }: Evaluation,
     state: ScriptState,

@@ -3,12 +3,12 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 
 /** The keys that are remembered at a time. */
 const keysMax = 1_000
-/** The declared keys that a transaction in line reads before its trial. */
+/** The declared keys that a transaction reads before its trial if it has locked its first key. */
 const readKeysMax = 32
 
 /**
  * Remembers for a short time the keys that this node's interactive transactions compete for with other nodes. Such a
- * transaction *lines up*: it locks its first key before its trial, so that nodes take turns instead of aborting each other.
+ * transaction locks its first key before its trial, so that nodes take turns instead of aborting each other.
  * This affects only speed, because the trial is validated like any other.
  */
 export class Contention {
@@ -32,7 +32,7 @@ export class Contention {
   }
 }
 
-/** Returns the declared keys that matter for lining up. A script may also declare names that no key can have. */
+/** Returns the declared keys that matter for locking the first key. A script may also declare names that no key can have. */
 export function queueKeysOf(declared: readonly Bytes[]): Bytes[] {
   return declared.slice(0, readKeysMax).filter(({ length }) => length > 0 && length <= limits.keyBytesMax)
 }

@@ -195,9 +195,9 @@ export class Coordinator {
   // --- Interactive transactions -----------------------------------------------------------------------------------------
 
   /**
-   * Runs the body as a trial and commits its commands if every leader repeats their replies. After a conflict it lines
-   * up behind other nodes (contention.ts). If that does not help, it locks all keys that the trials so far have used before
-   * it runs the body again, so that it cannot starve.
+   * Runs the procedure as a trial and commits its commands if every leader repeats their replies. After a conflict it queues
+   * behind other nodes (contention.ts). If that does not help, it locks all keys that the trials so far have used before
+   * it runs the procedure again, so that it cannot starve.
    */
   runProcedure(run: ProcedureRun): Promise<CallOutcome> {
     const state = this.progressOf(run.deadline)

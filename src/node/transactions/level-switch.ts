@@ -3,14 +3,14 @@
  * learn of that level at different times, so the attempts can come in either order, or concurrently.
  *
  * Below the level, MSET and DEL are *scattered*: each shard applies its part under the caller's session. A transaction
- * uses the session only at its home. Home therefore decides between the two forms:
- * - A scattered write goes to home first. If the session there holds a COMMIT, no other part is sent.
+ * uses the session only at its primary shard. The primary shard therefore decides between the two forms:
+ * - A scattered write goes to the primary shard first. If the session there holds a COMMIT, no other part is sent.
  * - If the session holds a part, no COMMIT can follow, and a transaction continues as a scattered write.
  *
  * Earlier releases send all parts at once, so PREPARE also looks for a part in its shard's session table.
  *
  * A STORE command is *planned* below the level: it reads its sources and writes one entry. The shard of that entry is also
- * the home of its transaction.
+ * the primary shard of its transaction.
  */
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'

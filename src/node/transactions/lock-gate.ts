@@ -48,7 +48,7 @@ interface Waiter extends GatedCall, Needs {
  *
  * Safety does not depend on the gate, because the state machine rejects every access to a locked key. The gate provides
  * fairness, by holding new requests behind those that wait for the same key. It also keeps the order of pipelines: a
- * write that may be rejected as LOCKED is the only one of its line in the log.
+ * write that may be rejected as LOCKED is the only one of its order key in the log.
  */
 export class LockGate {
   private readonly clock: Clock
@@ -105,7 +105,7 @@ class ShardQueue {
   private wanted = new KeyClaims<Waiter>()
   /** The keys of the PREPAREs in flight, and of the reads in flight that have had to wait. */
   private readonly claimed = new KeyClaims<Waiter>()
-  /** For each line, the write that the others wait behind and the number of those others. */
+  /** For each order key, the write that the others wait behind and the number of those others. */
   private readonly queues = new Map<object, { head: Waiter | null; behind: number }>()
   /** Transactions whose FINISH is in flight. */
   private readonly finishing = new Set<string>()
@@ -220,7 +220,7 @@ class ShardQueue {
     else orderKey.head = waiter
   }
 
-  /** Lets the next write of the line proceed. */
+  /** Lets the next write of the order key proceed. */
   private releaseNext(waiter: Waiter): void {
     const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
     if (orderKey?.head !== waiter) return
@@ -284,7 +284,7 @@ class ShardQueue {
     if (this.waiting.length === 0) return
     const nowMs = this.clock.now()
     const waiters = this.waiting
-    /** Lines in which a write has failed during this pass. */
+    /** Order keys for which a write has failed during this pass. */
     const broken = new Set<object | undefined>()
     this.waiting = []
     this.wanted = new KeyClaims()

@@ -3,7 +3,7 @@ import type { Replica } from '../../shard/replica.ts'
 
 interface RecentWrite {
   readonly id: string
-  /** The revision of the piece's PREPARE or, at home, of its COMMIT. */
+  /** The revision of the piece's PREPARE or, at the primary shard, of its COMMIT. */
   readonly revision: number
   readonly piece: Piece
 }

@@ -38,7 +38,7 @@ export interface TransactionOptions extends ShardCallsOptions {
   readonly recentWritesBytesMax?: number | undefined
 }
 
-/** A piece was rejected, or a body failed. Unlike a failure to reach a shard, this is the transaction's result. */
+/** A piece was rejected, or a procedure failed. Unlike a failure to reach a shard, this is the transaction's result. */
 export class Rejected extends Error {
   override readonly name = 'Rejected'
   readonly error: RoundhouseError

@@ -26,16 +26,16 @@ import { Steps, type TransactionOptions } from './steps.ts'
 export interface Interaction {
   /** Supplies the session, the timeout and the abort signal. */
   readonly call: Call
-  /** The keys that the body is likely to write. Transactions of this node that share one do not run concurrently. */
+  /** The keys that the procedure is likely to write. Transactions of this node that share one do not run concurrently. */
   readonly keys: readonly Bytes[]
   /** The shard that checks the call's session. It must be the same whenever the call is sent again. */
   readonly primaryShard: number
   readonly procedure: Procedure
-  /** The body checks guards, which cannot see the writes of other members of a batch. */
+  /** The procedure checks guards, which cannot see the writes of other members of a batch. */
   readonly isGuarded?: boolean
 }
 
-/** A body is assumed to run this many commands. */
+/** A procedure is assumed to run this many commands. */
 const operationsPerProcedure = 16
 /** A key counts as contended for one to two seconds after a conflict. */
 const reviewsPerContention = 10
@@ -119,7 +119,7 @@ export class Transactions {
     }
   }
 
-  /** Runs a body that issues commands one at a time and sees their replies, as one transaction. */
+  /** Runs a procedure that issues commands one at a time and sees their replies, as one transaction. */
   interact({ call, keys, primaryShard, procedure, isGuarded }: Interaction): Promise<CallResult> {
     const locks = new Map(keys.map(key => [toLatin1(key), true]))
     return this.enqueueProcedure(
@@ -225,7 +225,7 @@ export class Transactions {
     return locks
   }
 
-  /** `steps` is null if the body must run alone. */
+  /** `steps` is null if the procedure must run alone. */
   private enqueueProcedure(
     run: Omit<ProcedureRun, 'retried' | 'deadline'> & { readonly primary: number },
     locks: Queued['locks'],
@@ -251,7 +251,7 @@ export class Transactions {
   }
 }
 
-/** Runs the commands of ATOMIC or KEY.EXEC in a body, or one command if `transaction` is null. */
+/** Runs the commands of ATOMIC or KEY.EXEC in a procedure, or one command if `transaction` is null. */
 export async function runSteps<Each extends Operation>(
   transaction: Command | null,
   steps: readonly Each[],

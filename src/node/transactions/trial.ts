@@ -35,7 +35,7 @@ import type { TransactionState } from './attempt.ts'
 import type { RecentWrites } from './recent-writes.ts'
 import type { Steps } from './steps.ts'
 
-/** What the body of an interactive transaction sees. */
+/** What the procedure of an interactive transaction sees. */
 export interface Trial {
   /** The transaction's time in ms since 1970. */
   readonly nowMs: number
@@ -100,7 +100,7 @@ export class TrialRun implements Trial {
   readonly nowMs: number
   readonly level: number
   readonly pieces = new Map<number, TrialPiece>()
-  /** Set if a shard could not be read. The body's result is then void, whatever the body did with the error. */
+  /** Set if a shard could not be read. The procedure's result is then void, whatever the procedure did with the error. */
   failure: Error | null = null
   private readonly steps: Steps
   private readonly recent: RecentWrites

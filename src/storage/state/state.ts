@@ -158,7 +158,7 @@ class LayeredState implements ReplicaState {
     const shape = this.keys.shapeOf(key)
     if (shape === shapes.plain) return plainStandIn
     if (shape === shapes.missing) return undefined
-    // The scan comes first, because it would invalidate a glance.
+    // The scan comes first, because it would invalidate a header-only read.
     if (this.lookupsUntilScan <= 0) this.scanKeys()
     const found = this.get(key, true)
     if (found === undefined) this.lookupsUntilScan--

@@ -49,7 +49,7 @@ export interface RequestContext {
 
 export interface Handler<Schema extends ApiSchema> {
   readonly resource: Resource
-  /** Requests of one lane overlap. By default a request runs alone on its connection, as in Kafka. */
+  /** Requests of one concurrency class overlap. By default a request runs alone on its connection, as in Kafka. */
   readonly concurrency?: ConcurrencyClass
   /** It is served before the client has logged in. */
   readonly isPublic?: true

@@ -116,7 +116,7 @@ describe('a write whose attempts fall on both sides of the switch to transaction
         assert.deepEqual(await read(first), ['old', 'old'], write[0])
       }
 
-    // Only one part of the first attempt was applied. An earlier release does not send home's part first.
+    // Only one part of the first attempt was applied. An earlier release does not send the primary shard's part first.
     for (const shard of [0, 1]) {
       sequence++
       await send(behind, ['DEL', keys[shard]!], shard)

@@ -250,7 +250,7 @@ describe('LMDB state in a corrupt file', () => {
       let values = 0
       for (let row = 0; row < rows; row++) {
         try {
-          // A glance is checked like any read.
+          // A header-only read is checked like any read.
           const value = store.open(1).get(rowKey(row), row % 2 === 1)
           if (value === undefined) continue
           assert.equal(toUtf8(value), fixedValue(row))
