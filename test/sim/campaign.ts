@@ -192,8 +192,8 @@ async function run(
       cluster.invariants?.firstViolationMs == null ? null : cluster.invariants.firstViolationMs - startedMs,
   })
   cluster.clockSteps.isRemembered = faults.some(({ kind }) => kind === 'clock-steps')
-  if (faults.some(({ kind }) => kind === 'joint-trouble')) injector.disturbJoints(world.random.fork())
-  if (faults.some(({ kind }) => kind === 'copy-trouble')) injector.crashCopies(world.random.fork())
+  if (faults.some(({ kind }) => kind === 'joint-faults')) injector.disturbJoints(world.random.fork())
+  if (faults.some(({ kind }) => kind === 'copy-faults')) injector.crashCopies(world.random.fork())
   // A cluster moves more data while it forms than ever after, so messages are duplicated during boot as well.
   const copies = faults.find(({ kind }) => kind === 'duplication')
   if (copies !== undefined) cluster.network.faults.duplication = duplicationOf(copies)

@@ -396,12 +396,12 @@ export class FaultInjector {
         for (const each of machines) if (draw.next() < 0.6) each.diskDelay.meanMs = 1 + 40 * amount
         return true
 
-      case 'joint-trouble':
+      case 'joint-faults':
         return this.cluster.invariants?.onJoint != null
       case 'slow-apply':
         this.slowApply(amount, draw.fork())
         return true
-      case 'copy-trouble':
+      case 'copy-faults':
         return this.cluster.invariants?.onCopied != null
       case 'older-release':
         if (this.older === null) return false
@@ -549,9 +549,9 @@ export class FaultInjector {
           machine.disk.fault = null
         })
         return true
-      case 'row-rot':
+      case 'row-corruption':
         return this.corruptRows(machine, draw.uint32(), amount)
-      case 'rot':
+      case 'corruption':
       case 'misdirected':
         return this.damage(kind, machine, draw.uint32(), amount)
       case 'wipe':
@@ -708,7 +708,7 @@ export class FaultInjector {
     if (written < 1_024) return false
     this.victim = machine
     machine.isDamaged = true
-    if (kind === 'rot') {
+    if (kind === 'corruption') {
       const seal = sealIn(bytes)
       for (let i = 0; i <= where % 3; i++) {
         const at = Math.floor(written * ((amount + i * 0.37) % 1))

@@ -28,9 +28,9 @@ export const eventKinds = [
   'disk-full',
   'disk-error',
   'disk-dead',
-  'rot',
+  'corruption',
   'misdirected',
-  'row-rot',
+  'row-corruption',
   'read-errors',
   'wipe',
   'join',
@@ -51,9 +51,9 @@ export const conditionKinds = [
   'late-ticks',
   'stalls',
   'slow-disk',
-  'joint-trouble',
+  'joint-faults',
   'slow-apply',
-  'copy-trouble',
+  'copy-faults',
   'older-release',
   'rolling-upgrade',
 ] as const
@@ -130,9 +130,9 @@ const kinds: Readonly<Record<(typeof eventKinds)[number], readonly [perSecond: n
   'disk-full': [0.2, 4_000],
   'disk-error': [0.2, 1_000],
   'disk-dead': [0.05, 6_000],
-  rot: [0.4, 1_500],
+  corruption: [0.4, 1_500],
   misdirected: [0.2, 1_500],
-  'row-rot': [0.3, 0],
+  'row-corruption': [0.3, 0],
   'read-errors': [0.2, 2_000],
   wipe: [0.06, 5_000],
   join: [0.2, 0],
@@ -189,7 +189,7 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
   const lengthMs = chaosMs ?? (nodes > 4 ? Math.min(10_000, drawnMs) : drawnMs)
   const faults = drawFaults(random.fork(), lengthMs, only)
   // Runs that count elections must not make them more frequent.
-  const isCramped = chance(0.2) || faults.some(({ kind }) => kind === 'copy-trouble')
+  const isCramped = chance(0.2) || faults.some(({ kind }) => kind === 'copy-faults')
   const isQuick = chance(0.5) && !faults.every(({ kind }) => kind === 'one-way')
   const swarm: Swarm = {
     nodes,
