@@ -75,9 +75,9 @@ export async function startCluster(checkout: string, directory: string): Promise
 function countMessages(peers: GrpcPeers): () => number {
   let count = 0
   const { send, sendRound, execute } = peers
-  peers.send = function (node, stream, frame) {
+  peers.send = function (node, trafficClass, frame) {
     count += frame.length
-    send.call(this, node, stream, frame)
+    send.call(this, node, trafficClass, frame)
   }
   peers.sendRound = function (node, frame) {
     count++
@@ -96,7 +96,7 @@ async function settle(): Promise<void> {
     await elapse(pollMs)
     const response = await responseTo(connection, grpcRequest('/roundhouse.v1.Admin/Status', Buffer.alloc(0)))
     const status = StatusResponse.decode(response.subarray(framePrefixBytes))
-    const reason = unsettledReason(status, ids) ?? whyLeadersAreUneven(status)
+    const reason = unsettledReason(status, ids) ?? unevenLeadersReason(status)
     if (reason === null) return untilNoWorkerIsBusy()
     if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${reason}`)
   }
@@ -107,7 +107,7 @@ async function untilNoWorkerIsBusy(): Promise<void> {
     before = diskCounters.workerRequests
 }
 
-function whyLeadersAreUneven({ shards }: StatusResponse): string | null {
+function unevenLeadersReason({ shards }: StatusResponse): string | null {
   const counts = ids.map(id => shards.filter(({ leader }) => leader === id).length)
   return Math.max(...counts) - Math.min(...counts) > 4 ? `the nodes lead ${counts.join(', ')} shards` : null
 }

@@ -19,8 +19,8 @@ describe('the check of costs', () => {
   })
 
   it('compares only messages, writes and syncs on another platform', () => {
-    const stats = { instructions: 2_000, bytes: 200, messages: 20 }
-    assert.deepEqual(risesOf('set', stats, recording, 'elsewhere'), ['set: messages rose from 10 to 20'])
+    const metrics = { instructions: 2_000, bytes: 200, messages: 20 }
+    assert.deepEqual(risesOf('set', metrics, recording, 'elsewhere'), ['set: messages rose from 10 to 20'])
   })
 
   it('rejects a workload that has no figures', () => {

@@ -2,17 +2,17 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-export const figureNames = ['instructions', 'bytes', 'messages', 'socketWrites', 'syncs'] as const
+export const metricNames = ['instructions', 'bytes', 'messages', 'socketWrites', 'syncs'] as const
 
 /** The cost of one operation on all three nodes together. `bytes` are allocated on the JavaScript heap. */
-export type FuzzStats = Readonly<Partial<Record<(typeof figureNames)[number], number>>>
+export type CostMetrics = Readonly<Partial<Record<(typeof metricNames)[number], number>>>
 
 export interface Recording {
   /** The reason for the last change of the figures. */
   readonly why: string
   /** Instructions and bytes are comparable only on the same major version of Node.js and the same kind of processor. */
   readonly platform: string
-  readonly workloads: Readonly<Record<string, FuzzStats>>
+  readonly workloads: Readonly<Record<string, CostMetrics>>
 }
 
 export const riseMax = 0.03
@@ -26,14 +26,18 @@ export function writeRecording(recording: Recording): void {
 }
 
 /** Describes each figure that exceeds its record by more than `riseMax`. */
-export function risesOf(name: string, stats: FuzzStats, recording: Recording, current = platform): string[] {
+export function risesOf(
+  name: string,
+  metrics: CostMetrics,
+  recording: Recording,
+  current = platform,
+): string[] {
   const recorded = recording.workloads[name]
   if (recorded === undefined) return [`${name}: no figures are recorded`]
-  return figureNames.flatMap(formatNumber => {
-    const [now, before] = [stats[formatNumber], recorded[formatNumber]]
-    const isComparable =
-      recording.platform === current || (formatNumber !== 'instructions' && formatNumber !== 'bytes')
+  return metricNames.flatMap(metric => {
+    const [now, before] = [metrics[metric], recorded[metric]]
+    const isComparable = recording.platform === current || (metric !== 'instructions' && metric !== 'bytes')
     if (now === undefined || before === undefined || !isComparable || now <= before * (1 + riseMax)) return []
-    return [`${name}: ${formatNumber} rose from ${before} to ${now}`]
+    return [`${name}: ${metric} rose from ${before} to ${now}`]
   })
 }

@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os'
 import { join, resolve } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { compileMeter } from './compile.ts'
-import { type FuzzStats, figureNames, platform, readRecording, risesOf, writeRecording } from './figures.ts'
+import { type CostMetrics, metricNames, platform, readRecording, risesOf, writeRecording } from './figures.ts'
 import type { Profile } from './profiles.ts'
 import { measure, type Result } from './run.ts'
 import { workloads } from './workloads.ts'
@@ -61,13 +61,13 @@ const results = new Map<string, Result>()
 // The slow ones start first.
 const queue = [...names].sort((a, b) => Number(countsInstructions(b)) - Number(countsInstructions(a)))
 
-console.log(`| workload | ${figureNames.join(' | ')} |\n|---|${'--:|'.repeat(figureNames.length)}`)
+console.log(`| workload | ${metricNames.join(' | ')} |\n|---|${'--:|'.repeat(metricNames.length)}`)
 await Promise.all(
   Array.from({ length: Number(values.jobs) }, async () => {
     for (let name = queue.shift(); name !== undefined; name = queue.shift()) {
       const result = await measure(name, { ...options, countsInstructions: countsInstructions(name) })
       results.set(name, result)
-      console.log(row(name, result.stats))
+      console.log(row(name, result.metrics))
     }
   }),
 )
@@ -75,21 +75,24 @@ if (profile !== null) for (const name of names) console.log(listOf(name, results
 
 if (values.record !== undefined) {
   const earlier = recording.platform === platform ? recording.workloads : {}
-  const merged = Object.keys(workloads).map(name => [name, { ...earlier[name], ...results.get(name)?.stats }])
+  const merged = Object.keys(workloads).map(name => [
+    name,
+    { ...earlier[name], ...results.get(name)?.metrics },
+  ])
   writeRecording({ why: values.record, platform, workloads: Object.fromEntries(merged) })
 } else if (values.check) {
   if (recording.platform !== platform)
     console.log(`\nInstructions and bytes are not checked: they were recorded with ${recording.platform}.`)
-  const rises = names.flatMap(name => risesOf(name, results.get(name)!.stats, recording))
+  const rises = names.flatMap(name => risesOf(name, results.get(name)!.metrics, recording))
   if (rises.length > 0) {
     console.log(`\n${rises.join('\n')}\nLower them, or record them with --record WHY in the same commit.`)
     process.exit(1)
   }
 }
 
-function row(name: string, stats: FuzzStats): string {
-  const cells = figureNames.map(formatNumber => {
-    const [now, before] = [stats[formatNumber], recording.workloads[name]?.[formatNumber]]
+function row(name: string, metrics: CostMetrics): string {
+  const cells = metricNames.map(metric => {
+    const [now, before] = [metrics[metric], recording.workloads[name]?.[metric]]
     if (now === undefined) return ''
     const text = now.toLocaleString('en-US', { maximumSignificantDigits: 4 })
     return before ? `${text} (${(now / before).toFixed(3)})` : text

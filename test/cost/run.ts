@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { FuzzStats } from './figures.ts'
+import type { CostMetrics } from './figures.ts'
 import type { Job, Measurement } from './measure.ts'
 import { instructionsByFunction, instructionsIn, type Profile } from './profiles.ts'
 
@@ -31,7 +31,7 @@ export interface RunOptions {
 }
 
 export interface Result {
-  readonly stats: FuzzStats
+  readonly metrics: CostMetrics
   /** Per operation. */
   readonly profile: Profile
 }
@@ -86,7 +86,7 @@ async function measureIn(directory: string, workload: string, options: RunOption
       Object.entries(totals).map(([name, total]) => [name, Number((total / operations).toPrecision(4))]),
     ) as Totals
   return {
-    stats: perOperation({ ...(dump === null ? {} : { instructions: instructionsIn(dump) }), ...counters }),
+    metrics: perOperation({ ...(dump === null ? {} : { instructions: instructionsIn(dump) }), ...counters }),
     profile: perOperation(costs),
   }
 }

@@ -73,10 +73,10 @@ describe('a limit', () => {
     ] as const) {
       await assert.rejects(client.atomic([first, mget]), { code: 'REPLY_TOO_LARGE', outcome: 'refused' })
       await assert.rejects(multi(first, mget), /reply too large/)
-      const procedure = JSON.stringify({ operations: [first, mget] })
+      const body = JSON.stringify({ operations: [first, mget] })
       const response = await fetch(`http://${cluster.addresses[0]}/atomic`, {
         method: 'POST',
-        body: procedure,
+        body,
       })
       assert.match(await response.text(), /REPLY_TOO_LARGE/)
       assert.equal(response.ok, false)

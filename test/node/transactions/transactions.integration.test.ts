@@ -226,10 +226,10 @@ describe('transactions across shards', () => {
     const [a, b] = keysInAll()
     const key = `${Date.now().toString(16).padStart(12, '0')}7${'0'.repeat(19)}`
     const post = async (node: number, operations: unknown, headers = {}) => {
-      const procedure = JSON.stringify({ operations })
+      const body = JSON.stringify({ operations })
       const response = await fetch(`http://${cluster.addresses[node]}/atomic`, {
         method: 'POST',
-        body: procedure,
+        body,
         headers,
       })
       return (await response.json()) as { replies?: { reply: unknown }[] }
