@@ -146,8 +146,8 @@ describe('input from a peer', () => {
 
   it('may have only short requests', () => {
     const service = new FakePeerService()
-    const { call } = peerHandlers(service, statusOf) as unknown as {
-      call: (call: object, callback: (error: { details: string } | null) => void) => void
+    const { ask: call } = peerHandlers(service, statusOf) as unknown as {
+      ask: (call: object, callback: (error: { details: string } | null) => void) => void
     }
     const from = { clusterId: 'c', nodeId: 'n', storeId: 's', lane: '' }
     const request = encodeMessage(AskRequest, {

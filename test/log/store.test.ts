@@ -112,7 +112,7 @@ describe('a store', () => {
       code: 'CORRUPT',
       facts: {
         where: `s at ${positions[1]}, record 1`,
-        description: `invalid record before the synced position ${store.endLocation.position}`,
+        what: `invalid record before the synced position ${store.endLocation.position}`,
       },
     })
     assert.equal(disk.open('s').size(), size)

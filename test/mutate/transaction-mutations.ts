@@ -48,7 +48,8 @@ const all: readonly Mutation[] = [
   },
   {
     name: 'duplicate-prepare-replaces-piece',
-    reason: 'A duplicate of PREPARE changes the revision of the piece, which the primary shard then does not recognize.',
+    reason:
+      'A duplicate of PREPARE changes the revision of the piece, which the primary shard then does not recognize.',
     file: participant,
     find: 'if (isRepeated) return responseOf([held.revision], replies)',
     replace: '',
@@ -71,7 +72,8 @@ const all: readonly Mutation[] = [
   },
   {
     name: 'outcome-removed-early',
-    reason: 'The primary shard removes an outcome while a participant still has its piece, which is then aborted.',
+    reason:
+      'The primary shard removes an outcome while a participant still has its piece, which is then aborted.',
     file: 'src/node/transactions/resolver.ts',
     find: "old.delete(id ?? '')",
     replace: 'void id',
@@ -186,7 +188,8 @@ const all: readonly Mutation[] = [
   },
   {
     name: 'backup-ignores-prepared-piece',
-    reason: 'A backup has a committed transfer at the primary shard, and not in the shard that has yet to apply it.',
+    reason:
+      'A backup has a committed transfer at the primary shard, and not in the shard that has yet to apply it.',
     file: 'src/backup/dump/transactions.ts',
     find: 'if (writes.length > 0) return true',
     replace: 'void writes',

@@ -44,7 +44,7 @@ export const errorCodes = {
   flowControl: 3,
   streamClosed: 5,
   frameSize: 6,
-  rejected: 7,
+  refusedStream: 7,
   cancel: 8,
   compression: 9,
   enhanceYourCalm: 11,

@@ -117,7 +117,7 @@ export class ServerConnection extends Connection {
     const length = contentLengthOf(headers)
     const { streamsMax, lingering, lingeringMax, receiveWindowBytes, open } = this.server
     if (this.isDraining || this.streams.size >= streamsMax || (lingering?.() ?? 0) >= lingeringMax)
-      this.reject(id, errorCodes.rejected)
+      this.reject(id, errorCodes.refusedStream)
     else if (!this.isWellFormed(headers) || Number.isNaN(length) || (isLast && (length ?? 0) > 0))
       this.reject(id, errorCodes.protocol)
     else {

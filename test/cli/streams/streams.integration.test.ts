@@ -362,7 +362,7 @@ describe('the stream subcommands', () => {
     })
     const cases = [
       [{ code: 'DISK_FULL', facts: { shard: 1 } }, 'partly_applied', 0],
-      [{ code: 'OUTCOME_UNKNOWN', facts: { reason: 'of the test' } }, 'unknown', 500],
+      [{ code: 'OUTCOME_UNKNOWN', facts: { why: 'of the test' } }, 'unknown', 500],
     ] as const
     const calls = new Map<string, number>()
     h.service.streams.onProduce = ({ stream }) => {

@@ -5,11 +5,11 @@ import { grpcFrame } from '../../../src/net/grpc/frame.ts'
 import { GrpcReader, type Unreadable } from '../../../src/net/grpc/reader.ts'
 
 class Rejected extends Error {
-  readonly explanation: Unreadable
+  readonly reason: Unreadable
 
   constructor(reason: Unreadable) {
     super('refused')
-    this.explanation = reason
+    this.reason = reason
   }
 }
 

@@ -23,7 +23,7 @@ function start() {
     host: { all: () => [] } as never,
     hash64: text => BigInt(text.length * 7_919 + text.charCodeAt(text.length - 1)) << 40n,
     peers: {
-      async call(address: string, method: string, body: string) {
+      async request(address: string, method: string, body: string) {
         requested.push(`${address} ${method} ${body}`)
         return '{"second":7,"rows":[],"heat":"","clockAheadMs":0,"stats":{}}'
       },

@@ -226,7 +226,7 @@ describe('reading', () => {
     }
     await assert.rejects(bench.node.read(await bench.node.find('s', 0), 9, reading), {
       code: 'OFFSET_OUT_OF_RANGE',
-      facts: { description: 's/0', offset: 9, start: 2, end: 5 },
+      facts: { what: 's/0', offset: 9, start: 2, end: 5 },
     })
   })
 
