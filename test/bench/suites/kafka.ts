@@ -50,7 +50,10 @@ export const kafka: Suite = {
       }
       const byGrpc = async (workload: Workload) =>
         void results.push(await withGrpc(context, cluster, workload))
-      // The first side meets colder nodes, so the sides take turns at going first.
+      await byKafka('produce')
+      await byGrpc('produce')
+      // That was the warm-up. The sides take turns at going first.
+      results.length = 0
       for (let round = 1; round <= rounds; round++) {
         if (round % 2 === 0) await byGrpc('produce')
         await (round === rounds ? byKafka('produce', 'consume') : byKafka('produce'))

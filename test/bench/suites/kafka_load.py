@@ -70,7 +70,9 @@ def produce():
                 sent += 1
             producer.poll(0)
         except BufferError:
-            producer.poll(0.002)
+            # poll() returns at the first event, so waiting in it would take CPU time from the nodes.
+            time.sleep(0.005)
+            producer.poll(0)
         return sent - len(producer)
 
     result = measure(step)
