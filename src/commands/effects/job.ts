@@ -1,0 +1,40 @@
+/** What a leader needs to run one write by itself, and what the run produces. Both can be sent to another thread. */
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Operation } from '../machine/envelope.ts'
+
+/** From this feature level on, the leader runs a script once and replicates its effects. */
+export const effectsLevel = 5
+
+export interface Job {
+  /** `Command.prepare` has been applied to them. */
+  readonly operations: readonly Operation[]
+  readonly isIndependent: boolean
+  readonly database: number
+  readonly level: number
+  /** The revision that the write will have, and the term of its entry. */
+  readonly revision: number
+  readonly term: number
+  /** The time of the write, and the shard's log clock before it. Both are in ms since 1970. */
+  readonly nowMs: number
+  readonly logClockMs: number
+  /** The shard's disks are nearly full, so the body of a new script is not stored. */
+  readonly isOutOfSpace: boolean
+}
+
+export interface Effects {
+  /** The changed rows with their events, and the appended records (changes.ts). Empty if nothing has changed. */
+  readonly changes: Bytes
+  /** The replies or the rejection, in full (shared/entry-result.ts). */
+  readonly result: Bytes
+  /** False if the write met a lock or asks for another attempt. No session stores such a result. */
+  readonly isFinal: boolean
+  /** The write has changed nothing, or has only removed data. */
+  readonly isFreeing: boolean
+  /** The write may have seen an expiry after `logClockMs`, which must be committed before it is reported. */
+  readonly needsClock: boolean
+}
+
+export interface RunControl {
+  /** Polled while a job runs. Once it returns true, the run ends and leaves no trace. */
+  shouldStop(): boolean
+}
