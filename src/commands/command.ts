@@ -249,5 +249,5 @@ export type CommandTable = ReadonlyMap<string, Command>
 /** Lets a script run commands as part of the current entry or read. machine/inner-calls.ts implements it. */
 export interface InnerRunner {
   budget: Budget | null
-  run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter): Reply
+  run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter | null): Reply
 }

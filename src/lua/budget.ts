@@ -1,6 +1,6 @@
 /**
- * The limits of a Lua run. They count work instead of time, so every replica stops a script at the same point. They are
- * enforced while entries are applied: changing a limit or a cost needs a feature level.
+ * The limits of a Lua run. They count work instead of time, so every replica stops a script at the same point. Entries of
+ * feature level 4 are replayed with them, so no limit or cost may change. A run that no replica repeats has a supervisor instead.
  */
 
 export const luaLimits = {
@@ -27,6 +27,14 @@ export const costs = {
   instance: 100_000,
   copiedBytesPerStep: 16,
 } as const
+
+/** Decides how long a run may take and how much memory it may have. Whatever a method throws ends the run. */
+export interface Supervisor {
+  /** Called at short intervals, with the steps since the previous call. */
+  check(steps: number): void
+  /** Called before the interpreter's memory grows to this size. */
+  reserve(bytes: number): void
+}
 
 export type LuaLimit = 'steps' | 'memory' | 'stack' | 'reply'
 

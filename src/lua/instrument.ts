@@ -8,6 +8,8 @@
  *   frames vary, therefore never overflows first. The C stack in linear memory traps below `stackEnd`.
  * - Arithmetic always yields the same NaN. WebAssembly leaves its sign to the processor, and `tostring` would show it.
  *
+ * The supervised variant calls the host instead of trapping when `steps` runs out, and hashes every byte of a string.
+ *
  * The input is one known file (vm.ts checks its hash), so this is not a general or validating parser.
  * See https://webassembly.github.io/spec/core/binary/ for the format.
  */
@@ -21,9 +23,11 @@ export interface Bounds {
   readonly depthMax: number
   /** The lowest address of the C stack, which grows downward. */
   readonly stackEnd: number
+  /** In the supervised variant, the position among the host's table functions of the one that refills `steps`. */
+  readonly refillPosition: number | null
 }
 
-const sections = { type: 1, function: 3, memory: 5, global: 6, export: 7, code: 10 } as const
+const sections = { type: 1, function: 3, table: 4, memory: 5, global: 6, export: 7, code: 10 } as const
 const op = {
   unreachable: 0x00,
   block: 0x02,
@@ -33,6 +37,8 @@ const op = {
   br: 0x0c,
   brTable: 0x0e,
   return: 0x0f,
+  callIndirect: 0x11,
+  drop: 0x1a,
   select: 0x1b,
   globalGet: 0x23,
   globalSet: 0x24,
@@ -43,6 +49,7 @@ const op = {
   f64Eq: 0x61,
   i32Add: 0x6a,
   i32Sub: 0x6b,
+  i32ShrU: 0x76,
 } as const
 const types = { none: 0x40, f64: 0x7c, i32: 0x7f } as const
 
@@ -60,13 +67,27 @@ const change = (global: number, operation: number) => [
   operation,
   ...set(global),
 ]
-const trapIf = (global: number, comparison: number, bound: number) => [
+const when = (global: number, comparison: number, bound: number, code: readonly number[]) => [
   ...[...get(global), op.i32Const, ...leb128(bound), comparison],
-  ...[op.if, types.none, op.unreachable, op.end],
+  ...[op.if, types.none, ...code, op.end],
+]
+const trapIf = (global: number, comparison: number, bound: number) =>
+  when(global, comparison, bound, [op.unreachable])
+/** The module's first type is that of host functions. */
+const callHost = (index: number) => [
+  op.i32Const,
+  0,
+  op.i32Const,
+  ...leb128(index),
+  op.callIndirect,
+  0,
+  0,
+  op.drop,
 ]
 
-function patchesFor({ depthMax, stackEnd }: Bounds) {
-  const step = [...change(globals.steps, op.i32Sub), ...trapIf(globals.steps, op.i32LtS, 0)]
+function patchesFor({ depthMax, stackEnd, refillPosition }: Bounds, tableSize: number) {
+  const exhausted = refillPosition === null ? [op.unreachable] : callHost(tableSize + refillPosition)
+  const step = [...change(globals.steps, op.i32Sub), ...when(globals.steps, op.i32LtS, 0, exhausted)]
   const { depth, float, stackPointer } = globals
   return {
     step: Uint8Array.from(step),
@@ -111,7 +132,8 @@ class Cursor {
 export function instrument(module: Bytes, bounds: Bounds): Bytes {
   const output = new ByteWriter(2 * module.length)
   output.raw(module.subarray(0, 8))
-  const input = new Cursor(module.subarray(8))
+  const input = new Cursor((bounds.refillPosition === null ? module : withFullHash(module)).subarray(8))
+  let tableSize = 0
   let resultOfType: number[] = []
   let resultOfFunction: number[] = []
   while (input.at < input.bytes.length) {
@@ -121,6 +143,8 @@ export function instrument(module: Bytes, bounds: Bounds): Bytes {
     if (id === sections.type) resultOfType = section.vector(() => resultOf(section))
     else if (id === sections.function)
       resultOfFunction = section.vector(() => resultOfType[section.number()]!)
+    // The number of tables, their type and the kind of their limits come first.
+    else if (id === sections.table) tableSize = new Cursor(bytes.subarray(3)).number()
     else if (id === sections.memory) bytes = Uint8Array.from([1, 0, ...leb128(bounds.initialPages)])
     else if (id === sections.global) {
       assert(bytes[0] === globals.steps, 'the Lua module has four globals')
@@ -129,11 +153,24 @@ export function instrument(module: Bytes, bounds: Bounds): Bytes {
     } else if (id === sections.export) {
       const exported = (['steps', 'depth'] as const).map(name => [...nameBytes(name), 3, globals[name]])
       bytes = extended(section, exported)
-    } else if (id === sections.code) bytes = instrumentCode(section, resultOfFunction, bounds)
+    } else if (id === sections.code)
+      bytes = instrumentCode(section, resultOfFunction, patchesFor(bounds, tableSize))
     output.byte(id)
     output.sized(bytes)
   }
   return output.finish()
+}
+
+/** Where `luaS_newlstr` computes `length >> 5`, the number of bytes that its hash skips after each one that it reads. */
+const hashShiftAt = 108_404
+
+/** Long strings that differ only in skipped bytes share a bucket, so creating many takes quadratic time. Redis skips none. */
+function withFullHash(module: Bytes): Bytes {
+  const [constant, shift, operation] = module.subarray(hashShiftAt)
+  assert(constant === op.i32Const && shift === 5 && operation === op.i32ShrU, 'the Lua module hashes strings')
+  const patched = new Uint8Array(module)
+  patched[hashShiftAt + 1] = 31
+  return patched
 }
 
 /** Reads a function type and returns its result as a block type. */
@@ -148,8 +185,11 @@ function extended(section: Cursor, items: readonly number[][]): Bytes {
   return Uint8Array.from([...leb128(count), ...section.bytes.subarray(section.at), ...items.flat()])
 }
 
-function instrumentCode(section: Cursor, results: readonly number[], bounds: Bounds): Bytes {
-  const patches = patchesFor(bounds)
+function instrumentCode(
+  section: Cursor,
+  results: readonly number[],
+  patches: ReturnType<typeof patchesFor>,
+): Bytes {
   const output = new ByteWriter(2 * section.bytes.length)
   output.varint(section.number())
   for (const result of results) output.sized(instrumentFunction(new Cursor(section.sized()), result, patches))
@@ -190,12 +230,12 @@ function mayYieldNan(code: number): boolean {
 
 function skipOperands(body: Cursor, code: number): void {
   const isIn = (first: number, last: number) => code >= first && code <= last
-  if (isIn(0x45, 0xc4) || [0x00, 0x01, 0x05, op.end, op.return, 0x1a, op.select].includes(code)) return
+  if (isIn(0x45, 0xc4) || [0x00, 0x01, 0x05, op.end, op.return, op.drop, op.select].includes(code)) return
   if (code === op.brTable) for (let labels = body.number(); labels >= 0; labels--) body.number()
   else if (code === 0x43 || code === op.f64Const) body.at += code === op.f64Const ? 8 : 4
   else {
     // Indirect calls, loads and stores have two operands. Bulk memory instructions would escape the count of steps.
-    const hasTwo = code === 0x11 || isIn(0x28, 0x3e)
+    const hasTwo = code === op.callIndirect || isIn(0x28, 0x3e)
     const hasOne = isIn(0x02, 0x04) || isIn(0x0c, 0x10) || isIn(0x20, 0x24) || isIn(0x3f, 0x42)
     assert(hasOne || hasTwo, () => `unexpected instruction ${code} in the Lua module`)
     body.number()

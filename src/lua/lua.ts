@@ -2,7 +2,7 @@
 import { type Bytes, latin1Of, onHeapBytesMax, writeLatin1 } from '../lib/bytes.ts'
 import { costs, LimitExceeded } from './budget.ts'
 import { luaTypes, type Pointer, registryIndex } from './c-api.ts'
-import { fault, scratch, Vm } from './vm.ts'
+import { fault, scratch, type Variant, Vm } from './vm.ts'
 
 /** Takes its arguments from the stack, pushes its results and returns their number. */
 export type HostFunction = (lua: Lua) => number
@@ -42,8 +42,11 @@ const typeNames = 'nil boolean userdata number string table function userdata th
 export class Lua extends Vm {
   private readonly indexes: ReadonlyMap<HostFunction, number>
 
-  constructor(functions: readonly HostFunction[]) {
-    super(functions.map(each => (state: Pointer) => this.enter(each, state)))
+  constructor(functions: readonly HostFunction[], variant: Variant) {
+    super(
+      functions.map(each => (state: Pointer) => this.enter(each, state)),
+      variant,
+    )
     this.indexes = new Map(functions.map((each, i) => [each, this.firstHostFunction + i]))
   }
 

@@ -14,7 +14,7 @@ import { cmsgpack } from './cmsgpack.ts'
 import { type HostFunction, type Library, Lua, LuaError, registry } from './lua.ts'
 import { rejectWrite, replacements } from './standard.ts'
 import { struct } from './struct.ts'
-import type { Image } from './vm.ts'
+import type { Image, Variant } from './vm.ts'
 
 /**
  * `newproxy` is removed because it is the only source of finalizers. Without them, no Lua code runs inside an allocation,
@@ -63,10 +63,13 @@ export interface Sandbox {
   readonly state: Pointer
 }
 
-export function createSandbox(additions: Additions): Sandbox {
+export function createSandbox(additions: Additions, variant: Variant): Sandbox {
   const libraries = { bit, cmsgpack, struct, ...additions.libraries }
   const all = [cjson, ...Object.values(libraries), ...Object.values(replacements)].flatMap(Object.values)
-  const lua = new Lua([...new Set<HostFunction>([...all, rejectWrite, rejectRead, ...additions.functions])])
+  const lua = new Lua(
+    [...new Set<HostFunction>([...all, rejectWrite, rejectRead, ...additions.functions])],
+    variant,
+  )
   return lua.run(lua.blank, { steps: luaLimits.stepsMax }, () => {
     const { c } = lua
     c.__wasm_call_ctors()

@@ -1,9 +1,12 @@
 /**
  * The Lua 5.1 interpreter, compiled to WebAssembly. It has no access to the host other than the functions that it is given.
  *
- * Invariant: every run starts by overwriting all of the memory with an image. A run therefore depends only on the image
- * and its inputs, including addresses, table order and garbage collection, and even if it exploits a bug in the
- * interpreter. It leaves nothing behind for the next run, so it can be abandoned at any point by throwing through it.
+ * Invariant: every run starts by overwriting the memory with an image. A run therefore depends only on the image and its
+ * inputs, including addresses, table order and garbage collection, and it can be abandoned at any point by throwing through it.
+ *
+ * There are two variants. The *replayed* one runs entries of feature level 4 on every replica. It also clears all unused
+ * memory, so that replicas agree even if a script exploits a bug in the interpreter. The *supervised* one runs a script
+ * once. It skips that, and a supervisor sets its limits.
  *
  * Invariant: no run needs more than 700 KiB of the host's stack, of which V8 provides 864 KiB on arm64 and 984 on x64. How
  * much a frame takes differs between machines, so an overflow cannot be a script's result. Lua nests at most 225 protected
@@ -19,7 +22,7 @@ import { createRequire } from 'node:module'
 import { setFlagsFromString } from 'node:v8'
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import { costs, LimitExceeded, luaLimits } from './budget.ts'
+import { costs, LimitExceeded, luaLimits, type Supervisor } from './budget.ts'
 import type { CApi, Pointer } from './c-api.ts'
 import { instrument } from './instrument.ts'
 import { pageBytes, tableFunctions, type WasmFunction, type WasmModule, wasm } from './webassembly.ts'
@@ -39,6 +42,22 @@ const heapStart = 128 * 1024
 const initialPages = 6
 /** Reading the global is slow, so the host's charges are collected up to this amount. */
 const owedStepsMax = 8_192
+const supervision = {
+  /** The steps between two checks, which take less than a millisecond. */
+  sliceSteps: 100_000,
+  /** An instance up to this size is reused. */
+  retainedBytes: 2 * 1024 * 1024,
+  /** The supervisor sees the memory only when it grows. */
+  growthBytesMax: 8 * 1024 * 1024,
+} as const
+
+export type Variant = 'replayed' | 'supervised'
+
+export interface RunBudget {
+  steps: number
+  /** Only for the supervised variant. Without one, the limits are those of `luaLimits`. */
+  readonly supervisor?: Supervisor | null
+}
 
 /** The contents of the memory between runs. The rest of it is zero. */
 export interface Image {
@@ -62,6 +81,7 @@ export class Vm {
   readonly blank: Image
   /** Called before a run with the memory of an instance that the previous run discarded. Only garbage collection frees it. */
   onGarbage: (bytes: number) => void = () => {}
+  readonly isSupervised: boolean
   private readonly module: WasmModule
   private readonly imports: Record<string, Record<string, unknown>> = {}
   private readonly hostFunctions: readonly WasmFunction[]
@@ -69,15 +89,22 @@ export class Vm {
   /** The index in `words` of the C library's program break. */
   private readonly breakIndex: number
   private owedSteps = 0
+  /** The steps of the run's budget that are not in the global yet. */
+  private laterSteps = 0
+  private supervisor: Supervisor | null = null
   private isRunning = false
   private discardedBytes = 0
 
-  constructor(hostFunctions: readonly WasmFunction[]) {
+  constructor(hostFunctions: readonly WasmFunction[], variant: Variant) {
+    this.isSupervised = variant === 'supervised'
     // V8's generic wrapper for calls into WebAssembly makes each nested `pcall` take up to 70% more stack.
     setFlagsFromString('--no-wasm-generic-wrapper')
-    const bounds = { initialPages, depthMax: luaLimits.depthMax, stackEnd }
+    const refillPosition = this.isSupervised ? hostFunctions.length : null
+    const bounds = { initialPages, depthMax: luaLimits.depthMax, stackEnd, refillPosition }
     this.module = new wasm.Module(instrument(readInterpreter(), bounds))
-    this.hostFunctions = tableFunctions(hostFunctions)
+    this.hostFunctions = tableFunctions(
+      this.isSupervised ? [...hostFunctions, () => this.settle()] : hostFunctions,
+    )
     this.bindImports()
     this.firstHostFunction = this.instantiate()
     this.breakIndex = this.words.indexOf(interpreter.heapStart)
@@ -149,9 +176,12 @@ export class Vm {
 
   /** An allocation never fails inside Lua, where `pcall` could catch the failure. */
   private grow(bytesWanted: number): number {
-    if (bytesWanted > luaLimits.memoryBytesMax) throw new LimitExceeded('memory')
+    const { supervisor } = this
     const before = this.bytes.length
-    const bytes = Math.min(luaLimits.memoryBytesMax, Math.max(bytesWanted, 2 * before))
+    if (supervisor === null && bytesWanted > luaLimits.memoryBytesMax) throw new LimitExceeded('memory')
+    const bytesMax = supervisor === null ? luaLimits.memoryBytesMax : before + supervision.growthBytesMax
+    const bytes = Math.max(bytesWanted, Math.min(bytesMax, 2 * before))
+    supervisor?.reserve(bytes)
     this.c.memory.grow(Math.ceil((bytes - before) / pageBytes))
     this.refreshViews()
     this.spend(costs.instance)
@@ -169,22 +199,30 @@ export class Vm {
     this.spend(Math.floor(bytes / costs.copiedBytesPerStep))
   }
 
-  private settle(): void {
-    const left = this.c.steps.value - this.owedSteps
+  /** Subtracts the host's charges, and starts the next slice of the budget if this one is used up. Returns the steps left in it. */
+  private settle(): number {
+    let left = this.c.steps.value - this.owedSteps
     this.owedSteps = 0
+    const added = left < 0 ? Math.min(this.laterSteps, supervision.sliceSteps - left) : 0
+    this.laterSteps -= added
+    left += added
     this.c.steps.value = Math.max(left, -1)
     if (left < 0) throw new LimitExceeded('steps')
+    if (added > 0) this.supervisor?.check(added)
+    return left
   }
 
   /** Runs `work` on the image and subtracts its steps from the budget. Throws LimitExceeded and whatever `work` throws. */
-  run<Result>(image: Image, budget: { steps: number }, work: () => Result): Result {
+  run<Result>(image: Image, budget: RunBudget, work: () => Result): Result {
     assert(!this.isRunning, 'Lua runs do not nest')
     if (this.discardedBytes > 0) this.onGarbage(this.discardedBytes)
     this.discardedBytes = 0
     this.isRunning = true
-    const { c } = this
+    const { c, isSupervised } = this
+    this.supervisor = budget.supervisor ?? null
     try {
-      c.steps.value = budget.steps
+      this.laterSteps = isSupervised ? Math.max(0, budget.steps - supervision.sliceSteps) : 0
+      c.steps.value = budget.steps - this.laterSteps
       c.depth.value = this.owedSteps = 0
       c.stackRestore(heapStart)
       this.restore(image)
@@ -193,15 +231,17 @@ export class Vm {
       return result
     } catch (error) {
       // Other replicas may have finished this run, so this one must stop instead of reporting a limit.
-      if (error instanceof RangeError) throw new Error(hostExhausted(error), { cause: error })
+      if (error instanceof RangeError && !isSupervised)
+        throw new Error(hostExhausted(error), { cause: error })
       if (!(error instanceof wasm.RuntimeError)) throw error
       // Any other trap is an overflow of a stack, or an access outside the memory by a corrupted interpreter.
       throw new LimitExceeded(c.steps.value < 0 ? 'steps' : 'stack')
     } finally {
-      budget.steps = Math.max(0, c.steps.value - this.owedSteps)
+      budget.steps = Math.max(0, this.laterSteps + c.steps.value - this.owedSteps)
       this.isRunning = false
-      // Memory cannot shrink, and its size is visible to the next run.
-      if (this.bytes.length > initialPages * pageBytes) {
+      this.supervisor = null
+      // Memory cannot shrink, and its size changes the steps of the next run.
+      if (this.bytes.length > (isSupervised ? supervision.retainedBytes : initialPages * pageBytes)) {
         this.discardedBytes = this.bytes.length
         this.instantiate()
       }
@@ -214,8 +254,9 @@ export class Vm {
     this.spendOnCopy(heap.length)
     const { bytes } = this
     bytes.set(data)
-    bytes.fill(0, data.length, heapStart)
     bytes.set(heap, heapStart)
+    if (this.isSupervised) return
+    bytes.fill(0, data.length, heapStart)
     bytes.fill(0, heapEnd)
   }
 

@@ -26,11 +26,12 @@ export class InnerCalls {
     this.events = events
   }
 
-  /** A command that throws changes nothing. `args` have been prepared. */
-  run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter): Reply {
+  /** A command that throws changes nothing. `args` have been prepared. A `meter` replaces that of the rows. */
+  run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter | null): Reply {
     const { rows, events } = this
     const savepoint = command.access === 'write' ? rows.savepoint() : null
-    rows.meter = meter
+    const outer = rows.meter
+    rows.meter = meter ?? outer
     try {
       const reply = command.run(keyspace, args)
       if (savepoint !== null) events.applied(command, args)
@@ -40,7 +41,7 @@ export class InnerCalls {
       events.discard()
       throw error
     } finally {
-      rows.meter = null
+      rows.meter = outer
     }
   }
 }

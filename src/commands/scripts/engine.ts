@@ -5,12 +5,12 @@
 import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1, toUtf8 } from '../../lib/bytes.ts'
-import { LimitExceeded, luaLimits } from '../../lua/budget.ts'
+import { LimitExceeded, luaLimits, type Supervisor } from '../../lua/budget.ts'
 import { luaTypes, registryIndex } from '../../lua/c-api.ts'
 import { type Lua, registry } from '../../lua/lua.ts'
 import { collectGarbage, createSandbox, type Sandbox } from '../../lua/sandbox.ts'
 import { seedRandom } from '../../lua/standard.ts'
-import type { Image } from '../../lua/vm.ts'
+import type { Image, Variant } from '../../lua/vm.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { lineOf, pushTagged, ReplyReader } from './conversions.ts'
 import { type Run, redisLibrary, redisSetup, type ScriptHost, withRun } from './redis-library.ts'
@@ -22,17 +22,25 @@ export interface Program {
   readonly isReadOnly: boolean
   /** The memory with the error handler and the compiled script on the stack. */
   readonly image: Image
+  readonly variant: Variant
   readonly compileSteps: number
 }
 
 /** The work that is left for the scripts of one entry or read. */
 export class Budget {
-  steps: number = luaLimits.stepsMax
+  steps: number
+  /** Null if replicas repeat the scripts, as in entries of feature level 4. Only then is their work limited and priced. */
+  readonly supervisor: Supervisor | null
   /** The programs that have been paid for. Holding them here means that none is compiled twice. */
   readonly programs = new Map<string, Program>()
+
+  constructor(supervisor: Supervisor | null = null) {
+    this.supervisor = supervisor
+    this.steps = supervisor === null ? luaLimits.stepsMax : Number.MAX_SAFE_INTEGER
+  }
 }
 
-/** The fixed cost of a run, most of which is clearing the memory. */
+/** The fixed cost of a run, most of which is resetting the memory. */
 const runSteps = 5_000
 export const scriptStepsMax: number = luaLimits.stepsMax
 const errorTextCharsMax = 64 * 1024
@@ -46,7 +54,7 @@ export interface EngineMemory {
 
 let memory: EngineMemory = { programCacheBytes: 16 * 1024 * 1024, onGarbage: () => {} }
 let spentSteps = 0
-let sandbox: Sandbox | null = null
+let sandboxes: Partial<Record<Variant, Sandbox>> = {}
 let programs: LRUCache<string, Program> | null = null
 
 /** The steps that scripts have run in this process. The replica loop uses it to pace them; no result depends on it. */
@@ -59,21 +67,20 @@ export function setEngineMemory(wanted: EngineMemory): void {
   unloadEngine()
 }
 
-function loaded(): Sandbox {
-  if (sandbox !== null) return sandbox
-  sandbox = createSandbox({
-    libraries: { redis: redisLibrary },
-    setup: redisSetup,
-    functions: [describeError],
-  })
+function loaded(variant: Variant): Sandbox {
+  let sandbox = sandboxes[variant]
+  if (sandbox !== undefined) return sandbox
+  const additions = { libraries: { redis: redisLibrary }, setup: redisSetup, functions: [describeError] }
+  sandbox = createSandbox(additions, variant)
   sandbox.lua.onGarbage = memory.onGarbage
+  sandboxes[variant] = sandbox
   return sandbox
 }
 
 export function engineUsage(): { vmBytes: number; programs: number; programBytes: number } {
   return {
     // The Lua heap between runs.
-    vmBytes: sandbox?.image.heap.length ?? 0,
+    vmBytes: (sandboxes.supervised ?? sandboxes.replayed)?.image.heap.length ?? 0,
     programs: programs?.size ?? 0,
     programBytes: programs?.calculatedSize ?? 0,
   }
@@ -85,7 +92,8 @@ export function forgetPrograms(): void {
 
 /** Discards the interpreter and all compiled scripts. No result depends on them. */
 export function unloadEngine(): void {
-  sandbox = programs = null
+  sandboxes = {}
+  programs = null
 }
 
 /**
@@ -101,8 +109,9 @@ export function compile(source: ScriptSource, budget: Budget): Program {
     sizeCalculation: ({ image }) => image.data.length + image.heap.length,
   })
   let program = programs.get(source.digest)
-  if (program === undefined) {
-    program = compileUncached(source, budget)
+  const variant = budget.supervisor === null ? 'replayed' : 'supervised'
+  if (program?.variant !== variant) {
+    program = compileUncached(source, budget, variant)
     programs.set(source.digest, program)
   }
   budget.steps = Math.max(0, budget.steps - program.compileSteps)
@@ -111,9 +120,9 @@ export function compile(source: ScriptSource, budget: Budget): Program {
 }
 
 /** Compiling has a full budget of its own, so that its result can be cached. A failure is never cached, and is charged here. */
-function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
+function compileUncached({ sha, body }: ScriptSource, budget: Budget, variant: Variant): Program {
   const { isReadOnly, code } = splitShebang(body())
-  const { lua, image: base, state } = loaded()
+  const { lua, image: base, state } = loaded(variant)
   const own = new Budget()
   const spent = () => luaLimits.stepsMax - own.steps
   try {
@@ -125,7 +134,7 @@ function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
       collectGarbage(lua)
       return lua.capture()
     })
-    return { sha, isReadOnly, image, compileSteps: spent() + (image.heap.length >> 1) }
+    return { sha, isReadOnly, image, variant, compileSteps: spent() + (image.heap.length >> 1) }
   } catch (error) {
     budget.steps = Math.max(0, budget.steps - spent())
     throw error instanceof LimitExceeded ? limitError(error) : error
@@ -180,7 +189,7 @@ export function runScript(
   host: ScriptHost,
   budget: Budget,
 ): RedisValue {
-  const { lua, state } = loaded()
+  const { lua, state } = loaded(program.variant)
   const run: Run = { host, protocol: 2 }
   const { steps } = budget
   seedRandom(() => host.seed())

@@ -102,6 +102,11 @@ export class ShardBackend implements Backend {
   private runLocally(command: Command, given: readonly Bytes[]): Reply {
     const { keyspace } = this
     const args = command.prepare?.(given, { wallMs: keyspace.nowMs, random: keyspace.random }) ?? given
+    const supervisor = this.inner.budget?.supervisor ?? null
+    if (supervisor !== null) {
+      supervisor.check(0)
+      return this.inner.run(keyspace, command, args, null)
+    }
     const lengthOf = (key: Bytes) => keyspace.getIfString(key)?.length ?? 0
     const { steps, stepsPerByte } = computationOf(command.name, args, lengthOf)
     this.meter!.spend(steps)

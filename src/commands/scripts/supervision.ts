@@ -1,0 +1,78 @@
+/**
+ * Limits the calls that only one node runs: scripts and long commands from feature level 5. No replica repeats such a call,
+ * so its limits may depend on clocks and on the node's settings.
+ */
+import type { RowMeter } from '../../keyspace/rows/overlay.ts'
+import type { Supervisor } from '../../lua/budget.ts'
+
+/** Ends a call that is too long for the main thread. Its writes must be discarded, and it runs again in a script thread. */
+export class Outlasted {}
+
+export const shortRunLimits = {
+  ms: 5,
+  /** Ends a run if the clock stands still, as the simulator's does. It is several times what fits into `ms`. */
+  steps: 5_000_000,
+  memoryBytes: 8 * 1024 * 1024,
+} as const
+
+/** Returns the supervisor of one call on the main thread. */
+export function shortRun(nowMs: () => number): Supervisor {
+  return new ShortRun(nowMs)
+}
+
+class ShortRun implements Supervisor {
+  private readonly nowMs: () => number
+  private readonly startMs: number
+  private checkedMs: number
+  /** The longest time between two checks does not count. It may be a garbage collection, a compilation or another process. */
+  private pauseMs = 0
+  private steps = 0
+
+  constructor(nowMs: () => number) {
+    this.nowMs = nowMs
+    this.startMs = this.checkedMs = nowMs()
+  }
+
+  check(steps: number): void {
+    const nowMs = this.nowMs()
+    this.pauseMs = Math.max(this.pauseMs, nowMs - this.checkedMs)
+    this.checkedMs = nowMs
+    this.steps += steps
+    if (nowMs - this.startMs - this.pauseMs > shortRunLimits.ms || this.steps > shortRunLimits.steps)
+      throw new Outlasted()
+  }
+
+  reserve(bytes: number): void {
+    if (bytes > shortRunLimits.memoryBytes) throw new Outlasted()
+  }
+}
+
+/** A row counts as this many bytes more than it has, and four bytes take about one step. */
+const rowBytes = 512
+const bytesBetweenChecks = 256 * rowBytes
+
+/** Lets a supervisor interrupt a single command that visits many rows. */
+export class SupervisedRows implements RowMeter {
+  private readonly supervisor: Supervisor
+  private bytes = 0
+
+  constructor(supervisor: Supervisor) {
+    this.supervisor = supervisor
+  }
+
+  read(bytes: number): void {
+    this.bytes += rowBytes + bytes
+    if (this.bytes < bytesBetweenChecks) return
+    const steps = this.bytes >> 2
+    this.bytes = 0
+    this.supervisor.check(steps)
+  }
+
+  write(bytes: number): void {
+    this.read(bytes)
+  }
+
+  scan(): void {
+    this.read(0)
+  }
+}
