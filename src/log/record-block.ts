@@ -1,6 +1,7 @@
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { crc32, crc32Combined, crc32Short } from '../lib/crc.ts'
+import type { Slices } from '../lib/slices.ts'
 
 /** The size of the header before each record's data: length and checksum. */
 export const recordHeaderBytes = 8
@@ -69,6 +70,10 @@ export class RecordBlock {
   data(index: number): Bytes {
     const at = this.startOf(index) + recordHeaderBytes
     return new Uint8Array(this.bytes.buffer, at, this.ends[this.skipped + index]! - at)
+  }
+
+  addDataTo(slices: Slices, index: number): void {
+    slices.add(this.bytes, this.startOf(index) + recordHeaderBytes, this.ends[this.skipped + index]!)
   }
 
   dataBytesOf(index: number): number {

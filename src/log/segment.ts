@@ -10,9 +10,11 @@
  * The store is authoritative and the index is derived from it. If the two disagree, at open or on a read, the store is
  * scanned. A record is lost only if the scan cannot reach it either.
  */
+
 import { isError, RoundhouseError } from '../errors.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import type { Slices } from '../lib/slices.ts'
 import { HeapIndex, type OffsetIndex, offsetWithin, SealedIndex, writeIndexFile } from './offset-index.ts'
 import { type RecordBlock, recordHeaderBytes } from './record-block.ts'
 import { indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-context.ts'
@@ -258,7 +260,7 @@ export class Segment {
    * Reads the records [from, to) of this segment in one disk read, up to `bytesMax` but at least one. Throws CORRUPT if
    * any of them is unreadable.
    */
-  readRange(from: number, to: number, bytesMax: number): Bytes[] {
+  readRange(from: number, to: number, bytesMax: number): Slices {
     return this.throughIndex((store, index) => {
       const end = offsetWithin(index, from, to, bytesMax, recordHeaderBytes)
       const position = index.position(from)
@@ -305,7 +307,7 @@ export class Segment {
     const endPosition = index.position(to)
     this.checkEntries(from, position, endPosition - position, this.bytes)
     const isFit = index.position(to - 1) - position < timeIntervalBytes
-    const records = isFit ? store.readRange({ offset: from, position }, endPosition) : []
+    const records = isFit ? store.readRange({ offset: from, position }, endPosition).views() : []
     if (records.length !== to - from) throw this.corrupt(from, 'the offset index does not match the records')
     return records
   }

@@ -12,11 +12,13 @@
  * Trimming moves a logical start and deletes no file. Only `releaseBefore` releases files, once a checkpoint that no
  * longer needs them is durable. The log proposes a start for retention but never trims itself.
  */
+
 import { RoundhouseError } from '../errors.ts'
 import { assert } from '../lib/assert.ts'
 import { firstWhere } from '../lib/bisect.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
+import { Slices } from '../lib/slices.ts'
 import type { MapFile } from './mapped-file.ts'
 import { indexDraftSuffix } from './offset-index.ts'
 import type { Disk } from './ports.ts'
@@ -74,8 +76,8 @@ export interface OutOfRange {
 
 export type ReadResult = { readonly kind: 'record'; readonly data: Bytes } | OutOfRange
 export type RangeResult =
-  /** `records[i]` has the offset `from + i`. Records from the same segment share one buffer. */
-  { readonly kind: 'records'; readonly from: number; readonly records: readonly Bytes[] } | OutOfRange
+  /** Record `i` has the offset `from + i`. Records from the same segment share one buffer. */
+  { readonly kind: 'records'; readonly from: number; readonly records: Slices } | OutOfRange
 export type TruncateResult = { readonly kind: 'done' } | OutOfRange
 
 export interface Retention {
@@ -230,16 +232,17 @@ export class SegmentedLog {
     assert(!this.isClosed, 'the log is closed')
     if (from < this.start || from > this.nextOffset) return this.outOfRange(from)
     const end = Math.min(to, this.nextOffset)
-    let records: Bytes[] = []
+    let records = new Slices()
     let bytesLeft = bytesMax
     for (let next = from; next < end; next = from + records.length) {
       const segment = this.segments[this.segmentOf(next)]!
       const segmentEnd = Math.min(end, segment.nextOffset)
       const more = segment.readRange(next, segmentEnd, bytesLeft)
-      for (const data of more) bytesLeft -= data.length
+      bytesLeft -= more.bytes
       // Only the very first record may exceed the limit.
       if (bytesLeft < 0 && records.length > 0) break
-      records = records.length === 0 ? more : records.concat(more)
+      if (records.length === 0) records = more
+      else records.addAll(more)
       if (next + more.length < segmentEnd || bytesLeft < 0) break
     }
     return { kind: 'records', from, records }

@@ -12,10 +12,12 @@
  *
  * `preallocateBytes` zero-fills the file to that size, so that later syncs do not have to extend it.
  */
+
 import { RoundhouseError } from '../errors.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import { type Bytes, emptyBytes } from '../lib/bytes.ts'
-import { crc32 } from '../lib/crc.ts'
+import { crc32, crc32Part } from '../lib/crc.ts'
+import { Slices } from '../lib/slices.ts'
 import type { Disk, File } from './ports.ts'
 import { checksumOfNone, RecordBlock, recordHeaderBytes } from './record-block.ts'
 
@@ -169,17 +171,17 @@ export class Store {
    * Returns the data of the records from `from` up to the position `to`, which must be a record boundary, in one disk
    * read. Throws CORRUPT at the first invalid record.
    */
-  readRange(from: StoreLocation, to: number): Bytes[] {
+  readRange(from: StoreLocation, to: number): Slices {
     const bytes = this.file.read(from.position, to - from.position)
-    const records: Bytes[] = []
+    const records = new Slices()
     let at = 0
     while (from.position + at < to) {
       const offset = from.offset + records.length
-      const data = this.validAt(bytes, at, offset)
-      if (data === null)
+      const end = this.validEnd(bytes, at, offset)
+      if (end === null)
         throw this.corrupt({ position: from.position + at, offset }, 'invalid length or checksum')
-      records.push(data)
-      at += recordHeaderBytes + data.length
+      records.add(bytes, at + recordHeaderBytes, end)
+      at = end
     }
     return records
   }
@@ -312,14 +314,17 @@ export class Store {
 
   /** The data of record `offset`, or null unless it is complete and valid at `at`. */
   private validAt(bytes: Bytes, at: number, offset: number): Bytes | null {
-    const length = this.lengthAt(bytes, at)
-    if (length === null || at + recordHeaderBytes + length > bytes.length) return null
-    const data = bytes.subarray(at + recordHeaderBytes, at + recordHeaderBytes + length)
-    return readUint32(bytes, at + 4) === this.checksum(offset, data) ? data : null
+    const end = this.validEnd(bytes, at, offset)
+    return end === null ? null : bytes.subarray(at + recordHeaderBytes, end)
   }
 
-  private checksum(offset: number, data: Bytes): number {
-    return crc32(data, this.seed(offset)) || checksumOfNone
+  /** Like `validAt`, but returns the position after the record. */
+  private validEnd(bytes: Bytes, at: number, offset: number): number | null {
+    const length = this.lengthAt(bytes, at)
+    if (length === null || at + recordHeaderBytes + length > bytes.length) return null
+    const end = at + recordHeaderBytes + length
+    const checksum = crc32Part(bytes, at + recordHeaderBytes, end, this.seed(offset)) || checksumOfNone
+    return readUint32(bytes, at + 4) === checksum ? end : null
   }
 
   /** Different seeds give different checksums for the same data, so a misplaced record fails the check. */

@@ -6,6 +6,7 @@ import type { BatchSequence } from '../keyspace/streams/producers.ts'
 import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Packed } from '../lib/packed.ts'
+import type { Slices } from '../lib/slices.ts'
 import type { RestoreRequest } from '../metadata/backups.ts'
 import type { BackupRecord, StreamRecord } from '../metadata/metadata.ts'
 import type { PartitionLocation } from '../metadata/partition-slots.ts'
@@ -399,7 +400,7 @@ export interface ReadOptions {
 
 export interface ReadRecords {
   /** Stored records (keyspace/streams/record.ts) from the requested offset. Empty at the end of the partition. */
-  readonly stored: readonly Bytes[]
+  readonly stored: Slices
   /** The records' offsets, or null if they are consecutive from the requested offset. Compaction leaves gaps. */
   readonly offsets: readonly number[] | null
   /** The partition's offset range [start, end), as known to the responding replica. */

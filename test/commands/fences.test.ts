@@ -40,7 +40,7 @@ class Fenced extends Shard {
     const keyspace = new Keyspace(this.rows)
     const { records, end } = keyspace.partitions.read({ stream: 1, partition: 0 }, this.seen, 100_000, 1e9)
     this.seen = end
-    return records.map(bytes => {
+    return records.views().map(bytes => {
       const { key, value } = decodeStored(bytes)
       const { fence, event, id, lat, lon, at } = JSON.parse(toUtf8(value)) as Record<string, unknown>
       assert.equal(id, toLatin1(key!))

@@ -114,7 +114,7 @@ describe('a copy of a partition', () => {
       100,
       1 << 20,
     )
-    return records.map(each => {
+    return records.views().map(each => {
       const { timestampMs, value } = decodeStored(each)
       return [timestampMs, toUtf8(value)]
     })
@@ -208,7 +208,9 @@ describe('STREAM.BATCH', () => {
     const read = (shard: Shard) =>
       new Keyspace(shard.rows).partitions.read({ stream: 1, partition: 0 }, 0, 9, 9_999)
     assert.deepEqual(
-      read(one).records.map(each => toUtf8(decodeStored(each).value)),
+      read(one)
+        .records.views()
+        .map(each => toUtf8(decodeStored(each).value)),
       ['a', 'b', 'c', 'd'],
     )
     assert.deepEqual(read(one), read(other))

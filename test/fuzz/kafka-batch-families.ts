@@ -1,9 +1,11 @@
 /** Fuzzes Kafka's record batches and their compression. */
+
 import assert from 'node:assert/strict'
 import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import { keepRecord, recordStamp, validateRecord } from '../../src/keyspace/streams/record.ts'
 import { unpack } from '../../src/lib/packed.ts'
+import { Slices } from '../../src/lib/slices.ts'
 import { KafkaError } from '../../src/wire/kafka/errors.ts'
 import { batchAt } from '../../src/wire/kafka/records/batch-format.ts'
 import { decompress, loadCodec } from '../../src/wire/kafka/records/compression.ts'
@@ -55,8 +57,11 @@ const batches: Family = {
     ])
     const stamp = recordStamp(1, 1)
     const fetched = (packed: Uint8Array) =>
-      encodeBatch({ stored: unpack(packed).map(each => keepRecord(each, stamp)), offsets: null }, 0, false)
-        .bytes
+      encodeBatch(
+        { stored: Slices.of(unpack(packed).map(each => keepRecord(each, stamp))), offsets: null },
+        0,
+        false,
+      ).bytes
     return {
       run: async random => {
         await setImmediate()

@@ -621,7 +621,7 @@ const packedCalls: Family = {
           const { records: retained } = keyspace.partitions.read({ stream: 3, partition: 1 }, 0, 1e6, 1e9)
           if (retained.length !== sent.length)
             throw new Error(`${sent.length} were sent, ${retained.length} are kept`)
-          for (const [i, record] of retained.entries()) {
+          for (const [i, record] of retained.views().entries()) {
             decodeStored(record)
             if (!equalBytes(record, keepRecord(sent[i]!, recordStamp(1_000, 1))))
               throw new Error(`record ${i} is not what was sent`)

@@ -147,7 +147,7 @@ class Run {
     assert.equal(log.read(start - 1).kind, 'out_of_range')
     const all = log.range(start, next, Number.POSITIVE_INFINITY)
     assert.ok(all.kind === 'records' && all.records.length === next - start)
-    for (const [i, data] of all.records.entries()) assert.ok(equalBytes(data, records[start + i]!))
+    for (const [i, data] of all.records.views().entries()) assert.ok(equalBytes(data, records[start + i]!))
     this.checkSeek()
     if (next === start) return
     const from = start + this.random.below(next - start)
@@ -158,7 +158,7 @@ class Run {
     const some = log.range(from, to, bytesMax)
     assert.ok(some.kind === 'records')
     assert.equal(some.records.length, expectedCount(records.slice(from, to), bytesMax))
-    for (const [i, data] of some.records.entries()) assert.ok(equalBytes(data, records[from + i]!))
+    for (const [i, data] of some.records.views().entries()) assert.ok(equalBytes(data, records[from + i]!))
   }
 
   /** Seeks a timestamp near a current or former one, and compares the result with a linear search. */
@@ -255,7 +255,9 @@ function rejection(log: SegmentedLog, records: readonly Bytes[]): number[] {
   const single = [...found]
   orRejected(-1, () => {
     const result = log.range(0, records.length, Number.POSITIVE_INFINITY)
-    return result.kind === 'records' && result.records.every((data, i) => equalBytes(data, records[i]!))
+    return (
+      result.kind === 'records' && result.records.views().every((data, i) => equalBytes(data, records[i]!))
+    )
   })
   assert.equal(
     found.length > single.length,

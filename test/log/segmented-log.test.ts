@@ -6,6 +6,7 @@ import { after, describe, it } from 'node:test'
 import { RoundhouseError } from '../../src/errors.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
+import type { Slices } from '../../src/lib/slices.ts'
 import { FileDisk } from '../../src/log/file-disk.ts'
 import { heapMapper, type MapFile, memoryMapper } from '../../src/log/mapped-file.ts'
 import { indexHeaderBytes } from '../../src/log/offset-index.ts'
@@ -98,7 +99,7 @@ function filled(
 function texts(log: SegmentedLog, from = log.lowestOffset, to = log.nextOffset, bytesMax = 1e9): string[] {
   const result = log.range(from, to, bytesMax)
   assert.equal(result.kind, 'records')
-  return (result as { records: readonly Uint8Array[] }).records.map(toUtf8)
+  return (result as { records: Slices }).records.views().map(toUtf8)
 }
 
 function text(log: SegmentedLog, offset: number): string {

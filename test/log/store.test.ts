@@ -27,7 +27,7 @@ describe('a store', () => {
     const texts = [first, ...rest].map((position, i) => toUtf8(store.read(position, 7 + i)))
     assert.deepEqual(texts, ['a', '', 'c'.repeat(5000), 'd'])
     const range = store.readRange({ position: first, offset: 7 }, store.endLocation.position)
-    assert.deepEqual(range.map(toUtf8), texts)
+    assert.deepEqual(range.views().map(toUtf8), texts)
     assert.equal(toUtf8(store.read(rest[1]!, 9, 5000 + recordHeaderBytes)), 'c'.repeat(5000))
   })
 

@@ -154,7 +154,7 @@ describe('a stream that keeps the last record of each key', () => {
     const read = async () => {
       const options = { bytesMax: 10_000, isLinearizable: true, timeoutMs: 5_000 }
       const { offsets, stored: records } = await done(streams.read(location, 0, options))
-      return records.map((_, i) => offsets?.[i] ?? i)
+      return records.views().map((_, i) => offsets?.[i] ?? i)
     }
     await world.run(world.nowMs + 30_000)
     assert.deepEqual(await read(), [0, 1, 2, 3, 4])

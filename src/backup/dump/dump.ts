@@ -275,7 +275,7 @@ function* recordLines(
       recordReadBytes,
     )
     const from = next
-    for (const [i, stored] of records.entries()) {
+    for (const [i, stored] of records.views().entries()) {
       const offset = offsets === null ? from + i : offsets[i]!
       yield recordLine(stream, partition, offset, decodeStored(stored))
       next = offset + 1

@@ -16,6 +16,7 @@ import {
   partitionUsage,
   texts,
 } from '../shared/stream-arguments.ts'
+import { recordsReply } from './records-reply.ts'
 import { streamBatch } from './stream-batch.ts'
 import { streamCompact } from './stream-compact.ts'
 import { streamCopy } from './stream-copy.ts'
@@ -36,10 +37,6 @@ const streamAppend = write({
     count(keyspace.partitions.append(partitionOf(args), args[0]!, [pack(args.slice(3))])),
 })
 
-/**
- * The reply's cursor is `<start> <end>` of the partition on the replica that responds. If the offsets have gaps, each
- * item's key is its offset.
- */
 const streamRead = read({
   name: 'STREAM.READ',
   summary: 'Returns records of a partition starting at an offset, at least one if any exists',
@@ -54,16 +51,7 @@ const streamRead = read({
   run(keyspace, args) {
     const from = amountOf(args[3]!, 'offset')
     const bytesMax = Math.min(amountOf(args[4]!, 'bytes'), limits.recordReadBytesMax)
-    const { records, offsets, start, end } = keyspace.partitions.read(
-      partitionOf(args),
-      from,
-      limits.rowsVisitedMax,
-      bytesMax,
-    )
-    const items = records.map((value, i) =>
-      offsets === null ? { value } : { key: fromLatin1(String(offsets[i])), value },
-    )
-    return { kind: 'list', items, cursor: fromLatin1(`${start} ${end}`) }
+    return recordsReply(keyspace.partitions.read(partitionOf(args), from, limits.rowsVisitedMax, bytesMax))
   },
 })
 

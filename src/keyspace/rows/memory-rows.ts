@@ -3,6 +3,7 @@ import { assert } from '../../lib/assert.ts'
 import { firstWhere } from '../../lib/bisect.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
+import { Slices } from '../../lib/slices.ts'
 import { keepRecord, timestampOf } from '../streams/record.ts'
 import type { RecordStore, RowStore } from './row-store.ts'
 
@@ -58,11 +59,11 @@ export class MemoryRecords implements RecordStore {
       for (const record of unpack(bytes)) found.records.push(keepRecord(record, stamp))
   }
 
-  read(log: string, from: number, to: number, bytesMax: number): readonly Bytes[] {
+  read(log: string, from: number, to: number, bytesMax: number): Slices {
     const { base, records } = this.find(log)
     assert(from >= base, `${log}: read from ${from}, it begins at ${base}`)
     assert(to <= base + records.length, `${log}: read to ${to}, it ends at ${base + records.length}`)
-    return withinBytes(records, from - base, to - base, bytesMax)
+    return Slices.of(withinBytes(records, from - base, to - base, bytesMax))
   }
 
   seek(log: string, timestampMs: number): number {

@@ -1,5 +1,6 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Packed } from '../../lib/packed.ts'
+import type { Slices } from '../../lib/slices.ts'
 
 /**
  * The ordered rows that make up a replica's replicated state: values, hash fields, the expiry index, sessions and
@@ -48,7 +49,7 @@ export interface RecordStore {
    * Reads stored records from [from, to), which must be within the log: at least one, then up to `bytesMax`. Throws
    * CORRUPT.
    */
-  read(log: string, from: number, to: number, bytesMax: number): readonly Bytes[]
+  read(log: string, from: number, to: number, bytesMax: number): Slices
   /**
    * Returns the first offset with a timestamp at or after `timestampMs`, or the end of the log. Timestamps in a log
    * never decrease. Throws CORRUPT.

@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
 import { type Packed, PackedWalk, pack } from '../../lib/packed.ts'
+import { Slices } from '../../lib/slices.ts'
 import type { Keys } from '../keys.ts'
 import { limits } from '../limits.ts'
 import {
@@ -77,7 +78,7 @@ export interface Records {
   readonly start: number
   readonly end: number
   /** Stored records (record.ts), starting at the requested offset. */
-  readonly records: readonly Bytes[]
+  readonly records: Slices
   /** The records' offsets, or null if they are consecutive from the requested offset. */
   readonly offsets: readonly number[] | null
 }
@@ -208,15 +209,16 @@ export class Partitions {
     const found = this.find(id) ?? empty
     const { start, end, compacted } = found
     if (from < start || from > end) throw outOfRange(id, from, start, end)
-    if (from === end) return { start, end, records: [], offsets: null }
+    if (from === end) return { start, end, records: new Slices(), offsets: null }
     if (compacted !== null && from < compacted.to) {
-      const retained = new CompactedRows(this.keys.rows, compacted).read(from, countMax, bytesMax)
-      if (retained.records.length > 0) return { start, end, ...retained }
+      const { records, offsets } = new CompactedRows(this.keys.rows, compacted).read(from, countMax, bytesMax)
+      if (records.length > 0) return { start, end, records: Slices.of(records), offsets }
     }
     const first = Math.max(from, logStart(found))
     const to = Math.min(end, first + countMax)
     const records = this.keys.rows.records.read(partitionLog(id, found.birth), first, to, bytesMax)
-    return { start, end, records, offsets: first === from ? null : records.map((_, i) => first + i) }
+    const offsets = first === from ? null : Array.from({ length: records.length }, (_, i) => first + i)
+    return { start, end, records, offsets }
   }
 
   /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. Throws CORRUPT. */
@@ -279,7 +281,7 @@ export class Partitions {
     if (until <= from) return { from, to: from, offsets: [], records: [], isSweepDue }
     const to = Math.min(until, from + stepLimits.records)
     const read = this.keys.rows.records.read(partitionLog(id, birth), from, to, stepLimits.bytes)
-    return { from, to: from + read.length, ...lastOfKeys(from, read), isSweepDue }
+    return { from, to: from + read.length, ...lastOfKeys(from, read.views()), isSweepDue }
   }
 
   /**

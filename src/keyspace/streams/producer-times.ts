@@ -1,5 +1,6 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Packed, PackedWalk } from '../../lib/packed.ts'
+import type { Slices } from '../../lib/slices.ts'
 import { limits } from '../limits.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { emptyRow, endOf, numberKey, prefixes, readNumber, readNumberKey, writeNumber } from '../rows/rows.ts'
@@ -38,7 +39,7 @@ interface Partitions {
     from: number,
     countMax: number,
     bytesMax: number,
-  ): { readonly records: readonly Bytes[]; readonly offsets: readonly number[] | null }
+  ): { readonly records: Slices; readonly offsets: readonly number[] | null }
 }
 
 const positions = new RecordPositions()
@@ -139,7 +140,7 @@ function scan(partitions: Partitions, id: PartitionId, leastMs: number, from: nu
   const { records, offsets } = partitions.read(id, from, blockOffsets, limits.recordReadBytesMax)
   let offset = from
   for (let i = 0; i < records.length; i++) {
-    const at = positions.of(records[i]!)
+    const at = positions.ofSlice(records, i)
     const timestampMs = at.producerTimestampMs < 0 ? at.timestampMs : at.producerTimestampMs
     offset = offsets === null ? from + i : offsets[i]!
     if (timestampMs >= leastMs) return { kind: 'found', offset, timestampMs }

@@ -1,8 +1,10 @@
 /** Reads the parts of encoded records (record.ts) in place, for code that handles many records without decoding them. */
+
 import { RoundhouseError } from '../../errors.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { crc32Part } from '../../lib/crc.ts'
+import type { Slices } from '../../lib/slices.ts'
 
 /** Size of the checksum at the start of a record. */
 export const sumBytes = 4
@@ -49,12 +51,17 @@ export class RecordPositions {
 
   /** Parses a stored record. Throws CORRUPT. */
   of(stored: Bytes): this {
-    return this.parse(stored, true)
+    return this.parse(stored, 0, stored.length, true)
+  }
+
+  /** Like `of`. The offsets are within the source of the slice. */
+  ofSlice(stored: Slices, index: number): this {
+    return this.parse(stored.source(index), stored.from(index), stored.to(index), true)
   }
 
   /** Parses a record that has no stamp. Throws CORRUPT. */
   ofRecord(record: Bytes): this {
-    return this.parse(record, false)
+    return this.parse(record, 0, record.length, false)
   }
 
   get hasExtensions(): boolean {
@@ -83,13 +90,13 @@ export class RecordPositions {
     return crc32Part(bytes, this.extensionsEnd, this.valueEnd, crc32Part(baseFlags, flags, flags + 1, ofType))
   }
 
-  private parse(bytes: Bytes, hasStamp: boolean): this {
+  private parse(bytes: Bytes, from: number, to: number, hasStamp: boolean): this {
     const { reader } = this
-    reader.reset(bytes)
+    reader.reset(bytes, from)
     try {
       this.timestampMs = hasStamp ? reader.varint() : 0
       this.term = hasStamp ? reader.varint() : 0
-      this.parseRecord(bytes)
+      this.parseRecord(bytes, to)
       return this
     } catch (error) {
       if (!(error instanceof Malformed)) throw error
@@ -99,7 +106,7 @@ export class RecordPositions {
     }
   }
 
-  private parseRecord(bytes: Bytes): void {
+  private parseRecord(bytes: Bytes, to: number): void {
     const { reader } = this
     this.crc = reader.at
     reader.skip(sumBytes)
@@ -134,9 +141,10 @@ export class RecordPositions {
         nullBytes === Math.ceil(this.headerCount / 8) && nulls === bitCount(bytes, this.nullBits, nullBytes)
       if (nulls === 0 || !isExact) throw new Malformed('the null bits do not match the headers')
     }
+    if (reader.at > to) throw new Malformed(`ends ${reader.at - to} bytes early`)
     this.value = reader.at
-    this.valueEnd = bytes.length
-    if ((flags & valueFlags) !== 0 && !reader.isAtEnd) throw new Malformed(`flags ${flags} with a value`)
+    this.valueEnd = to
+    if ((flags & valueFlags) !== 0 && reader.at < to) throw new Malformed(`flags ${flags} with a value`)
   }
 }
 

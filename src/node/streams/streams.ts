@@ -1,6 +1,7 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
+import { recordsIn } from '../../commands/streams/records-reply.ts'
 import { streamBatch } from '../../commands/streams/stream-batch.ts'
 import { streamProduce, streamProduceOnce } from '../../commands/streams/stream-produce.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
@@ -489,12 +490,8 @@ export class Streams implements StreamService {
       read: isLinearizable ? 'linearizable' : 'stale',
       ...(signal === undefined ? {} : { signal }),
     })
-    if (reply.kind !== 'list' || reply.cursor === undefined)
-      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
-    const [start = 0, end = 0] = toUtf8(reply.cursor).split(' ').map(Number)
-    const offsets =
-      reply.items[0]?.key === undefined ? null : reply.items.map(({ key }) => Number(toUtf8(key!)))
-    return { stored: reply.items.map(item => item.value!), offsets, start, end, lagMs }
+    const { records, offsets, start, end } = recordsIn(reply)
+    return { stored: records, offsets, start, end, lagMs }
   }
 
   async seek(location: PartitionLocation, timestampMs: number): Promise<number> {

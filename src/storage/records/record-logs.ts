@@ -8,6 +8,7 @@ import { firstWhere } from '../../lib/bisect.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Packed, PackedWalk } from '../../lib/packed.ts'
 import type { Random } from '../../lib/prng.ts'
+import { Slices } from '../../lib/slices.ts'
 import type { MapFile } from '../../log/mapped-file.ts'
 import type { Disk } from '../../log/ports.ts'
 import { RecordBlock, recordHeaderBytes } from '../../log/record-block.ts'
@@ -167,7 +168,7 @@ export class RecordLogs implements RecordStore {
     return true
   }
 
-  read(log: string, from: number, to: number, bytesMax: number): readonly Bytes[] {
+  read(log: string, from: number, to: number, bytesMax: number): Slices {
     const found = this.logs.get(log)
     assert(
       found !== undefined && from >= found.start && to <= endOf(found),
@@ -481,16 +482,14 @@ function addTo(
 }
 
 /** Returns the buffered records [from, to), up to `bytesMax` but at least one. */
-function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: number): Bytes[] {
-  const found: Bytes[] = []
-  let bytes = 0
+function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: number): Slices {
+  const found = new Slices()
   let first = 0
   for (const block of log.unwritten) {
     const end = Math.min(block.count, to - first)
     for (let at = Math.max(0, from - first); at < end; at++) {
-      bytes += block.dataBytesOf(at)
-      if (found.length > 0 && bytes > bytesMax) return found
-      found.push(block.data(at))
+      if (found.length > 0 && found.bytes + block.dataBytesOf(at) > bytesMax) return found
+      block.addDataTo(found, at)
     }
     first += block.count
   }

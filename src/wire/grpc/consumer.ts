@@ -51,7 +51,7 @@ export class Consumer {
         if (this.sent === 0 && (position.kind === 'earliest' || position.kind === 'committed')) continue
         throw next.error
       }
-      const stored = next.found.stored.slice(0, recordsMax - this.sent)
+      const stored = next.found.stored.views(recordsMax - this.sent)
       await this.send(stored, next.offsetOf, { ...next.found, streamId: location.id })
       this.sent += stored.length
       if (this.sent >= recordsMax) break

@@ -208,9 +208,9 @@ export class LogHandlers {
     }
     const around = { ...found, streamId: location.id }
     const offsetOf = (i: number) => offsetAt(found, from, i)
-    if (!message.batches) return encodeRecordResponse(stored[0]!, offsetOf(0), around)
+    if (!message.batches) return encodeRecordResponse(stored.view(0), offsetOf(0), around)
     const max = toSafeInteger(message.maxRecords, 'max_records')
-    return encodeBatchResponse(max === 0 ? stored : stored.slice(0, max), offsetOf, around)
+    return encodeBatchResponse(stored.views(max === 0 ? stored.length : max), offsetOf, around)
   }
 
   private async consumeStream(call: ConsumeStream): Promise<void> {

@@ -88,7 +88,7 @@ async function page(
       const found = await streams.read(location, at, { bytesMax, isLinearizable: true, timeoutMs, signal })
       if (found.stored.length === 0) break
       const from = at
-      for (const [i, each] of found.stored.slice(0, max - lines.length).entries()) {
+      for (const [i, each] of found.stored.views(max - lines.length).entries()) {
         const offset = offsetAt(found, from, i)
         lines.push(`${JSON.stringify(jsonOfStored(location, offset, each))}\n`)
         at = offset + 1
@@ -120,7 +120,9 @@ async function sendRecords(
     } else {
       const { found, offsetOf } = next
       cursor.set(partition, offsetOf(found.stored.length - 1) + 1)
-      await events.send(found.stored.map((each, i) => ({ data: jsonOfStored(location, offsetOf(i), each) })))
+      await events.send(
+        found.stored.views().map((each, i) => ({ data: jsonOfStored(location, offsetOf(i), each) })),
+      )
     }
   }
 }

@@ -57,7 +57,7 @@ describe('mirror', () => {
     const { start, end } = await h.service.streams.rangeOf(location)
     const options = { bytesMax: 1 << 20, isLinearizable: true, timeoutMs: 1_000 }
     const { stored } = await h.service.streams.read(location, start, options)
-    return { start, end, records: stored.map(each => ({ ...decodeStored(each), term: 0 })) }
+    return { start, end, records: stored.views().map(each => ({ ...decodeStored(each), term: 0 })) }
   }
   const values = async (h: Harness, stream: string) =>
     (await held(h, stream)).records.map(({ value }) => toUtf8(value))

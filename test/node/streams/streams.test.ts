@@ -214,7 +214,10 @@ describe('reading', () => {
       }
     }
     const found = await bench.node.read(await bench.node.find('s', 0), 9, reading)
-    assert.deepEqual([found.stored.map(toUtf8), found.start, found.end, found.lagMs], [['kept'], 2, 10, 3])
+    assert.deepEqual(
+      [found.stored.views().map(toUtf8), found.start, found.end, found.lagMs],
+      [['kept'], 2, 10, 3],
+    )
     assert.deepEqual(reads, ['stale', 'linearizable'])
   })
 

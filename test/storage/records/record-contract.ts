@@ -40,7 +40,7 @@ function valuesOf(state: ReplicaState, id = one): string[] {
   while (start + values.length < end) {
     const { records } = partitions.read(id, start + values.length, 100, 1_000)
     assert.ok(records.length > 0)
-    values.push(...records.map(retained => toUtf8(decodeStored(retained).value)))
+    values.push(...records.views().map(retained => toUtf8(decodeStored(retained).value)))
   }
   return values
 }
@@ -226,7 +226,7 @@ export function recordContract(name: string, create: () => RecordHarness): void 
         for (let next = 0; ; next = found.at(-1)! + 1) {
           const { records, offsets } = at(state, 1_000).read(one, next, 100, 1_000)
           if (records.length === 0) return found
-          found.push(...records.map((_, i) => offsets?.[i] ?? next + i))
+          found.push(...records.views().map((_, i) => offsets?.[i] ?? next + i))
         }
       }
       const compact = (index: number) => {

@@ -94,7 +94,7 @@ class Bench {
 
   valueAt(partition: number, offset: number): string {
     const { records } = this.partitions.read({ stream: 1, partition }, offset, 1, 1)
-    return toUtf8(records[0]!.subarray(-12))
+    return toUtf8(records.view(0).subarray(-12))
   }
 }
 

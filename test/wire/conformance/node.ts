@@ -1,7 +1,9 @@
 /** A server with a fake node behind it that listens for one endpoint. */
+
 import type { Socket } from 'node:net'
 import type { TestContext } from 'node:test'
 import { keepRecord, recordStamp } from '../../../src/keyspace/streams/record.ts'
+import { Slices } from '../../../src/lib/slices.ts'
 import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
 import { encodeBatch } from '../../../src/node/streams/batch.ts'
 import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
@@ -39,7 +41,7 @@ async function serveStreamFromKey(service: FakeService): Promise<void> {
     const { reply } = await service.execute(plainCall('GET', [Buffer.from('k')], 1_000))
     const { value } = reply as { readonly value: Uint8Array }
     const [record] = encodeBatch([{ key: null, value, headers: [], type: 0 }])
-    return { ...range, stored: [keepRecord(record!, recordStamp(1, 3))], offsets: null, lagMs: 0 }
+    return { ...range, stored: Slices.of([keepRecord(record!, recordStamp(1, 3))]), offsets: null, lagMs: 0 }
   }
 }
 

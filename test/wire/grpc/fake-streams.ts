@@ -1,8 +1,10 @@
 /** In-memory streams behind the port that the protocols use. The single replica is always up to date. */
+
 import type { Operation } from '../../../src/commands/machine/envelope.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { keepRecord, recordStamp, timestampOf } from '../../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
+import { Slices } from '../../../src/lib/slices.ts'
 import type { StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../src/metadata/partition-slots.ts'
 import type {
@@ -185,7 +187,7 @@ export class FakeStreams implements StreamService {
       if (found.length > 0 && bytes > options.bytesMax) break
       found.push(each)
     }
-    return { stored: found, offsets: null, start, end: stored.length, lagMs: this.lagMs }
+    return { stored: Slices.of(found), offsets: null, start, end: stored.length, lagMs: this.lagMs }
   }
 
   async seek(location: PartitionLocation, timestampMs: number): Promise<number> {

@@ -32,27 +32,25 @@ export function encodeBatch(
   isCompacted: boolean,
 ): FetchedBatch {
   const { stored } = found
-  let storedBytes = 0
-  for (let i = 0; i < stored.length; i++) storedBytes += stored[i]!.length
   // The sign bit can add a byte to a length, but only to one of 64 or more.
   const buffer = Buffer.allocUnsafe(
-    batchAt.records + storedBytes + (storedBytes >> 6) + stored.length * growthBytesMax,
+    batchAt.records + stored.bytes + (stored.bytes >> 6) + stored.length * growthBytesMax,
   )
   const out = plainBytes(buffer)
   const baseOffset = offsetAt(found, from, 0)
-  const baseMs = timeOf(positions.of(stored[0]!))
+  const baseMs = timeOf(positions.ofSlice(stored, 0))
   let maxMs = baseMs
   let end: number = batchAt.records
   let count = 0
   for (; count < stored.length; count++) {
     const offsetDelta = offsetAt(found, from, count) - baseOffset
     if (offsetDelta > offsetDeltaMax) break
-    const at = positions.of(stored[count]!)
+    const at = positions.ofSlice(stored, count)
     maxMs = Math.max(maxMs, timeOf(at))
     end = writeRecord(
       out,
       end,
-      stored[count]!,
+      stored.source(count),
       timeOf(at) - baseMs,
       offsetDelta,
       at.isNull ?? (isCompacted && at.isTombstone),

@@ -15,6 +15,7 @@ import {
 import { RecordPositions } from '../../../../src/keyspace/streams/record-positions.ts'
 import { deferred } from '../../../../src/lib/deferred.ts'
 import { unpack } from '../../../../src/lib/packed.ts'
+import { Slices } from '../../../../src/lib/slices.ts'
 import type { StreamService } from '../../../../src/node/ports.ts'
 import { CallOrder } from '../../../../src/node/routing/call-order.ts'
 import { errorCodes, type KafkaErrorName } from '../../../../src/wire/kafka/errors.ts'
@@ -71,7 +72,11 @@ describe('a record batch', () => {
     fc.assert(
       fc.property(batches, fc.boolean(), (records, isCompacted) => {
         const stored = unpack(decodeBatch(batchOf(records)).records.bytes).map(stamped)
-        const { bytes, next } = encodeBatch({ stored, offsets: null }, 2 ** 40, isCompacted)
+        const { bytes, next } = encodeBatch(
+          { stored: Slices.of(stored), offsets: null },
+          2 ** 40,
+          isCompacted,
+        )
         assert.deepEqual(
           recordsOf(bytes),
           records.map((record, i) => ({ ...record, offset: 2 ** 40 + i })),
@@ -98,13 +103,13 @@ describe('a record batch', () => {
   it("shows another protocol's record with the time of its append, and its empty value as null only if compacted", () => {
     const stored = [stamped(encodeRecord({ type: 9, key: null, value: bytesOf(''), headers: [] }))]
     const fetched = (isCompacted: boolean) =>
-      recordsOf(encodeBatch({ stored, offsets: null }, 0, isCompacted).bytes)[0]!
+      recordsOf(encodeBatch({ stored: Slices.of(stored), offsets: null }, 0, isCompacted).bytes)[0]!
     assert.deepEqual([fetched(false).value, fetched(true).value, fetched(true).timestampMs], ['', null, 77])
   })
 
   it('keeps the gaps of compaction, and ends before one that an offset delta cannot hold', () => {
     const stored = unpack(decodeBatch(batchOf(['a', 'b', 'c'])).records.bytes).map(stamped)
-    const { bytes, next } = encodeBatch({ stored, offsets: [5, 9, 2 ** 32] }, 0, true)
+    const { bytes, next } = encodeBatch({ stored: Slices.of(stored), offsets: [5, 9, 2 ** 32] }, 0, true)
     assert.deepEqual([recordsOf(bytes).map(({ offset }) => offset), next], [[5, 9], 10])
   })
 
