@@ -87,6 +87,40 @@ describe('Overlay', () => {
   })
 })
 
+describe('an overlay with many rows', () => {
+  it('returns the rows of a model after any writes, rollbacks and commits', () => {
+    const random = new Prng(11)
+    const overlay = new Overlay(new MemoryRows())
+    const key = () => `e${random.below(400)}`
+    let model = new Map<string, string>()
+    const mark = () => ({ savepoint: overlay.savepoint(), rows: new Map(model) })
+    let marked = mark()
+    for (let step = 0; step < 4_000; step++) {
+      const [action, name] = [random.below(400), key()]
+      if (action < 230) {
+        overlay.put(name, fromLatin1(String(step)))
+        model.set(name, String(step))
+      } else if (action < 340) {
+        overlay.delete(name)
+        model.delete(name)
+      } else if (action < 390) {
+        const to = key()
+        const expected = [...model].filter(([row]) => row >= name && row < to)
+        assert.deepEqual(
+          listed(overlay, name, to),
+          expected.sort(([a], [b]) => (a < b ? -1 : 1)),
+        )
+      } else if (action < 394) {
+        overlay.rollBack(marked.savepoint)
+        model = new Map(marked.rows)
+      } else {
+        if (action === 399) overlay.commit()
+        marked = mark()
+      }
+    }
+  })
+})
+
 describe('draining a range through an overlay', () => {
   it('returns the same rows as a plain range, after any puts, deletes and discards', () => {
     const random = new Prng(7)

@@ -5,6 +5,8 @@
 import type { RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { Supervisor } from '../../lua/budget.ts'
 
+export type { Supervisor }
+
 /** Ends a call that is too long for the main thread. Its writes must be discarded, and it runs again in a script thread. */
 export class Outlasted {}
 
@@ -73,6 +75,10 @@ export class SupervisedRows implements RowMeter {
   }
 
   scan(): void {
+    this.read(0)
+  }
+
+  skip(): void {
     this.read(0)
   }
 }

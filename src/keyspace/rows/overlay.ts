@@ -1,5 +1,6 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
+import { KeyOrder } from './key-order.ts'
 import { getReplaced, type RecordStore, type RowStore } from './row-store.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
@@ -17,6 +18,8 @@ export interface RowMeter {
   write(bytes: number): void
   /** A range is opened, which examines this many buffered rows. */
   scan(rows: number): void
+  /** A range passes over a buffered deletion. */
+  skip?(): void
 }
 
 /**
@@ -31,6 +34,7 @@ export class Overlay implements RowStore {
   private count = 0
   /** Index into `keys`, built once there are more than `listedMax`. */
   private indexes: Map<string, number> | null = null
+  private readonly order = new KeyOrder()
   /** Since the first savepoint: each overwritten value with its index in `values`, in order. */
   private undo: { readonly at: number; readonly value: Bytes | null }[] | null = null
   /** Is told about every access while a script's command runs. It may throw. */
@@ -129,8 +133,8 @@ export class Overlay implements RowStore {
   private rowsIn(from: string, to: string, isDraining: boolean): Iterable<readonly [string, Bytes]> {
     const below = isDraining ? this.afterGap(from, to) : this.base.range(from, to)
     if (this.count === 0) return below
-    const touched = this.keys.slice(0, this.count).filter(key => key >= from && key < to)
-    return touched.length === 0 ? below : this.merged(below, touched.sort())
+    const touched = this.order.between(this.keys, this.count, from, to)
+    return touched === null ? below : this.merged(below, touched[Symbol.iterator]())
   }
 
   /** Must be called when the base was changed other than through `commit`. */
@@ -154,19 +158,26 @@ export class Overlay implements RowStore {
   /** Merges two sorted sequences. For equal keys, the buffered row hides the base row. */
   private *merged(
     below: Iterable<readonly [string, Bytes]>,
-    touched: string[],
+    touched: Iterator<string, undefined>,
   ): Generator<readonly [string, Bytes]> {
-    let next = 0
+    let next = touched.next().value
     for (const row of below) {
-      for (; next < touched.length && touched[next]! < row[0]; next++) yield* this.row(touched[next]!)
-      if (touched[next] !== row[0]) yield row
+      for (; next !== undefined && next < row[0]; next = touched.next().value) {
+        const value = this.buffered(next)
+        if (value != null) yield [next, value]
+      }
+      if (next !== row[0]) yield row
     }
-    for (; next < touched.length; next++) yield* this.row(touched[next]!)
+    for (; next !== undefined; next = touched.next().value) {
+      const value = this.buffered(next)
+      if (value != null) yield [next, value]
+    }
   }
 
-  private *row(key: string): Generator<readonly [string, Bytes]> {
+  private buffered(key: string): Bytes | null | undefined {
     const value = this.values[this.indexOf(key)]
-    if (value != null) yield [key, value]
+    if (value === null) this.meter?.skip?.()
+    return value
   }
 
   /**
@@ -200,6 +211,7 @@ export class Overlay implements RowStore {
       // Reuse the arrays for the next entry, but release the values, which may be large.
       for (let at = count; at < this.count; at++) this.values[at] = null
     } else {
+      this.order.truncate(this.keys, count)
       // The cost depends only on the rows removed, because every operation of a large entry may be rolled back.
       if (count <= listedMax) this.indexes = null
       else for (let at = count; at < this.count; at++) this.indexes.delete(this.keys[at]!)
