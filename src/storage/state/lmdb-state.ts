@@ -38,14 +38,16 @@ import {
 import { chooseMapBytes } from './map-size.ts'
 import type { Memtable } from './memtable.ts'
 import { ReadMarks, reading, readMarks } from './read-marks.ts'
+import type { ViewSource } from './read-view.ts'
 import { keyBytesMax, packedBytes, packRow } from './row-codec.ts'
+import { type Handle, inChunks, readChunk } from './row-ranges.ts'
 import { FileSnapshot } from './snapshot-files.ts'
 import { partBytesDefault } from './snapshot-format.ts'
 import { StagedFiles } from './staged-files.ts'
 import { type BaseStaged, firstGeneration, LayeredStateStore, type StateBase } from './state.ts'
 import type { RepackJob } from './state-repack.ts'
 import type { PunchResult, StateUsage } from './state-space.ts'
-import { StateWorker } from './state-worker-port.ts'
+import { type Environment, StateWorker } from './state-worker-port.ts'
 
 /**
  * Checkpointed rows in LMDB: one environment per node, and one named database per replica *generation* (lmdb-env.ts).
@@ -85,20 +87,10 @@ const sliceRowsMax = 4_096
 /** The delay before retrying on a full disk. */
 const noSpaceRetryMs = 500
 
-/** The size of a range's first chunk. Most ranges are short, so chunks start small and grow to the limits below. */
-const rangeRowsFirst = 16
-const rangeRowsMax = 512
-const rangeBytesMax = 256 * 1024
-
-interface Handle {
-  readonly rows: Rows
-  readonly generation: number
-  readonly salt: number
-}
-
 class LmdbBase implements StateBase {
   failure: Error | null = null
   readonly recordContext: RecordContext
+  readonly environment: Environment
   private readonly baseDir: string
   private isClosing = false
   private repacking: RepackJob | null = null
@@ -132,6 +124,8 @@ class LmdbBase implements StateBase {
   private readonly bulk: StateWorker
   /** Background work that must finish before a replica's databases are dropped. The promises never reject. */
   private readonly busy = new Map<number, Set<Promise<unknown>>>()
+  /** The part of that work that reads through a view. Even a replaced generation must outlive it. */
+  private readonly viewers = new Map<number, Promise<unknown>>()
   /** File deletions that `close` waits for. */
   private readonly tasks = new Set<Promise<unknown>>()
   private readonly stages = new Set<StagedFiles>()
@@ -162,6 +156,7 @@ class LmdbBase implements StateBase {
     this.marks.set(reading.shared)
     const onFatal = (reason: string) => this.fail(reason)
     const environment = { path, replicasMax, isTemporary, mapBytes }
+    this.environment = environment
     this.isTemporary = isTemporary
     this.writer = new StateWorker(environment, false, onFatal)
     this.bulk = new StateWorker(environment, true, onFatal)
@@ -204,6 +199,7 @@ class LmdbBase implements StateBase {
 
   /** Drops the unreferenced generations of a replica, or of all replicas if null. Never rejects. */
   private async sweep(replica: number | null): Promise<void> {
+    while (replica !== null && this.viewers.has(replica)) await this.viewers.get(replica)
     if (!this.hasSweepDied) await this.bulk.request({ kind: 'sweep', replica }).catch(() => undefined)
   }
 
@@ -270,41 +266,16 @@ class LmdbBase implements StateBase {
    * read transaction outlives a turn, which would block page reuse. A checkpoint may commit between chunks. That is
    * invisible, because the frozen layer above holds the same rows.
    */
-  *range(replica: number, from: string, to: string): Generator<readonly [string, Bytes]> {
+  range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]> {
     const handle = this.handles.get(replica)
-    if (handle === undefined) return
-    let start = from.length > keyBytesMax ? `${from.slice(0, keyBytesMax)}\x00` : from || '\x00'
-    const end = to.length > keyBytesMax ? `${to.slice(0, keyBytesMax)}\x00` : to
-    for (let limit = rangeRowsFirst; start < end; limit = Math.min(limit * 4, rangeRowsMax)) {
+    if (handle === undefined) return []
+    return inChunks(from, to, (start, end, limit) => {
       assert(
         this.handles.get(replica) === handle,
-        `replica ${replica}: its rows were replaced during an iteration`,
+        () => `replica ${replica}: its rows were replaced during an iteration`,
       )
-      const { rows, next } = this.chunk(replica, handle, start, end, limit)
-      yield* rows
-      if (next === null) return
-      start = next
-    }
-  }
-
-  private chunk(
-    replica: number,
-    handle: Handle,
-    start: string,
-    end: string,
-    limit: number,
-  ): { rows: (readonly [string, Bytes])[]; next: string | null } {
-    this.assertReadable(replica)
-    return this.noticing(replica, () => {
-      const rows: (readonly [string, Bytes])[] = []
-      let bytes = 0
-      for (const { key, value } of handle.rows.getRange({ start, end })) {
-        rows.push([key, checkedValue(value, key, replica, handle.salt)])
-        bytes += value.length
-        // Leaving the loop closes the cursor.
-        if (rows.length >= limit || bytes >= rangeBytesMax) return { rows, next: `${key}\x00` }
-      }
-      return { rows, next: null }
+      this.assertReadable(replica)
+      return this.noticing(replica, () => readChunk(replica, handle, start, end, limit))
     })
   }
 
@@ -396,17 +367,22 @@ class LmdbBase implements StateBase {
 
   async commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void> {
     await this.ready()
-    const packed: Uint8Array<ArrayBuffer>[] = []
-    for (const slice of packSlices(rows)) {
-      if (slice !== null) packed.push(slice)
-      await nextTurn()
-    }
+    const packed = await packInTurns([rows])
     await this.ready()
     await this.writer.request(
       { kind: 'commit', replica, meta, rows: packed },
       packed.map(slice => slice.buffer),
     )
     if (!this.handles.has(replica)) await this.openLater(replica)
+  }
+
+  /** Keeps the replica's databases until the work has ended. */
+  async whileViewed<T>(replica: number, work: Promise<T>): Promise<T> {
+    const all = Promise.allSettled([this.viewers.get(replica), work]).then(() => {
+      if (this.viewers.get(replica) === all) this.viewers.delete(replica)
+    })
+    this.viewers.set(replica, all)
+    return await this.during(replica, work)
   }
 
   /** Opens the generation that the directory references. lmdb-js waits for the write lock on its own thread. */
@@ -624,6 +600,16 @@ class LmdbBase implements StateBase {
   }
 }
 
+async function packInTurns(memtables: readonly Memtable[]): Promise<Uint8Array<ArrayBuffer>[]> {
+  const packed: Uint8Array<ArrayBuffer>[] = []
+  for (const rows of memtables)
+    for (const slice of packSlices(rows)) {
+      if (slice !== null) packed.push(slice)
+      await nextTurn()
+    }
+  return packed
+}
+
 /** Packs the rows into buffers that can be transferred to another thread. Null only asks for a pause. */
 function* packSlices(rows: Memtable): Generator<Uint8Array<ArrayBuffer> | null> {
   let slice = Buffer.allocUnsafeSlow(Math.min(sliceBytes, rows.bytes + 64))
@@ -659,6 +645,20 @@ export class LmdbStateStore extends LayeredStateStore {
    */
   declareLost(replica: number): void {
     this.lmdb.declareLost(replica)
+  }
+
+  get environment(): Environment {
+    return this.lmdb.environment
+  }
+
+  /**
+   * Lends the replica's current rows to another thread (read-view.ts). The view is correct only while no entry is applied.
+   * `read` must not settle before that thread has stopped reading.
+   */
+  withView<T>(replica: number, read: (source: ViewSource) => Promise<T>): Promise<T> {
+    const { generation, memtables } = this.layersOf(replica)
+    const reading = packInTurns(memtables).then(packed => read({ replica, generation, memtables: packed }))
+    return this.lmdb.whileViewed(replica, reading)
   }
 
   /** Clears the reader slots of dead processes, such as a scrub, which would otherwise block page reuse forever. */

@@ -1,7 +1,7 @@
-import { extname } from 'node:path'
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { RoundhouseError } from '../../errors.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
+import { startThread } from '../../lib/thread.ts'
 import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
 import type { RepackJob } from './state-repack.ts'
 
@@ -80,7 +80,7 @@ export class StateWorker {
 
   /** `onFatal` marks the state as failed and returns the error for all pending and later requests. */
   constructor(
-    { path, replicasMax, mapBytes, isTemporary }: Omit<WorkerData, 'isBulk' | 'urgentFlag'>,
+    { path, replicasMax, mapBytes, isTemporary }: Environment,
     isBulk: boolean,
     onFatal: (reason: string) => Error,
   ) {
@@ -122,7 +122,8 @@ export class StateWorker {
 
   private start(): Worker {
     const { path, replicasMax, mapBytes, isTemporary, isBulk, urgentFlag } = this
-    const worker = startThread({ path, replicasMax, mapBytes, isTemporary, isBulk, urgentFlag })
+    const workerData: WorkerData = { path, replicasMax, mapBytes, isTemporary, isBulk, urgentFlag }
+    const worker = startThread(new URL('./state-worker', import.meta.url), { workerData })
     worker.unref()
     worker.on('message', (reply: WorkerReply) => this.settle(reply))
     worker.on('error', error => this.died(error.message))
@@ -151,26 +152,17 @@ export class StateWorker {
   }
 }
 
-export interface WorkerData {
+/** What a thread needs to open the LMDB environment. */
+export interface Environment {
   readonly path: string
   readonly replicasMax: number
   /** The main thread chooses it. A worker's probe would take addresses that other threads need at that moment. */
   readonly mapBytes: number
   /** Disables syncing. */
   readonly isTemporary: boolean
-  readonly isBulk: boolean
-  readonly urgentFlag: Int32Array
 }
 
-/**
- * A compiled .js entry point runs directly. From source it is a .ts file, and workers inherit no loader on Node 20, so
- * a short script registers tsx first.
- */
-function startThread(workerData: WorkerData): Worker {
-  const extension = extname(import.meta.url)
-  const entry = new URL(`./state-worker${extension}`, import.meta.url)
-  if (extension === '.js') return new Worker(entry, { workerData, execArgv: [] })
-  const tsx = import.meta.resolve('tsx/esm/api')
-  const script = `import(${JSON.stringify(tsx)}).then(tsx => { tsx.register(); return import(${JSON.stringify(entry.href)}) })`
-  return new Worker(script, { workerData, execArgv: [], eval: true })
+export interface WorkerData extends Environment {
+  readonly isBulk: boolean
+  readonly urgentFlag: Int32Array
 }

@@ -82,6 +82,13 @@ const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: nu
  */
 const scanStep = { rowsMax: 80, bytesMax: 128 * 1024, lookupsMin: 16, bytesPerLookup: 1024 } as const
 
+interface Layers {
+  /** Null if there is no checkpoint. */
+  readonly generation: number | null
+  /** The oldest first. */
+  readonly memtables: readonly Memtable[]
+}
+
 class LayeredState implements ReplicaState {
   private readonly replica: number
   private readonly base: StateBase
@@ -127,6 +134,14 @@ class LayeredState implements ReplicaState {
 
   get storedBytes(): number {
     return (this.base.bytesOf?.(this.replica) ?? 0) + this.memtableBytes + (this.logs?.fileBytes ?? 0)
+  }
+
+  get layers(): Layers {
+    const { record, frozen, memtable } = this
+    return {
+      generation: record?.generation ?? null,
+      memtables: frozen === null ? [memtable] : [frozen, memtable],
+    }
   }
 
   /** As of the last checkpoint, since a put does not check the base for an existing row. */
@@ -414,6 +429,12 @@ export class LayeredStateStore implements StateStore {
       this.states.set(replica, state)
     }
     return state
+  }
+
+  protected layersOf(replica: number): Layers {
+    const state = this.states.get(replica)
+    assert(state !== undefined, `replica ${replica} is not open`)
+    return state.layers
   }
 
   async destroy(replica: number): Promise<void> {

@@ -1,0 +1,97 @@
+/**
+ * A replica's rows as another thread reads them: a copy of the memtables on top of the checkpoint in LMDB.
+ *
+ * The view is correct while no entry is applied to the replica. It needs no snapshot of LMDB, which would block page
+ * reuse for all replicas: a checkpoint that commits meanwhile changes only rows that the copy hides.
+ */
+import type { RecordStore, RowStore } from '../../keyspace/rows/row-store.ts'
+import { Arena } from '../../lib/arena.ts'
+import { BrokenInvariant } from '../../lib/assert.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { checkedValue, openEnvironment, openRows, type Root, rowSalt, rowsName } from './lmdb-env.ts'
+import { Memtable, mergeLayers } from './memtable.ts'
+import { keyBytesMax, unpackRows } from './row-codec.ts'
+import { type Handle, inChunks, readChunk } from './row-ranges.ts'
+import type { Environment } from './state-worker-port.ts'
+
+/** What the main thread sends to describe a view. */
+export interface ViewSource {
+  readonly replica: number
+  /** Null if the replica has no checkpoint. */
+  readonly generation: number | null
+  /** Packed rows and tombstones. Later ones override earlier ones. Their buffers may be transferred. */
+  readonly memtables: readonly Uint8Array<ArrayBuffer>[]
+}
+
+/** Opens views in a worker thread. The thread's exit closes the environment and its read transaction. */
+export class ViewReader {
+  private readonly root: Root
+
+  constructor({ path, replicasMax, isTemporary, mapBytes }: Environment) {
+    this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
+  }
+
+  open({ replica, generation, memtables }: ViewSource): RowStore {
+    const memtable = new Memtable()
+    for (const packed of memtables)
+      for (const { key, deleted, value } of unpackRows(packed, why => new BrokenInvariant(why)))
+        memtable.set(key, deleted ? null : value)
+    // An earlier transaction could lack rows that the memtables no longer have.
+    this.releaseSnapshot()
+    if (generation === null) return new ReadView(replica, memtable, null)
+    const rows = openRows(this.root, rowsName(replica, generation))
+    return new ReadView(replica, memtable, { rows, generation, salt: rowSalt(replica, generation) })
+  }
+
+  /** Lets LMDB reuse the pages that were freed since the last call. A thread that does not yield must call it regularly. */
+  releaseSnapshot(): void {
+    this.root.resetReadTxn()
+  }
+}
+
+class ReadView implements RowStore {
+  private readonly replica: number
+  private readonly memtable: Memtable
+  private readonly handle: Handle | null
+  private readonly arena = new Arena()
+
+  constructor(replica: number, memtable: Memtable, handle: Handle | null) {
+    this.replica = replica
+    this.memtable = memtable
+    this.handle = handle
+  }
+
+  get(key: string): Bytes | undefined {
+    const { handle } = this
+    const fresh = this.memtable.get(key)
+    if (fresh !== undefined) return fresh ?? undefined
+    if (handle === null || key.length === 0 || key.length > keyBytesMax) return undefined
+    // The next read overwrites this buffer.
+    const borrowed = handle.rows.getBinaryFast(key)
+    return (
+      borrowed && checkedValue(this.arena.copy(borrowed, borrowed.length), key, this.replica, handle.salt)
+    )
+  }
+
+  range(from: string, to: string): Iterable<readonly [string, Bytes]> {
+    const { replica, memtable, handle } = this
+    if (from >= to) return []
+    const base =
+      handle === null
+        ? []
+        : inChunks(from, to, (start, end, limit) => readChunk(replica, handle, start, end, limit))
+    return memtable.touches(from, to) ? mergeLayers([memtable.range(from, to), base]) : base
+  }
+
+  put(): never {
+    throw new BrokenInvariant('a read view is written')
+  }
+
+  delete(): never {
+    return this.put()
+  }
+
+  get records(): RecordStore {
+    throw new BrokenInvariant('a read view has no records')
+  }
+}
