@@ -1,4 +1,5 @@
 /** Three nodes of a built checkout in this process, on the simulated clock, network and disk latency. */
+import { existsSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -12,8 +13,9 @@ import type { startNode } from '../../src/server/start-node.ts'
 import type { Checkpointer } from '../../src/shard/checkpointer.ts'
 import { grpcConnection, grpcRequest, responseTo } from './clients.ts'
 import { diskCounters, simulateDisk } from './disk.ts'
+import { simulateMachine } from './machine.ts'
 import { networkCounters, simulateNetwork } from './network.ts'
-import { elapse, nowMs, simulateTime } from './world.ts'
+import { elapse, hold, nowMs, simulateTime } from './world.ts'
 
 export const ports = [8081, 8082, 8083] as const
 /** Spreads clients evenly over the nodes. */
@@ -31,15 +33,24 @@ export interface Cluster {
 
 export async function startCluster(checkout: string, directory: string): Promise<Cluster> {
   simulateTime()
+  simulateMachine()
   simulateNetwork()
   simulateDisk()
   syncBuiltinESMExports()
   const load = <Exports>(path: string) =>
     import(pathToFileURL(join(checkout, 'dist', path)).href) as Promise<Exports>
+  const resume = hold()
   const config = await load<{ readSettings: typeof readSettings }>('config.js')
   const server = await load<{ startNode: typeof startNode }>('server/start-node.js')
   const transport = await load<{ GrpcPeers: typeof GrpcPeers }>('peer/transport.js')
   const shard = await load<{ Checkpointer: typeof Checkpointer }>('shard/checkpointer.js')
+  const statePath = ['storage/state/lmdb-state.js', 'storage/lmdb-state.js'].find(path =>
+    existsSync(join(checkout, 'dist', path)),
+  )!
+  holdDuringLmdbThread(
+    (await load<{ LmdbStateStore: { prototype: Store } }>(statePath)).LmdbStateStore.prototype,
+  )
+  resume()
   const messages = countMessages(transport.GrpcPeers.prototype)
   const checkpointers = new Set<Checkpointer>()
   const { startNext } = shard.Checkpointer.prototype
@@ -69,6 +80,25 @@ export async function startCluster(checkout: string, directory: string): Promise
       for (const each of checkpointers) each.checkpointSoon()
       await untilNoWorkerIsBusy()
     },
+  }
+}
+
+interface Store {
+  readonly lmdb: { openLater(replica: number): Promise<void> }
+  open(replica: number): unknown
+}
+
+/** `openLater` is the only call that waits for a thread of the LMDB library. Its class is private to the store. */
+function holdDuringLmdbThread(store: Store): void {
+  const { open } = store
+  store.open = function (replica) {
+    store.open = open
+    const base = Object.getPrototypeOf(this.lmdb) as Store['lmdb']
+    const { openLater } = base
+    base.openLater = function (each) {
+      return openLater.call(this, each).finally(hold())
+    }
+    return open.call(this, replica)
   }
 }
 

@@ -35,17 +35,20 @@ function sync(_descriptor: number, done: Done): void {
 /** The worker must reply to each message once. */
 class Worker extends threads.Worker {
   private readonly releases: (() => void)[] = []
+  private readonly replies: unknown[] = []
 
   override postMessage(...args: Parameters<threads.Worker['postMessage']>): void {
     diskCounters.workerRequests++
     this.releases.push(hold())
+    // Scheduled now, because the threads of the three nodes finish in any order.
+    after(workerMs, () => super.emit('message', this.replies.shift()))
     this.ref()
     super.postMessage(...args)
   }
 
   override emit(name: string, ...args: unknown[]): boolean {
     if (name !== 'message') return super.emit(name, ...args)
-    after(workerMs, () => super.emit(name, ...args))
+    this.replies.push(args[0])
     this.releases.shift()?.()
     return true
   }
@@ -66,5 +69,6 @@ export function simulateDisk(): void {
     writev: delayed(fs.writevSync),
     rm: delayed(fs.rmSync),
   })
+  Object.assign(fs.promises, { rm: async (...args: Parameters<typeof fs.rmSync>) => fs.rmSync(...args) })
   Object.assign(threads, { Worker })
 }

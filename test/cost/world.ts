@@ -1,10 +1,11 @@
 /**
- * Simulated time for unmodified nodes. It replaces the timers, clocks and random numbers of the whole process, so that a
+ * Simulated time for unmodified nodes. It replaces the timers and clocks of the whole process, so that a
  * run does the same work however slowly it executes.
  *
  * Time advances in slots. All events of a slot run in one turn of the real event loop, as the ready sockets of one poll do.
  * Real asynchronous work, such as a worker's request, holds time still until it has finished.
  */
+import timers from 'node:timers/promises'
 import { Prng } from '../../src/lib/prng.ts'
 
 const slotsPerMs = 10
@@ -17,7 +18,6 @@ const realRequests = () => (process as unknown as { _getActiveRequests(): unknow
 
 /** The source of latencies and keys. The nodes have their own, so that a change in their code does not shift these. */
 export let random = new Prng(0)
-const nodesRandom = new Prng(1)
 
 /** Makes what follows independent of how many numbers were drawn before. */
 export function reseed(seed: number): void {
@@ -28,6 +28,8 @@ const slots = new Map<number, (() => void)[]>()
 let slot = 0
 let holds = 0
 let quietTurns = 0
+/** The turns that must still pass without a callback before time continues after real work. */
+let drainTurns = 0
 let isTurnScheduled = false
 
 export const nowMs = (): number => slot / slotsPerMs
@@ -45,6 +47,7 @@ export const elapse = (ms: number): Promise<void> => new Promise(resolve => afte
 /** Stops time until the result is called. */
 export function hold(): () => void {
   holds++
+  drainTurns = quietTurnsMin
   return () => {
     holds--
     scheduleTurn()
@@ -59,7 +62,10 @@ function scheduleTurn(): void {
 function turn(): void {
   isTurnScheduled = false
   if (holds > 0) return
-  if (realRequests().length === 0) advance()
+  // Real work ends in an arbitrary turn. Everything that was scheduled meanwhile runs first, so that it does not matter in which.
+  if (realRequests().length > 0) drainTurns = quietTurnsMin
+  else if (drainTurns > 0) drainTurns--
+  else advance()
   scheduleTurn()
 }
 
@@ -129,6 +135,7 @@ export function simulateTime(): void {
     clearInterval: clear,
     setImmediate(run: (argument: unknown) => void, argument: unknown) {
       quietTurns = 0
+      if (drainTurns > 0) drainTurns = quietTurnsMin
       return argument === undefined ? nextTurn(run as () => void) : nextTurn(run, argument)
     },
     Date: class extends Date {
@@ -141,10 +148,9 @@ export function simulateTime(): void {
   })
   performance.now = nowMs
   process.hrtime.bigint = () => BigInt(Math.round(nowMs() * 1e6))
-  Math.random = () => nodesRandom.next()
-  crypto.getRandomValues = (bytes => {
-    ;(bytes as unknown as Uint8Array).set(nodesRandom.bytes((bytes as unknown as Uint8Array).length))
-    return bytes
-  }) as typeof crypto.getRandomValues
+  Object.assign(timers, {
+    setTimeout: elapse,
+    setImmediate: () => new Promise(resolve => setImmediate(resolve)),
+  })
   scheduleTurn()
 }
