@@ -79,15 +79,42 @@ describe('the web UI in a browser', { skip }, () => {
       assert.equal(await json.textContent(), JSON.stringify(numbers, null, 2))
       assert.ok((await json.boundingBox())!.height > 1_500, 'a long value is not cut off')
 
-      const command = ['XADD', 'events', '5-1', 'kind', '<b>login</b>', 'user', 'ada']
       const headers = { 'content-type': 'application/json' }
-      await fetch(`http://${address}/command`, { method: 'POST', headers, body: JSON.stringify({ command }) })
+      const run = (command: string) =>
+        fetch(`http://${address}/command`, { method: 'POST', headers, body: JSON.stringify({ command }) })
+      await run('XADD events 5-1 kind <b>login</b> user ada')
       await page.goto(`http://${address}/#/keys/events`)
       await page.getByRole('cell', { name: '5-1' }).waitFor()
       assert.deepEqual(await page.locator('table.wide td.user-text').allTextContents(), [
         '5-1',
         'kind: <b>login</b>\nuser: ada',
       ])
+
+      await run('XGROUP CREATE events mailers 0')
+      await run('XREADGROUP GROUP mailers worker1 STREAMS events >')
+      await page.reload()
+      const cellsOf = async (name: string) => {
+        const cells = page.getByRole('table', { name }).getByRole('cell')
+        await cells.first().waitFor()
+        return (await cells.allTextContents()).join('|')
+      }
+      assert.equal(await cellsOf('Consumer groups'), 'mailers|1|1|5-1|0')
+      assert.match(await cellsOf('Pending entries'), /^mailers\|5-1\|worker1\|\d+ \w+\|1$/)
+
+      await run('HSET session token abc user ada')
+      await run('HEXPIRE session 36000 FIELDS 1 token')
+      await page.goto(`http://${address}/#/keys/session`)
+      await page.getByRole('row', { name: 'token abc in 10 h' }).waitFor()
+      await page.getByRole('row', { name: 'user ada never' }).waitFor()
+
+      await run(`MSET ${Array.from({ length: 1_100 }, (_, i) => `{many}${i} 1`).join(' ')}`)
+      const prefix = page.getByRole('searchbox', { name: 'Key prefix' })
+      await prefix.fill('{many}')
+      await page.getByText(/^An unsorted sample of [\d,]+ keys/).waitFor()
+      await prefix.fill('{many}99')
+      await page.getByText('11 keys', { exact: true }).waitFor()
+      await prefix.fill('')
+      await run(`DEL ${Array.from({ length: 1_100 }, (_, i) => `{many}${i}`).join(' ')}`)
 
       await fetch(`http://${address}/kv/job?database=2`, { method: 'PUT', body: 'queued' })
       await page.getByRole('combobox', { name: 'Database' }).selectOption('2')
@@ -122,6 +149,7 @@ describe('the web UI in a browser', { skip }, () => {
       for (const [hash, text] of Object.entries(views)) {
         await page.goto(`http://${address}/${hash}`)
         await page.locator('main').getByText(text).and(page.locator(':visible')).first().waitFor()
+        if (hash === '#/streams/orders') await page.getByText('Partitioner: xxhash64.').waitFor()
         const width = await page.evaluate<number>('document.documentElement.scrollWidth')
         assert.ok(width <= 390, `${hash} is ${width} pixels wide`)
       }
@@ -139,11 +167,20 @@ describe('the web UI in a browser', { skip }, () => {
       const row = page.getByRole('row').filter({ hasText: joining.id })
       await row.getByText(/of 2\d/).waitFor()
       await page.getByText('No replicas are moving.').waitFor()
+      assert.equal(await page.getByRole('button', { name: 'Pause' }).count(), 0)
 
       await cluster.node(2).kill()
       await page.getByRole('heading', { name: 'Degraded: node2 is down' }).waitFor()
       await page.getByText('32 of 32 shards available').waitFor()
       assert.deepEqual(await page.getByRole('slider').boundingBox(), ring)
+      await page
+        .getByRole('row', { name: /^node2 (dead|suspect|unreachable) / })
+        .getByRole('link')
+        .first()
+        .click()
+      await page.getByRole('heading', { name: /^node2 is down/ }).waitFor()
+      await page.getByText('Restart node2 with its data directory').waitFor()
+      await page.getByText('roundhouse replace node2 node2').waitFor()
 
       // Kill the node that serves the UI. The UI stays open and lists the other nodes.
       await cluster.node(1).kill()

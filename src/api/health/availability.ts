@@ -11,6 +11,11 @@ export function isDown({ state, unreachable }: NodeStatus): boolean {
   return state === 'dead' || state === 'suspect' || unreachable === true
 }
 
+/** The state that `status` and the web UI show. A node that the cluster considers alive can be unreachable from this one. */
+export function stateWord(state: string, isNodeDown: boolean): string {
+  return isNodeDown && state === 'alive' ? 'unreachable' : state
+}
+
 export function downNodes(status: StatusResponse): ReadonlySet<string> {
   return new Set(status.nodes.filter(isDown).map(({ nodeId }) => nodeId))
 }

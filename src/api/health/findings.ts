@@ -6,6 +6,7 @@
  */
 import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount, listText } from '../../lib/plural.ts'
+import { shardCountMax } from '../slot.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, shardState } from './availability.ts'
 
 /**
@@ -48,9 +49,12 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   clocks,
   featureLevel,
   backup,
+  shardsPerNode,
 ]
 
 const clockOffsetSecondsMax = 5
+/** With fewer, one more leader means over a quarter more load for a node. */
+const shardsPerNodeMin = 4
 /** The node's log and the shipped alert rule start to warn at the same time. */
 const certificateWarningMs = 14 * 86_400_000
 
@@ -126,11 +130,15 @@ function nodesDown({ nodes }: StatusResponse): Finding[] {
     code: 'node_down',
     severity: 'degraded',
     message: `${nodeId} is down`,
-    actions: [
-      { text: `Restart ${nodeId} with its data directory; it catches up automatically.` },
-      { text: 'Only if its data is lost, run:', command: ['replace', nodeId, nodeId] },
-    ],
+    actions: actionsForDownNode(nodeId),
   }))
+}
+
+export function actionsForDownNode(nodeId: string): Action[] {
+  return [
+    { text: `Restart ${nodeId} with its data directory; it catches up automatically.` },
+    { text: 'Only if its data is lost, run:', command: ['replace', nodeId, nodeId] },
+  ]
 }
 
 function metaShard(status: StatusResponse): Finding[] {
@@ -349,6 +357,25 @@ function backup({ backups: [latest] }: StatusResponse): Finding[] {
       severity: 'warning',
       message: `the latest backup failed on ${latest.nodeId}: ${latest.error}`,
       actions: [{ text: 'Fix the cause. The backup is retried within ten minutes.' }],
+    },
+  ]
+}
+
+function shardsPerNode({ nodes, shards }: StatusResponse): Finding[] {
+  const count = nodes.filter(({ state }) => state !== 'leaving' && state !== 'left').length
+  const enough = 2 ** Math.ceil(Math.log2(count * shardsPerNodeMin))
+  if (shards.length >= count * shardsPerNodeMin || enough > shardCountMax) return []
+  return [
+    {
+      code: 'few_shards',
+      severity: 'warning',
+      message: `the cluster has ${amount(shards.length, 'shard')} for ${amount(count, 'node')}; with fewer than ${shardsPerNodeMin} per node, the load is uneven`,
+      actions: [
+        {
+          text: `The shard count is fixed. To raise it, restore a backup into a new cluster with --shard-count ${enough} or more:`,
+          command: ['restore', '--help'],
+        },
+      ],
     },
   ]
 }

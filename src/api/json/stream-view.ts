@@ -1,7 +1,10 @@
 /** Streams as the web UI shows them. `/page/streams` returns a list of `StreamSummary`, and `/page/streams/NAME` a `StreamView`. */
+import type { Partitioner } from '../streams/partitioner.ts'
+
 export interface StreamSummary {
   readonly name: string
   readonly partitions: number
+  readonly partitioner: Partitioner
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
   readonly createdMs: number

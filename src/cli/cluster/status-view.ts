@@ -1,5 +1,5 @@
 /** Formats the cluster status as text. */
-import { downNodes, isAvailable, shardState } from '../../api/health/availability.ts'
+import { downNodes, isAvailable, isDown, shardState, stateWord } from '../../api/health/availability.ts'
 import { type Verdict, verdictOf } from '../../api/health/verdict.ts'
 import type {
   Backup,
@@ -104,8 +104,10 @@ function levelText(colors: Colors, { featureLevel, nodes }: StatusResponse): str
 }
 
 /** The state of a node, followed by the state of its disk unless that is ok. */
-export function stateText(colors: Colors, { state, disk, unreachable }: NodeStatus): string {
-  if (unreachable === true && state === 'alive') return colors.red('unreachable')
+export function stateText(colors: Colors, node: NodeStatus): string {
+  const { disk } = node
+  const state = stateWord(node.state, isDown(node))
+  if (state === 'unreachable') return colors.red(state)
   const color =
     state === 'alive' ? colors.green : state === 'dead' || state === 'left' ? colors.red : colors.yellow
   return color(state) + diskText(colors, disk)

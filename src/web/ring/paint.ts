@@ -1,4 +1,5 @@
 /** Draws the ring on a canvas with the center at (0, 0) and a radius of 1. */
+import { stateWord } from '../../api/health/availability.ts'
 import type { Overview } from '../../api/json/cluster-view.ts'
 import { bands, type Hub, onCircle, seedRadius } from './geometry.ts'
 import type { Replicas } from './replicas.ts'
@@ -124,7 +125,7 @@ function paintHub(
   context.stroke()
   context.setLineDash([])
   const size = Math.max(10.5 * pixel, Math.min(14 * pixel, hub.radius * 0.17))
-  const second = isGone ? 'down' : `leads ${node.leaders} of ${node.replicas}`
+  const second = isGone ? stateWord(node.state, true) : `leads ${node.leaders} of ${node.replicas}`
   const isLarge = hub.radius * 2 > 90 * pixel
   const y = hub.y + hub.radius * (isLarge ? 0.6 : 0.66)
   context.textAlign = 'center'

@@ -1,6 +1,7 @@
 /** The cluster view: the verdict, totals, nodes, charts and the ring. */
 
 import { useState } from 'preact/hooks'
+import { stateWord } from '../../api/health/availability.ts'
 import type { Action } from '../../api/health/findings.ts'
 import { addHeat } from '../../api/heat.ts'
 import type { Overview, Size } from '../../api/json/cluster-view.ts'
@@ -216,9 +217,11 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
         aria-label="Replicas moved"
         hidden={movesTotal === 0}
       />
-      <button type="button" onClick={turn}>
-        {isPaused ? 'Resume' : 'Pause'}
-      </button>
+      {(isPaused || state === 'running') && (
+        <button type="button" onClick={turn}>
+          {isPaused ? 'Resume' : 'Pause'}
+        </button>
+      )}
       {problem !== null && <ErrorMessage problem={problem} />}
     </div>
   )
@@ -284,9 +287,7 @@ export function Nodes({ overview: { cluster } }: { readonly overview: Overview }
                 <th scope="row">
                   <NodeName nodes={cluster.nodes} name={nodeId} />
                 </th>
-                <td class={node.isDown ? 'bad' : ''}>
-                  {node.isDown ? 'down' : state === 'alive' ? 'up' : state}
-                </td>
+                <td class={node.isDown ? 'bad' : ''}>{stateWord(state, node.isDown)}</td>
                 <td class="number">
                   {leaders}
                   <small> of {replicas}</small>

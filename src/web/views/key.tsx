@@ -5,13 +5,13 @@ import { shardOfDatabase } from '../../api/databases.ts'
 import type { JsonBytes } from '../../api/json/bytes.ts'
 import { slotOf } from '../../api/slot.ts'
 import { amount } from '../../lib/plural.ts'
-import { type Reply, run, selectedDatabase } from '../api.ts'
+import { run, selectedDatabase } from '../api.ts'
 import { bytesText, durationText } from '../format.ts'
 import { useLive } from '../live.ts'
-import { ErrorMessage, Facts, Form, Heads, useAction, useLoaded } from '../parts.tsx'
+import { ErrorMessage, Facts, Form, useAction, useLoaded } from '../parts.tsx'
 import { readable, textOf } from '../text.ts'
+import { loadCollection, type Table, TableView } from './collection.tsx'
 
-const itemsMax = 200
 /** The assumed editor width, for browsers that cannot size it to its content. */
 const columns = 100
 /** Longer strings are read-only, and are loaded completely only on request. */
@@ -24,35 +24,10 @@ interface Content {
   /** Null unless the key is a string. */
   readonly value: JsonBytes | null
   readonly revision: string
-  readonly rows: readonly (readonly JsonBytes[])[]
-  readonly heads: readonly string[]
+  /** What `size` counts. */
+  readonly unit: string
+  readonly tables: readonly Table[]
 }
-
-type Item = JsonBytes | { readonly key: JsonBytes; readonly value?: JsonBytes }
-
-const scans: Readonly<
-  Record<string, { size: string; read: (key: JsonBytes) => JsonBytes[]; heads: string[] }>
-> = {
-  hash: {
-    size: 'HLEN',
-    read: key => ['HSCAN', key, '0', 'COUNT', String(itemsMax)],
-    heads: ['Field', 'Value'],
-  },
-  list: { size: 'LLEN', read: key => ['LRANGE', key, '0', String(itemsMax - 1)], heads: ['Element'] },
-  set: { size: 'SCARD', read: key => ['SSCAN', key, '0', 'COUNT', String(itemsMax)], heads: ['Member'] },
-  zset: {
-    size: 'ZCARD',
-    read: key => ['ZRANGE', key, '0', String(itemsMax - 1), 'WITHSCORES'],
-    heads: ['Member', 'Score'],
-  },
-  stream: {
-    size: 'XLEN',
-    read: key => ['XREVRANGE', key, '+', '-', 'COUNT', String(itemsMax)],
-    heads: ['ID', 'Fields'],
-  },
-}
-
-const units: Readonly<Record<string, string>> = { string: 'byte', stream: 'item' }
 
 async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal): Promise<Content> {
   const [type, ttl] = await Promise.all([run(['TYPE', key], signal), run(['PTTL', key], signal)])
@@ -62,12 +37,9 @@ async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal)
     revision: '',
     value: null,
   }
-  const scan = scans[common.type]
-  if (scan !== undefined) {
-    const [size, items] = await Promise.all([run([scan.size, key], signal), run(scan.read(key), signal)])
-    return { ...common, size: Number(size.reply), heads: scan.heads, rows: rowsOf(items) }
-  }
-  const rest = { heads: [], rows: [] }
+  const collection = await loadCollection(common.type, key, signal)
+  if (collection !== null) return { ...common, ...collection }
+  const rest = { unit: 'byte', tables: [] }
   if (common.type !== 'string') return { ...common, ...rest, size: 0 }
   const size = Number((await run(['STRLEN', key], signal)).reply)
   if (size > editableBytes && !isWholeWanted) {
@@ -76,25 +48,6 @@ async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal)
   }
   const [value, revision] = ((await run(['GETREV', key], signal)).reply ?? ['', '']) as [JsonBytes, string]
   return { ...common, ...rest, size, value, revision }
-}
-
-/** Shows the fields of a stream entry one per line. */
-function entryRow([id, fields]: readonly [string, readonly JsonBytes[]]): JsonBytes[] {
-  return [
-    id,
-    fields
-      .map((each, i) => (i % 2 === 1 ? `: ${textOf(each)}\n` : textOf(each)))
-      .join('')
-      .trimEnd(),
-  ]
-}
-
-function rowsOf({ type, reply }: Reply): JsonBytes[][] {
-  if (type === 'nested') return (reply as [string, JsonBytes[]][]).map(entryRow)
-  return (reply as Item[]).map(item => {
-    if (typeof item === 'string' || 'base64' in item) return [item]
-    return item.value === undefined ? [item.key] : [item.key, item.value]
-  })
 }
 
 export function KeyView({
@@ -136,7 +89,7 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
         )}
       </>
     )
-  const { type, ttlMs, size, value, rows, heads } = content
+  const { type, ttlMs, size, value, unit, tables } = content
   return (
     <>
       {back}
@@ -144,7 +97,7 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
       <Facts
         facts={[
           ['Type', type],
-          ['Size', amount(size, units[type] ?? heads[0]?.toLowerCase() ?? 'item')],
+          ['Size', amount(size, unit)],
           ['Expires', ttlMs < 0 ? 'never' : `in ${durationText(ttlMs)}`],
           ['Location', <Location name={name} />],
         ]}
@@ -158,29 +111,9 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
           <span class="caption">Only the first {bytesText(editableBytes)} are shown.</span>
         </p>
       )}
-      {heads.length > 0 && (
-        <div class="scroll">
-          <table class="wide">
-            <Heads heads={heads} />
-            <tbody>
-              {rows.map((row, i) => (
-                <tr key={i}>
-                  {row.map((each, column) => (
-                    <td key={column} class="user-text">
-                      {readable(textOf(each))}
-                    </td>
-                  ))}
-                </tr>
-              ))}
-            </tbody>
-          </table>
-          {size > rows.length && (
-            <p class="caption">
-              Showing the {type === 'stream' ? 'newest' : 'first'} {rows.length} of {size}.
-            </p>
-          )}
-        </div>
-      )}
+      {tables.map(table => (
+        <TableView key={table.title} table={table} />
+      ))}
       <CommandLine name={name} type={type} onDone={reload} />
       <Delete name={name} onDone={onChange} />
     </>

@@ -21,7 +21,7 @@ interface Found {
 
 const nothing: Found = { keys: [], cursor: '0' }
 
-/** Scans shard by shard until a page is full. */
+/** Scans shard by shard until a page is full. Sorts the keys once it has all of them. */
 async function search(prefix: string, { keys, cursor }: Found, signal: AbortSignal): Promise<Found> {
   const found = [...keys]
   let at = cursor
@@ -31,7 +31,15 @@ async function search(prefix: string, { keys, cursor }: Found, signal: AbortSign
     const next = textOf(result.cursor ?? '0')
     at = next === '0' ? null : next
   }
-  return { keys: found.sort((a, b) => (textOf(a) < textOf(b) ? -1 : 1)), cursor: at }
+  // A sorted sample would suggest that the keys between its entries do not exist.
+  if (at === null) found.sort((a, b) => (textOf(a) < textOf(b) ? -1 : 1))
+  return { keys: found, cursor: at }
+}
+
+function countOf({ keys, cursor }: Found): string {
+  const count = amount(keys.length, 'key')
+  if (cursor === null) return count
+  return `An unsorted sample of ${count}. To find a key, type its prefix.`
 }
 
 export function KeysView({ selected }: { readonly selected: JsonBytes }) {
@@ -87,9 +95,7 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
         />
         {problem !== null && <ErrorMessage problem={problem} />}
         <p class="caption" role="status">
-          {isSearching
-            ? 'Searching…'
-            : `${amount(found.keys.length, 'key')}${found.cursor === null ? '' : ' so far'}`}
+          {isSearching ? 'Searching…' : countOf(found)}
         </p>
         <ul>
           {found.keys.map(key => (

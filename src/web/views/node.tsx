@@ -1,8 +1,11 @@
 /** One node: its state, metrics and shards. */
+import { stateWord } from '../../api/health/availability.ts'
+import { actionsForDownNode } from '../../api/health/findings.ts'
 import type { Overview } from '../../api/json/cluster-view.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import { Command, Facts, Meter } from '../parts.tsx'
 import { useTheme } from '../theme.ts'
+import { Actions } from '../verdict.tsx'
 
 export function NodeView({ name, overview }: { readonly name: string; readonly overview: Overview }) {
   const theme = useTheme()
@@ -43,9 +46,11 @@ export function NodeView({ name, overview }: { readonly name: string; readonly o
             </>
           )}
         </p>
+        {node.isDown && <Actions actions={actionsForDownNode(name)} />}
       </div>
       <Facts
         facts={[
+          ['State', stateWord(state, node.isDown)],
           ['Client address', clientAddress || '–'],
           ['Peer address', address],
           ['Zone', zone || '–'],
@@ -89,13 +94,14 @@ export function NodeView({ name, overview }: { readonly name: string; readonly o
         })}
       </ul>
       <p class="caption">Filled: leader. Outlined: follower. Dashed: learner.</p>
-      <h2>Remove this node</h2>
-      <p>
-        {node.isDown
-          ? 'If its data is lost, rebuild its replicas on another node: '
-          : 'This moves its replicas to the other nodes first: '}
-        <Command words={node.isDown ? ['replace', name, 'NEW-NODE'] : ['leave', name]} />
-      </p>
+      {!node.isDown && (
+        <>
+          <h2>Remove this node</h2>
+          <p>
+            This moves its replicas to the other nodes first: <Command words={['leave', name]} />
+          </p>
+        </>
+      )}
     </>
   )
 }

@@ -21,7 +21,7 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
         {problem === null ? <p class="waiting">Loading…</p> : <ErrorMessage problem={problem} />}
       </>
     )
-  const { parts, groups, records, bytes, retentionMs, retentionBytes, isCompacted } = stream
+  const { parts, groups, records, bytes, retentionMs, retentionBytes, isCompacted, partitioner } = stream
   const max = Math.max(1, ...parts.map(part => part.records))
   return (
     <>
@@ -31,7 +31,8 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
           ? 'Some partitions are not responding'
           : `${amount(records, 'record')} in ${amount(parts.length, 'partition')}`}
         {bytes === null ? '' : `, ${bytesText(bytes)}`}
-        {isCompacted && ', compacted'}. Retention: {retentionText(retentionMs, retentionBytes)}.
+        {isCompacted && ', compacted'}. Retention: {retentionText(retentionMs, retentionBytes)}. Partitioner:{' '}
+        {partitioner}.
       </p>
       {problem !== null && <ErrorMessage problem={problem} />}
       <Tail name={name} parts={parts} />

@@ -23,11 +23,13 @@ function verdict(
     { n1: '', n2: '', n3: '' },
     { timeMs: BigInt(nowMs), replicationFactor: 3, ...more },
   )
-  const found = verdictOf({
+  const all = verdictOf({
     ...status,
     nodes: status.nodes.map((node, i) => ({ ...node, ...nodes[i] })),
     shards: status.shards.map((shard, i) => ({ ...shard, ...shards[i] })),
   })
+  // Two shards are always too few.
+  const found = { ...all, findings: all.findings.filter(({ code }) => code !== 'few_shards') }
   return { ...found, brief: [found.state, ...found.findings.map(({ message }) => message)] }
 }
 
@@ -35,6 +37,23 @@ describe('the verdict', () => {
   it('is healthy when all nodes are up and all shards have a leader', () => {
     assert.deepEqual(verdict().brief, ['healthy'])
     assert.equal(verdict().summary, '3 of 3 nodes up, 2 of 2 shards available, 3 voters per shard')
+  })
+
+  it('warns of fewer than four shards per node, and names a shard count that is enough', () => {
+    const status = statusOf({ n1: '' })
+    const findings = (shardCount: number, states: readonly string[]) =>
+      verdictOf({
+        ...status,
+        nodes: states.map((state, i) => ({ ...status.nodes[0]!, nodeId: `n${i + 1}`, state })),
+        shards: Array.from({ length: shardCount }, () => status.shards[0]!),
+      }).findings
+    const sixteen = Array.from({ length: 16 }, () => 'alive')
+    assert.deepEqual(findings(64, sixteen), [])
+    assert.deepEqual(findings(64, [...sixteen, 'leaving']), [])
+    const [warning] = findings(64, [...sixteen, 'joining'])
+    assert.deepEqual([warning!.code, warning!.severity], ['few_shards', 'warning'])
+    assert.match(warning!.message, /64 shards for 17 nodes/)
+    assert.match(warning!.actions[0]!.text, /restore a backup .* --shard-count 128 or more/)
   })
 
   it('reports keys that stay locked, and the shards that their transactions wait for', () => {

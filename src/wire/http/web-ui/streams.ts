@@ -2,6 +2,7 @@
 
 import { partitionLag } from '../../../api/group-lag.ts'
 import type { GroupView, StreamSummary, StreamView } from '../../../api/json/stream-view.ts'
+import { defaultPartitioner } from '../../../api/streams/partitioner.ts'
 import type { DescribedGroup } from '../../../commands/groups/group-describe.ts'
 import { toUtf8 } from '../../../lib/bytes.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -92,13 +93,14 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
 }
 
 function summaryOf(
-  { name, partitions, retentionMs, retentionBytes, createdMs, compactAfterMs }: StreamRecord,
+  { name, partitions, partitioner, retentionMs, retentionBytes, createdMs, compactAfterMs }: StreamRecord,
   description: StreamDescription | null,
 ): StreamSummary {
   const parts = description?.partitions ?? []
   const isKnown = parts.length > 0 && parts.every(({ error }) => error === null)
   return {
     ...{ name, partitions, retentionMs, retentionBytes, createdMs },
+    partitioner: partitioner ?? defaultPartitioner,
     isCompacted: compactAfterMs !== undefined,
     records: isKnown ? parts.reduce((sum, each) => sum + each.records, 0) : null,
     bytes: isKnown ? parts.reduce((sum, each) => sum + each.bytes, 0) : null,
