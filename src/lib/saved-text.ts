@@ -151,16 +151,20 @@ export async function* linesOf(source: Source, options: LineOptions): AsyncGener
     yield* split(viewsOf(source), options)
     return
   }
-  const encoded = await opened(source, encodingOf)
-  const text = encoded.found === 'utf-8' ? withoutMark(encoded.all) : decoded(encoded.all, encoded.found)
   // If the text uses LF, a lone CR is part of its line, as in the output of progress bars.
-  const lines = await opened(text, (head, isWhole, seenBytes) => {
+  const lines = await opened(utf8ChunksOf(source), (head, isWhole, seenBytes) => {
     const first = head.subarray(0, lineBytesMax + 2)
     if (first.includes(10, seenBytes)) return 'lf'
     if (!isWhole && head.length < lineBytesMax + 2) return null
     return first.includes(13) ? 'cr' : 'lf'
   })
   yield* split(lines.found === 'lf' ? lines.all : withLf(lines.all), options)
+}
+
+/** Converts the source to UTF-8 without a byte order mark. Throws UnreadableText for invalid UTF-16. */
+export async function* utf8ChunksOf(source: Source): AsyncGenerator<Buffer> {
+  const { found, all } = await opened(source, encodingOf)
+  yield* found === 'utf-8' ? withoutMark(all) : decoded(all, found)
 }
 
 /** Like `linesOf`, for lines that must be text. Also throws UnreadableText for a line that is not UTF-8. */
@@ -178,7 +182,7 @@ export async function* textLinesOf(source: Source, lineBytesMax: number): AsyncG
  * Reads ahead until `decide` returns a result, then replays the whole source. `isWhole` means that the source has
  * ended.
  */
-async function opened<T>(
+export async function opened<T>(
   source: Source,
   decide: (head: Buffer, isWhole: boolean, seenBytes: number) => T | null,
 ): Promise<{ found: T; all: AsyncGenerator<Buffer> }> {

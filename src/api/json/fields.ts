@@ -25,13 +25,19 @@ function isJsonText(value: unknown): boolean {
   return typeof (value as { base64?: unknown }).base64 !== 'string' || Object.keys(value).length > 1
 }
 
+/** What the numbers in messages count: the lines of a file, or the objects of a JSON array. */
+export type Numbering = 'line' | 'object'
+
 /** Called with the name of a field that has no effect, and the number of its line. */
 export type OnIgnoredField = (name: string, line: number) => void
 
 const warningsMax = 100
 
 /** Warns once about each field name. */
-export function ignoredFieldWarner(write: (text: string) => void): OnIgnoredField {
+export function ignoredFieldWarner(
+  write: (text: string) => void,
+  numbering: Numbering = 'line',
+): OnIgnoredField {
   const seen = new Set<string>()
   return (name, line) => {
     if (seen.has(name) || seen.size > warningsMax) return
@@ -39,7 +45,7 @@ export function ignoredFieldWarner(write: (text: string) => void): OnIgnoredFiel
     const description =
       seen.size > warningsMax
         ? 'more fields are ignored without a warning'
-        : `ignoring the field ${JSON.stringify(name.slice(0, 100))}, here and on later lines`
-    write(`warning: line ${line}: ${description}\n`)
+        : `ignoring the field ${JSON.stringify(name.slice(0, 100))}, here and ${numbering === 'line' ? 'on later lines' : 'in later objects'}`
+    write(`warning: ${numbering} ${line}: ${description}\n`)
   }
 }

@@ -1,6 +1,6 @@
 import { databaseCount, isDatabase } from '../../api/databases.ts'
 import { bytesOfJson, type JsonBytes } from '../../api/json/bytes.ts'
-import { keepJsonText, type OnIgnoredField } from '../../api/json/fields.ts'
+import { keepJsonText, type Numbering, type OnIgnoredField } from '../../api/json/fields.ts'
 import { recordFields } from '../../api/json/record.ts'
 import { isPartitioner, type Partitioner, partitioners } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -213,15 +213,23 @@ function formsOf(line: Record<string, unknown>): Forms | null {
 }
 
 /** Throws INVALID_ARGUMENT with the line's number. Fields that have no effect are removed and passed to `onIgnored`. */
-export function lineOf(text: string, number: number, onIgnored?: OnIgnoredField): BackupLine {
+export function lineOf(
+  text: string,
+  number: number,
+  onIgnored?: OnIgnoredField,
+  numbering: Numbering = 'line',
+): BackupLine {
   const reject = (accepted: string, detail = ''): never => {
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: `line ${number}${detail}`, accepted })
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: `${numbering} ${number}${detail}`, accepted })
   }
   let line: Record<string, unknown>
   try {
     line = JSON.parse(text) as typeof line
   } catch (error) {
-    return reject('one JSON object per line', ` (${(error as Error).message})`)
+    return reject(
+      numbering === 'line' ? 'one JSON object per line' : 'a JSON object',
+      ` (${(error as Error).message})`,
+    )
   }
   if (typeof line !== 'object' || line === null || Array.isArray(line))
     return reject('one JSON object per line')

@@ -1,5 +1,5 @@
 import { bytesOfJson, type JsonBytes, jsonOf } from '../../api/json/bytes.ts'
-import type { OnIgnoredField } from '../../api/json/fields.ts'
+import type { Numbering, OnIgnoredField } from '../../api/json/fields.ts'
 import { type GivenRecord, NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -85,6 +85,7 @@ export class WriteBack {
   /** Lines before this one were written by an earlier attempt. */
   private readonly fromLine: number
   private line = 0
+  private numbering: Numbering = 'line'
   /** Items are numbered by their first line. */
   private readonly calls = new CallWindow()
   private readonly existing: Existing
@@ -124,13 +125,19 @@ export class WriteBack {
     return this.calls.firstUnwritten(this.line + 1)
   }
 
-  async write(lines: AsyncIterable<string>, onIgnored?: OnIgnoredField): Promise<void> {
+  async write(
+    lines: AsyncIterable<string>,
+    onIgnored?: OnIgnoredField,
+    numbering: Numbering = 'line',
+  ): Promise<void> {
+    this.numbering = numbering
     let unreadable: unknown = null
     try {
       for await (const text of lines) {
         if (this.calls.failure !== null) break
         const number = this.line + 1
-        if (text.trim() !== '') await this.one(lineOf(text, number, onIgnored), number, text.length)
+        if (text.trim() !== '')
+          await this.one(lineOf(text, number, onIgnored, numbering), number, text.length)
         this.line++
       }
       if (this.openKey !== null && this.calls.failure === null) throw this.missingRest(this.line + 1)
@@ -183,7 +190,7 @@ export class WriteBack {
     const target = await this.target.inDatabase?.(database)
     if (target === undefined)
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `line ${number}`,
+        what: `${this.numbering} ${number}`,
         accepted: 'a key in database 0',
       })
     const writer = new KeyWriter(target, this.existing, this.counts, this.calls)
@@ -193,7 +200,7 @@ export class WriteBack {
 
   private missingRest(number: number): RoundhouseError {
     return new RoundhouseError('INVALID_ARGUMENT', {
-      what: `line ${number}`,
+      what: `${this.numbering} ${number}`,
       accepted: `the rest of the key ${JSON.stringify(jsonOf(this.openKey!))}`,
     })
   }
@@ -246,7 +253,7 @@ export class WriteBack {
     if (offset !== undefined) {
       if (partition === null && !this.isPassedOver)
         throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `line ${number}`,
+          what: `${this.numbering} ${number}`,
           accepted: 'a partition line before a record with an offset; remove the offset to append the record',
         })
       if (partition === null || offset < partition.next) return
@@ -262,7 +269,7 @@ export class WriteBack {
     const due = (partition.offsets.at(-1) ?? partition.next - 1) + 1
     if (offset < due || (offset > due && !partition.hasGaps))
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `line ${number}`,
+        what: `${this.numbering} ${number}`,
         accepted: `the record at offset ${due} of ${partition.name}/${partition.partition}`,
       })
     const record = { ...given, timestampMs: Date.parse(timestamp!) }
@@ -283,7 +290,7 @@ export class WriteBack {
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `line ${number} (${error.reason})`,
+        what: `${this.numbering} ${number} (${error.reason})`,
         accepted: recordForm,
       })
     }

@@ -5,7 +5,6 @@ import { restoreFences, restoreGroup } from '../../backup/restore/restore.ts'
 import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { textLinesOf } from '../../lib/saved-text.ts'
 import {
   connectionOptions,
   type Nodes,
@@ -19,6 +18,7 @@ import { type Input, type Shell, type Subcommand, UsageError } from '../core/she
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
 import { importRedis, isRedisUrl } from './import-redis.ts'
+import { jsonTextsOf } from './json-objects.ts'
 import { targetOf } from './restore.ts'
 
 const stepMs = 60_000
@@ -35,7 +35,7 @@ export const importSubcommand: Subcommand = {
       name: 'source',
       kind: 'optional',
       describe:
-        'A JSON lines file (default: standard input), or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
+        'A file with JSON lines or a JSON array (default: standard input), or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
       offers: 'files',
     },
   ],
@@ -52,7 +52,7 @@ export const importSubcommand: Subcommand = {
     },
     'from-line': {
       kind: 'text',
-      describe: 'Resume at this line number, as printed by an interrupted import',
+      describe: 'Resume at this line, or at this object of an array, as printed by an interrupted import',
       elsewhere: ['skip-lines', 'resume', 'offset'],
     },
     'from-cursor': {
@@ -136,16 +136,17 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
     counts,
     fromLine,
   )
+  const { texts, numbering } = await jsonTextsOf(sourceOf(input.positionals[0], shell), lineBytesMax)
   try {
-    const lines = textLinesOf(sourceOf(input.positionals[0], shell), lineBytesMax)
     await writer.write(
-      lines,
-      ignoredFieldWarner(text => shell.stderr.write(text)),
+      texts,
+      ignoredFieldWarner(text => shell.stderr.write(text), numbering),
+      numbering,
     )
   } catch (error) {
     if (writer.nextLine > 1)
       shell.stderr.write(
-        `Everything before line ${writer.nextLine} is written. Resume with --from-line ${writer.nextLine}\n`,
+        `Everything before ${numbering} ${writer.nextLine} is written. Resume with --from-line ${writer.nextLine}\n`,
       )
     throw error
   }

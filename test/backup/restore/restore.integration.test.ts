@@ -246,6 +246,34 @@ describe('a restore', () => {
     assert.ok(ttl > 0 && ttl <= 600, String(ttl))
   })
 
+  it('`import` reads a JSON array, and resumes at the object that it rejected', async () => {
+    await clear(target)
+    const file = join(baseDir, 'array.json')
+    const write = (value: unknown) =>
+      writeFile(
+        file,
+        JSON.stringify(
+          [
+            { key: 'a', value: '1' },
+            { key: 'b', value },
+          ],
+          null,
+          2,
+        ),
+      )
+    await write(null)
+    assert.match(
+      (await attempt(to, 'import', file)).err,
+      /before object 2 .* --from-line 2\n.*object 2, field "value"/s,
+    )
+    await write('2')
+    assert.match(
+      await run(to, 'import', file, '--from-line', '2'),
+      /^imported: 1 key, 0 geo objects, 0 records\n/,
+    )
+    assert.deepEqual([await target.get('a'), await target.get('b')], ['1', '2'])
+  })
+
   it('`import` exposes a large key only when it is complete, and not at all if its lines are truncated', async () => {
     await clear(target)
     const file = join(baseDir, 'long.jsonl')
