@@ -9,7 +9,7 @@ import { stringify as stringifyYaml } from 'yaml'
 import { parseSettingsFile, readSettingsFile, type SettingsFile } from '../src/config/file.ts'
 import { notesOn } from '../src/config/file-values.ts'
 import { joinAddress, splitAddress } from '../src/config/forms.ts'
-import { originText, type Settings } from '../src/config/table.ts'
+import { entries, originText, type Settings } from '../src/config/table.ts'
 import { checkFile, readFiles, readSettings, settingFlags, settingRows } from '../src/config.ts'
 import { isError } from '../src/errors.ts'
 import { formatDuration, formatSize, parseDuration, parseSize } from '../src/lib/units.ts'
@@ -30,6 +30,14 @@ function problemsOf(run: () => unknown): readonly string[] {
 
 describe('settings', () => {
   it('match docs/reference/configuration.md', () => assertShown('settings'))
+
+  it('accept the durations and sizes that they give as examples', () => {
+    for (const [key, { form }] of entries) {
+      if (form.name !== 'duration' && form.name !== 'size') continue
+      for (const example of /such as ([^;]+)/.exec(form.accepted)![1]!.split(/, | or /))
+        assert.notEqual(form.parse(example), undefined, `${key}: ${example}`)
+    }
+  })
 
   it('have defaults for all but the node id', () => {
     const settings = read({})
@@ -109,9 +117,9 @@ describe('settings', () => {
       '--seed: "a:b" is not a comma-separated list of addresses, such as node1:8080,node2:8080',
       '--zone is given 2 times: use it only once',
       '--shard-count: "48" is not a power of two from 1 to 4096',
-      'HEARTBEAT_INTERVAL: "1d" is not a duration from 50ms to 1m, such as 250ms, 10s or 1h30m',
-      '--raft-tick: "50" is not a duration from 5ms to 5s, such as 250ms, 10s or 1h30m',
-      'JOURNAL_BUDGET: "1MiB" is not a size from 64MiB to 1024GiB, such as 64KiB, 512MiB or 2GiB',
+      'HEARTBEAT_INTERVAL: "1d" is not a duration from 50ms to 1m, such as 250ms or 10s',
+      '--raft-tick: "50" is not a duration from 5ms to 5s, such as 250ms',
+      'JOURNAL_BUDGET: "1MiB" is not a size from 64MiB to 1024GiB, such as 512MiB or 2GiB',
       '--log-level: "loud" is not one of debug, info, warn, error, silent',
     ])
   })
@@ -199,7 +207,7 @@ describe('settings from files', () => {
       ),
       [
         'from the shell',
-        'RAFT_TICK: "50" is not a duration from 5ms to 5s, such as 250ms, 10s or 1h30m',
+        'RAFT_TICK: "50" is not a duration from 5ms to 5s, such as 250ms',
         '--log-level: "loud" is not one of debug, info, warn, error, silent',
         '.env:1: RAFT_ELECTION_TIMEOUT: "fast" is not an integer from 3 to 1000',
         'n.json:2: node_id: the number 7, without quotes, is not 1 to 64 letters, digits, dots, dashes or underscores',
@@ -239,7 +247,7 @@ describe('settings from files', () => {
     assert.deepEqual([settings.logLevel, settings.heartbeatIntervalMs, settings.port], ['info', 1_000, 1])
     assert.deepEqual(notesOn(dotenv), [
       '.env:1: LOG_LEVEL: "verbose" is not one of debug, info, warn, error, silent; using the default, info',
-      '.env:2: HEARTBEAT_INTERVAL: "30" is not a duration from 50ms to 1m, such as 250ms, 10s or 1h30m; using the default, 1s',
+      '.env:2: HEARTBEAT_INTERVAL: "30" is not a duration from 50ms to 1m, such as 250ms or 10s; using the default, 1s',
     ])
   })
 

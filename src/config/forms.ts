@@ -55,9 +55,23 @@ export function powerOfTwo(min: number, max: number): Form<number> {
   }
 }
 
+/** Names up to three of the candidates that lie within the range. */
+function examples(
+  candidates: readonly string[],
+  parse: (text: string) => number | undefined,
+  min: string,
+  max: string,
+): string {
+  const valid = candidates
+    .filter(each => within(parse(each), parse(min)!, parse(max)!) !== undefined)
+    .slice(0, 3)
+  const last = valid.pop() ?? min
+  return valid.length === 0 ? last : `${valid.join(', ')} or ${last}`
+}
+
 /** Milliseconds, written `250ms`, `1.5s`, `15m`, `1h30m`; a bare 0 needs no unit. */
 export function duration(min: string, max: string, zero?: string): Form<number> {
-  const accepted = `a duration from ${min} to ${max}, such as 250ms, 10s or 1h30m`
+  const accepted = `a duration from ${min} to ${max}, such as ${examples(['250ms', '10s', '5m', '1h30m'], parseDuration, min, max)}`
   return {
     name: 'duration',
     accepted: zero === undefined ? accepted : `${accepted}; or 0 for ${zero}`,
@@ -83,7 +97,7 @@ export function secondsOrDuration(min: string, max: string): Form<number> {
 export function size(min: string, max: string): Form<number> {
   return {
     name: 'size',
-    accepted: `a size from ${min} to ${max}, such as 64KiB, 512MiB or 2GiB`,
+    accepted: `a size from ${min} to ${max}, such as ${examples(['64KiB', '512MiB', '2GiB'], parseSize, min, max)}`,
     parse: value => within(parseSize(value), parseSize(min)!, parseSize(max)!),
     format: formatSize,
   }

@@ -11,6 +11,7 @@ import { commands as clientMethods } from '../../src/client/commands/table.ts'
 import { commands } from '../../src/commands/table.ts'
 import { entries, fallbackText, flagsOf, variablesOf } from '../../src/config/table.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'
+import { commandsTable } from './commands.ts'
 import { errorsTable } from './error-codes.ts'
 
 export const tables = [
@@ -63,19 +64,4 @@ function methodsTable(): string {
   }
   const rows = [...groups].map(([group, names]) => `| ${group} | \`${names.join(' ')}\` |`)
   return ['| Group | Methods |', '|---|---|', ...rows].join('\n')
-}
-
-function commandsTable(): string {
-  const cell = (text: string) => text.replaceAll('|', '\\|')
-  const families = new Map<string, string[]>()
-  for (const command of commands.values()) {
-    if (command.isInternal === true) continue
-    const usage = `${command.name} ${command.usage}`.trim()
-    const rows = families.get(familyOf(command)) ?? []
-    rows.push(`| \`${cell(usage)}\` | ${cell(command.summary)} |`)
-    families.set(familyOf(command), rows)
-  }
-  return [...families]
-    .map(([family, rows]) => `### ${family}\n\n| Command | Description |\n|---|---|\n${rows.join('\n')}`)
-    .join('\n\n')
 }

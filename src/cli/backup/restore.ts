@@ -66,8 +66,8 @@ export const restoreSubcommand: Subcommand = {
     ['restore /mnt/backups/monday --prefix user: --as old:user:', 'restores next to the current keys'],
   ],
   notes:
-    'The cluster can have any number of nodes and shards. Keep clients away until the command exits with status 0. See\n' +
-    'docs/operations/backup.md.',
+    'The cluster can have any number of nodes and shards. During a full restore, it answers clients with RESTORING. It keeps\n' +
+    'serving while selected keys or streams are restored. See docs/operations/backup.md.',
   async run(input, shell) {
     const list = (name: string) => [input.options[name] ?? []].flat().map(String)
     const [prefixes, streams] = [list('prefix'), list('stream')]

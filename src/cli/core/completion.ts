@@ -6,7 +6,7 @@
  * first that applies: values of the option before the cursor, options after a dash, or values of the current positional
  * argument.
  */
-import { commands } from '../../commands/table.ts'
+import { userCommands } from '../../commands/user-commands.ts'
 import { exitCodes, type OptionSpec, type Positional, type Subcommand } from './shell.ts'
 import { programName } from './usage.ts'
 
@@ -83,7 +83,7 @@ export function tableOf(subcommands: readonly Subcommand[]): CompletionTable {
       })),
   }))
   const withValue = rows.flatMap(row => row.options.filter(option => option.takesValue).flatMap(spellings))
-  const names = [...commands.values()].filter(each => each.isInternal !== true).map(each => each.name)
+  const names = userCommands.map(each => each.name)
   return {
     subcommands: rows,
     groups: [...new Set(subcommands.filter(each => each.path.length > 1).map(each => each.path[0]!))],

@@ -4,6 +4,7 @@
  */
 import type { Command, RedisGroup } from '../../commands/command.ts'
 import { commands } from '../../commands/table.ts'
+import { userCommands } from '../../commands/user-commands.ts'
 import {
   exitCodesText,
   type OptionSpec,
@@ -133,9 +134,8 @@ const keysText: Readonly<Record<Command['keys'], string>> = {
 
 /** Lists the names of all commands by family. Families follow the Redis command groups. */
 export function commandList(columns: number): string {
-  const names = [...commands.values()].filter(each => each.isInternal !== true)
   const families = new Map<string, string[]>()
-  for (const command of names) {
+  for (const command of userCommands) {
     const family = familyOf(command)
     families.set(family, [...(families.get(family) ?? []), command.name])
   }
@@ -149,8 +149,7 @@ export function commandList(columns: number): string {
 /** Lists all commands with their summaries. */
 export function commandSummaries(columns: number): string {
   const families = new Map<string, (readonly [string, string])[]>()
-  for (const command of commands.values()) {
-    if (command.isInternal === true) continue
+  for (const command of userCommands) {
     const family = familyOf(command)
     families.set(family, [...(families.get(family) ?? []), [command.name, command.summary]])
   }
@@ -173,7 +172,13 @@ const familyNames: Partial<Record<RedisGroup, string>> = {
   geo: 'Geospatial indexes',
 }
 
-export function familyOf({ name, redis }: Command): string {
+export function familyOf({
+  name,
+  redis,
+}: {
+  readonly name: string
+  readonly redis?: { readonly group: RedisGroup } | undefined
+}): string {
   if (/^STREAM\./.test(name)) return 'Streams'
   if (/^GROUP\./.test(name)) return 'Consumer groups'
   if (/^(GEO|FENCE)\./.test(name)) return 'Geo objects'

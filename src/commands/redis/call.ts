@@ -24,6 +24,7 @@ export function redisCommand(name: string, args: readonly Bytes[], table: Comman
   return command
 }
 
-function isServed({ redis, name, isInternal }: Command): boolean {
+/** Whether the Redis protocol offers the command. */
+export function isServed({ redis, name, isInternal }: Command): boolean {
   return isInternal !== true && (redis !== undefined || name.startsWith('GEO.'))
 }

@@ -19,27 +19,21 @@ import { type Bytes, toName } from '../../lib/bytes.ts'
 import type { Call } from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { blockingCommands } from './blocking-commands.ts'
 import type { RespClient } from './client.ts'
-import { clientCommands } from './client-commands.ts'
-import { clusterCommands, hostFor } from './cluster-commands.ts'
+import { hostFor } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
 import { CommandStats } from './command-stats.ts'
 import { neverQueued } from './concurrency.ts'
 import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
-import { databaseCommands } from './databases.ts'
 import { helpFor } from './help.ts'
 import { KeyCall } from './key-call.ts'
 import { checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
+import { ownCommands } from './own-commands.ts'
 import type { RedisRequest, RespReply } from './ports.ts'
-import { pubsubCommands } from './pubsub-commands.ts'
 import { blockingRead } from './redis-streams.ts'
-import { serverCommands } from './server-commands.ts'
 import { SlowLog } from './slow-log.ts'
 import { Traffic } from './traffic.ts'
-import { transactionCommands } from './transaction-commands.ts'
 import { RespError } from './values.ts'
-import { waitCommands } from './wait-commands.ts'
 
 /** The only commands allowed on a subscribed RESP2 connection, where replies cannot be told apart from messages. */
 const whileSubscribed = /^(P|S)?(UN)?SUBSCRIBE$|^PING$|^QUIT$|^RESET$/
@@ -70,11 +64,7 @@ export class Dispatcher {
     this.slowLog = new SlowLog(options.slowlogThresholdMs)
     this.options = options
     this.map = new ClusterMap(options.node, options.clock)
-    const all = [
-      ...[clientCommands, serverCommands, clusterCommands, waitCommands, databaseCommands],
-      ...[transactionCommands, blockingCommands, pubsubCommands],
-    ]
-    this.own = new Map(all.flat().map(command => [command.info.name.toUpperCase(), command]))
+    this.own = new Map(ownCommands.map(command => [command.info.name.toUpperCase(), command]))
   }
 
   /** Client IDs are never reused. */

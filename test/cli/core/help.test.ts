@@ -6,7 +6,7 @@ import { helpSubcommand } from '../../../src/cli/core/help-subcommand.ts'
 import type { Subcommand } from '../../../src/cli/core/shell.ts'
 import { runSubcommand } from '../../../src/cli/keys/run.ts'
 import { setSubcommand } from '../../../src/cli/keys/set.ts'
-import { commands } from '../../../src/commands/table.ts'
+import { userCommands } from '../../../src/commands/user-commands.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
 const subcommands: readonly Subcommand[] = [setSubcommand, runSubcommand, helpSubcommand(() => subcommands)]
@@ -17,9 +17,7 @@ async function help(...args: string[]): Promise<{ code: number; out: string; err
   return { code, out: shell.stdout.text(), err: shell.stderr.text() }
 }
 
-const publicNames = [...commands.values()].flatMap(({ name, isInternal }) =>
-  isInternal === true ? [] : [name],
-)
+const publicNames = userCommands.map(({ name }) => name)
 
 describe('help', () => {
   it('lists every command in exactly one family', () => {

@@ -1,0 +1,29 @@
+/** The commands that the help, the completion and the reference list. */
+import type { Command } from './command.ts'
+import { commands } from './table.ts'
+
+/**
+ * Nodes, the CLI and the protocols use these to implement other features. They travel like any call, so they cannot be
+ * `isInternal`, and programs that call them keep working.
+ */
+const buildingBlocks = new Set([
+  ...[
+    'DATABASE.SIZES',
+    'KEY.EXPIRING',
+    'KEY.EXEC',
+    'KEY.MATCH',
+    'KEY.LOAD',
+    'KEY.RAISE',
+    'KEY.TAIL',
+    'FENCE.SET',
+  ],
+])
+/** Users reach streams by name through the Log and Streams services, and Kafka groups through the Kafka protocol. */
+const buildingBlockPrefixes = ['STREAM.', 'GROUP.KAFKA.']
+
+export const userCommands: readonly Command[] = [...commands.values()].filter(
+  ({ name, isInternal }) =>
+    isInternal !== true &&
+    !buildingBlocks.has(name) &&
+    !buildingBlockPrefixes.some(prefix => name.startsWith(prefix)),
+)
