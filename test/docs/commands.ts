@@ -40,7 +40,12 @@ const usages: Readonly<Record<string, string>> = {
 }
 
 /** The groups that have their own section only for the protocol's commands. */
-const ownFamilies: Readonly<Record<string, string>> = { transactions: 'Transactions', pubsub: 'Pub/sub', server: 'Server', cluster: 'Cluster' }
+const ownFamilies: Readonly<Record<string, string>> = {
+  transactions: 'Transactions',
+  pubsub: 'Pub/sub',
+  server: 'Server',
+  cluster: 'Cluster',
+}
 
 function usageOf({ info: { name, arity }, subcommands }: OwnCommand): string {
   if (subcommands !== undefined) return `${subcommands.join(' | ')} …`
