@@ -227,7 +227,7 @@ export const table = {
     'message_timeout',
     duration('100ms', '5m'),
     5_000,
-    'How long a command may take before it fails.',
+    'How long a command may wait for a shard that makes no progress before it fails.',
     { isSafeByDefault: true },
   ),
   slowlogThresholdMs: setting(

@@ -157,6 +157,8 @@ const peerMethods = {
   replication: method<{ shards: readonly number[] }, readonly ShardProgress[]>({
     shards: value => Array.isArray(value) && value.every(isCount),
   }),
+  /** Whether the callee leads the shard and is working on its calls. */
+  busy: method<{ shard: number }, { readonly isBusy: boolean }>({ shard: isCount }),
 
   // Transactions
   /** The caller is still coordinating these transactions. */

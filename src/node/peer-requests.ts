@@ -88,6 +88,7 @@ export class PeerRequests {
       digest: request => verifier.digestAt(request),
       odd: request => verifier.halt(request),
       replication: ({ shards }) => options.replication.report(shards),
+      busy: ({ shard }) => ({ isBusy: host.group(shard)?.isBusyLeader === true }),
 
       'renew-leases': ({ ids }) => options.resolver.renew(ids),
 

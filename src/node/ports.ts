@@ -558,8 +558,11 @@ export interface Peers extends Outbox {
   /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
   request(address: string, method: string, body: string, timeoutMs: number): Promise<string>
   heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat>
-  /** Forwards a call whose `hops` is already incremented. UNREACHABLE means that it was definitely not executed. */
-  execute(address: string, call: Call): Promise<CallResult>
+  /**
+   * Forwards a call whose `hops` is already incremented. UNREACHABLE means that it was definitely not executed. Once it has
+   * been sent, its response is awaited for `graceMs` beyond its timeout.
+   */
+  execute(address: string, call: Call, graceMs?: number): Promise<CallResult>
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes>
   /** Called when a reconnect to a node is refused, which proves that its process is down and leads no shard. */
   onRefused(listener: (node: string) => void): void

@@ -48,13 +48,15 @@ export interface CallStreamOptions {
   readonly proof: string | null
   readonly clock: Clock
   /** The fallback for a call that has not been sent: a separate RunCommand. */
-  readonly sendAlone: (call: Call) => Promise<CallResult>
+  readonly sendAlone: (call: Call, graceMs: number) => Promise<CallResult>
   readonly onClosed: () => void
 }
 
 interface PendingCall {
   readonly call: Call
   readonly deadline: number
+  /** See `Peers.execute`. */
+  readonly graceMs: number
   readonly resolve: (result: CallResult | Promise<CallResult>) => void
   readonly reject: (error: Error) => void
 }
@@ -94,10 +96,16 @@ export class CallStream {
   }
 
   /** Rejects with the same errors as `sendAlone`. */
-  execute(call: Call): Promise<CallResult> {
-    if (this.state !== 'open') return this.options.sendAlone(call)
+  execute(call: Call, graceMs = 0): Promise<CallResult> {
+    if (this.state !== 'open') return this.options.sendAlone(call, graceMs)
     return new Promise((resolve, reject) => {
-      this.unsent.push({ call, deadline: this.options.clock.now() + call.timeoutMs, resolve, reject })
+      this.unsent.push({
+        call,
+        deadline: this.options.clock.now() + call.timeoutMs,
+        graceMs,
+        resolve,
+        reject,
+      })
       this.flushSoon()
     })
   }
@@ -202,7 +210,7 @@ export class CallStream {
     let isAwaited = false
     for (const [id, pending] of this.sent.entries()) {
       if (pending === null) continue
-      if (pending.deadline > nowMs) isAwaited = true
+      if (pending.deadline + pending.graceMs > nowMs) isAwaited = true
       else {
         this.sent.set(id, null)
         const afterMs = Math.round(pending.call.timeoutMs)
@@ -228,7 +236,7 @@ export class CallStream {
     const nowMs = clock.now()
     for (let pending = this.unsent.shift(); pending !== undefined; pending = this.unsent.shift())
       if (!this.rejectIfExpired(pending, nowMs))
-        pending.resolve(sendAlone({ ...pending.call, timeoutMs: pending.deadline - nowMs }))
+        pending.resolve(sendAlone({ ...pending.call, timeoutMs: pending.deadline - nowMs }, pending.graceMs))
   }
 
   /**

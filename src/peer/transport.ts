@@ -130,17 +130,17 @@ export class GrpcPeers implements Peers {
     })
   }
 
-  execute(address: string, call: Call): Promise<CallResult> {
-    if (this.isClosed) return this.executeAlone(address, call)
+  execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
+    if (this.isClosed) return this.executeAlone(address, call, 0)
     const known = this.callStreams.get(address)
-    return (known === undefined || known.isSpent ? this.dialCalls(address) : known).execute(call)
+    return (known === undefined || known.isSpent ? this.dialCalls(address) : known).execute(call, graceMs)
   }
 
   private dialCalls(address: string): CallStream {
     const { clock, proof = null } = this.options
     const stream: CallStream = new CallStream({
       ...{ address, clock, proof, credentials: this.credentials },
-      sendAlone: call => this.executeAlone(address, call),
+      sendAlone: (call, graceMs) => this.executeAlone(address, call, graceMs),
       onClosed: () => this.unclosedCallStreams.delete(stream),
     })
     this.callStreams.set(address, stream)
@@ -148,11 +148,11 @@ export class GrpcPeers implements Peers {
     return stream
   }
 
-  private executeAlone(address: string, call: Call): Promise<CallResult> {
+  private executeAlone(address: string, call: Call, graceMs: number): Promise<CallResult> {
     const request = encodeMessage(CommandRequest, writeRequest(call))
     return this.channels
       .to(address)
-      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs)
+      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs + graceMs)
       .then(
         bytes => decodeResponse(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
         (error: unknown) => {

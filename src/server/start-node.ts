@@ -345,6 +345,7 @@ async function bind(
     openFilesMax: openFiles,
     limits: { connectionBytesMax: plan.connectionBytes, allBytesMax: plan.allConnectionsBytes },
     isShortOfMemory: () => router.callBytes > plan.busyCallsBytes || memory.isUnderPressure(),
+    isFull: () => router.isFull,
     advertise: {
       address: settings.advertiseAddr,
       clientAddress: settings.advertiseClientAddr,

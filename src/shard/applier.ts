@@ -4,8 +4,11 @@ import type { BackgroundBudget } from './background.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { Replica } from './replica.ts'
 
-/** The time that one turn may spend applying entries. */
+/** The time that one turn may spend on replicas with new work. Each can still apply one entry until `turnMsMax`. */
 const applyBudgetMs = 10
+const turnMsMax = 50
+/** The backlog gets as much time in a turn as the node has spent otherwise since the last one, but at least this much. */
+const backlogMsMin = 4
 /** A follower applies without delay for this long after a read. Watches and blocked consumers read every second. */
 const readMs = 5_000
 
@@ -15,6 +18,9 @@ const readMs = 5_000
  * A follower without readers batches a few entries, for at most one heartbeat interval. With writes spread over many
  * shards, every entry would otherwise miss the CPU cache; in a batch, only the first does. Raft just sees a slow state
  * machine. A reader calls `catchUp` first, so it never observes the delay.
+ *
+ * A replica that does not finish in time joins the *backlog*, whose members take turns after all others. A shard with
+ * little work therefore never waits for the whole queue of another.
  *
  * Background entries (background.ts) are applied after all others of a turn, as far as the turn's budget allows.
  */
@@ -27,6 +33,11 @@ export class Applier {
   private readonly deferred = new Set<Replica>()
   /** Replicas whose committed entries wait until a checkpoint has freed memory. */
   private readonly held = new Set<Replica>()
+  /** Replicas that ran out of time, the next one first. */
+  private readonly backlog = new Set<Replica>()
+  private backlogEndedMs = 0
+  /** The latest reading of the clock. */
+  private seenMs = 0
   private areLeadersFirst = true
   /** The number of entries applied since startup. */
   count = 0
@@ -50,27 +61,44 @@ export class Applier {
   /** Runs at the end of a turn. `isDue` returns true if a replica's batch may not wait any longer. */
   run(dirty: readonly Replica[], isDue: (replica: Replica) => boolean, isShortOfMemory = false): void {
     const nowMs = this.options.clock.now()
+    this.seenMs = nowMs
+    if (this.backlog.size === 0) this.backlogEndedMs = nowMs
     const released = isShortOfMemory || this.held.size === 0 ? [] : [...this.held]
     for (const replica of released) this.held.delete(replica)
     // Released replicas run in this turn. By the next one, another checkpoint could hold them again.
     for (const replica of released.length === 0 ? dirty : new Set([...released, ...dirty])) {
       if (replica.halted !== null || replica.isInstalling) continue
-      // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
-      if (
-        isShortOfMemory &&
-        replica.hasCommitted &&
-        this.options.freeSpace?.isOfUsers(replica.group) !== false
-      ) {
-        this.held.add(replica)
-        this.finish(replica, true)
-        continue
-      }
-      const isThrough =
-        (this.mayGather(replica, nowMs) && !isDue(replica)) ||
-        this.apply(replica, nowMs + applyBudgetMs, null)
-      this.finish(replica, isThrough)
+      if (this.backlog.size > 0 && this.backlog.has(replica)) continue
+      if (this.mayGather(replica, nowMs) && !isDue(replica) && !isShortOfMemory) this.finish(replica, true)
+      else if (this.seenMs - nowMs > turnMsMax) this.backlog.add(replica)
+      else this.advance(replica, nowMs + applyBudgetMs, isShortOfMemory)
     }
+    if (this.backlog.size > 0) this.runBacklog(isShortOfMemory)
     if (this.isBehind) this.applyDeferred()
+  }
+
+  private advance(replica: Replica, untilMs: number, isShortOfMemory: boolean): void {
+    const isHeld =
+      isShortOfMemory && replica.hasCommitted && this.options.freeSpace?.isOfUsers(replica.group) !== false
+    // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
+    if (isHeld) this.held.add(replica)
+    this.finish(replica, isHeld || this.apply(replica, untilMs, null))
+  }
+
+  private runBacklog(isShortOfMemory: boolean): void {
+    const { clock } = this.options
+    const startMs = clock.now()
+    const untilMs = startMs + Math.min(turnMsMax, Math.max(backlogMsMin, startMs - this.backlogEndedMs))
+    const waiting = [...this.backlog]
+    for (const replica of waiting) {
+      this.backlog.delete(replica)
+      if (replica.halted === null && !replica.isInstalling) this.advance(replica, untilMs, isShortOfMemory)
+      this.backlogEndedMs = this.seenMs = clock.now()
+      if (this.seenMs > untilMs) break
+    }
+    // This schedules the next turn, and shows the checkpointer what was applied.
+    for (const replica of waiting) this.loop.touch(replica)
+    for (const replica of this.backlog) replica.noteBusy()
   }
 
   /** Committed background entries are waiting for a later turn. */
@@ -81,6 +109,7 @@ export class Applier {
   forget(replica: Replica): void {
     this.deferred.delete(replica)
     this.held.delete(replica)
+    this.backlog.delete(replica)
   }
 
   private applyDeferred(): void {
@@ -105,11 +134,14 @@ export class Applier {
   }
 
   private finish(replica: Replica, isThrough: boolean): void {
-    replica.reads.serveApplied()
+    const areReadsServed = replica.reads.serveApplied(this.seenMs + applyBudgetMs)
+    if (!areReadsServed) this.seenMs = this.options.clock.now()
     if (replica.halted !== null) return
     const isDeferred = !isThrough && replica.isAtBackground
     if (isDeferred) this.deferred.add(replica)
-    if ((!isThrough && !isDeferred) || replica.raft.hasReady()) this.loop.touch(replica)
+    const isUnfinished = (!isThrough && !isDeferred) || !areReadsServed
+    if (isUnfinished) this.backlog.add(replica)
+    if (isUnfinished || replica.raft.hasReady()) this.loop.touch(replica)
   }
 
   /** Applies delayed entries before the replica's rows or changes are read. */
@@ -144,7 +176,8 @@ export class Applier {
     const startedMs = clock.now()
     const isThrough = replica.applyCommitted(untilMs, budget)
     if (replica.appliedIndex > before) {
-      this.durations.observe('', clock.now() - startedMs)
+      this.seenMs = clock.now()
+      this.durations.observe('', this.seenMs - startedMs)
       this.count += replica.appliedIndex - before
       if (replica.isLeader) this.expiredKeys += replica.changes.expiredKeys - expiredBefore
       this.onProgress(replica)

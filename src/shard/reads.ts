@@ -1,5 +1,4 @@
 import type { ReadResult, StateMachine } from '../commands/machine/machine.ts'
-import { scriptSteps, scriptStepsMax } from '../commands/scripts/engine.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -12,6 +11,7 @@ const leaderTicksMax = 2
 const followerTicksMax = 3
 /** How long a follower then accepts no reads. */
 const followerPauseMs = 1_000
+const readsBetweenClockChecks = 8
 
 /** The private parts of a replica that its reads need. */
 export interface ReadsOptions {
@@ -51,7 +51,7 @@ export class Reads {
   lastBatch = 0
   /** The latest batch that Raft was asked to confirm. */
   private lastRaftBatch = 0
-  private scriptStepsBefore = 0
+  private servedSinceCheck = 0
   private pausedUntilMs: number | null = null
 
   constructor(replica: ReplicaView, options: ReadsOptions) {
@@ -119,9 +119,8 @@ export class Reads {
     }
   }
 
-  /** Serves the reads whose index is applied. */
-  serveApplied(): void {
-    this.scriptStepsBefore = scriptSteps()
+  /** Serves the reads whose index is applied until `untilMs`, and at least one. Returns true if none is left. */
+  serveApplied(untilMs: number): boolean {
     const { appliedIndex } = this.replica
     if (appliedIndex >= this.clockEntryIndex) {
       this.clockEntryIndex = 0
@@ -129,12 +128,28 @@ export class Reads {
     }
     while (this.confirmed.length > 0 && this.confirmed[0]!.index <= appliedIndex) {
       const batch = this.confirmed.shift()!
-      if (batch.leaderMs === null) this.serveAsLeader(batch.reads)
-      else this.serveAsFollower(batch, batch.leaderMs)
+      const { reads, leaderMs } = batch
+      const served =
+        leaderMs === null
+          ? this.serveAsLeader(reads, untilMs)
+          : this.serveAsFollower(batch, leaderMs, untilMs)
+      if (served === null) continue
+      // A confirmed read may be served at any later index.
+      if (served < reads.length) this.confirmed.unshift({ ...batch, reads: reads.slice(served) })
+      return this.confirmed.length === 0
     }
+    return true
   }
 
-  private serveAsFollower(batch: Batch, leaderMs: number): void {
+  /** Called after each read. A halted replica never pauses, because it gets no further turn. */
+  private mustPause({ command }: Read, untilMs: number): boolean {
+    if (command.touchesAnyKey !== true && ++this.servedSinceCheck < readsBetweenClockChecks) return false
+    this.servedSinceCheck = 0
+    return this.options.clock.now() > untilMs && this.replica.halted === null
+  }
+
+  /** Returns the number of reads served if the time is up, and otherwise null. */
+  private serveAsFollower(batch: Batch, leaderMs: number, untilMs: number): number | null {
     const { machine } = this.options
     // Expiry follows the leader's clock, so that a key and its TTL look the same through every node.
     const wallNowMs = Math.max(leaderMs, machine.logClockMs)
@@ -143,6 +158,7 @@ export class Reads {
       const result = this.run(read, wallNowMs)
       if (result.kind === 'reply') {
         read.settle({ ok: true, replies: [result.reply], index: result.revision })
+        if (this.mustPause(read, untilMs)) return i + 1
         continue
       }
       // Only the leader can commit an expiry or wait for a lock. The later reads go there too, so that none overtakes this one.
@@ -150,13 +166,19 @@ export class Reads {
       this.failAll()
       if (result.kind === 'rejected' && result.error.code === 'CORRUPT')
         this.replica.halt(result.error.message)
-      return
+      break
     }
+    return null
   }
 
-  private serveAsLeader(reads: readonly Read[]): void {
+  /** Returns what `serveAsFollower` returns. */
+  private serveAsLeader(reads: readonly Read[], untilMs = Number.POSITIVE_INFINITY): number | null {
     const wallNowMs = this.replica.stampMs()
-    for (const read of reads) this.serve(read, wallNowMs)
+    for (let i = 0; i < reads.length; i++) {
+      this.serve(reads[i]!, wallNowMs)
+      if (this.mustPause(reads[i]!, untilMs)) return i + 1
+    }
+    return null
   }
 
   private serve(read: Read, wallNowMs: number | null): void {
@@ -180,14 +202,6 @@ export class Reads {
   }
 
   private run({ command, args, database }: Read, wallNowMs: number): ReadResult {
-    // Reads are served without a pause, and many slow scripts would hold up the heartbeats.
-    if (command.touchesAnyKey === true && scriptSteps() - this.scriptStepsBefore >= scriptStepsMax) {
-      const error = new RoundhouseError('OVERLOADED', {
-        what: 'steps of read-only scripts',
-        max: scriptStepsMax,
-      })
-      return { kind: 'rejected', error, revision: this.options.machine.revision }
-    }
     return this.options.machine.read(command, args, { wallNowMs, database })
   }
 

@@ -6,7 +6,6 @@ import {
   sweepEnvelope,
   verifyEnvelope,
 } from '../commands/machine/machine.ts'
-import { scriptSteps } from '../commands/scripts/engine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { MovementRing } from '../keyspace/geo/movements.ts'
 import type { SessionUsage } from '../keyspace/sessions.ts'
@@ -97,8 +96,8 @@ const clocksApartMsMax = 1_000
 export const queuedMax = 50_000
 /** The most senders outside the configuration that a replica remembers. */
 export const sendersMax = 64
-/** Writes applied between two checks of the clock. */
-const writesBetweenClockChecks = 64
+/** A replica counts as busy for this long after `noteBusy`, in which the calls that have waited can finish. */
+export const busyMs = 2_000
 /** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
 const gatheredBytesMax = 64 * 1024
 
@@ -160,7 +159,7 @@ export class Replica {
   /** The last `applyCommitted` stopped in front of a background entry. */
   isAtBackground = false
   private readonly applyQueue: ApplyBatch[] = []
-  private checkedScriptSteps = scriptSteps()
+  private busyUntilMs = Number.NEGATIVE_INFINITY
   /** Total size of the entries queued since the apply queue was last empty. */
   private gatheredBytes = 0
   private marking: number | null = null
@@ -578,8 +577,8 @@ export class Replica {
   }
 
   /**
-   * Applies committed entries until `untilMs`; true when none is left. It stops in front of a background entry unless
-   * `budget` has time left. Raft is notified after each batch.
+   * Applies committed entries until `untilMs`, and at least one; true when none is left. It stops in front of a background
+   * entry unless `budget` has time left. Raft is notified after each batch.
    */
   applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
     this.isAtBackground = false
@@ -595,17 +594,11 @@ export class Replica {
   }
 
   private applyQueued(untilMs: number, budget: BackgroundBudget | null): boolean {
-    let checkedAt = this.appliedIndex + this.sharingWrites
+    const firstIndex = this.appliedIndex
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
       while (batch.next < batch.entries.length) {
-        // One script, in any shard, may have used up the turn.
-        const hasScriptRun = scriptSteps() !== this.checkedScriptSteps
-        if (hasScriptRun || this.appliedIndex + this.sharingWrites - checkedAt >= writesBetweenClockChecks) {
-          this.checkedScriptSteps = scriptSteps()
-          if (this.options.clock.now() > untilMs) return false
-          checkedAt = this.appliedIndex + this.sharingWrites
-        }
+        if (this.appliedIndex > firstIndex && this.options.clock.now() > untilMs) return false
         const entry = batch.entries[batch.next]!
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
@@ -703,8 +696,18 @@ export class Replica {
 
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
-    this.writes.expire(nowMs)
-    this.reads.tick(nowMs)
+    const dueMs = this.isBusyLeader ? Number.NEGATIVE_INFINITY : nowMs
+    this.writes.expire(dueMs)
+    this.reads.tick(dueMs)
+  }
+
+  /** Reports that requests wait only for work that is making progress. They do not time out meanwhile. */
+  noteBusy(): void {
+    this.busyUntilMs = this.options.clock.now() + busyMs
+  }
+
+  get isBusyLeader(): boolean {
+    return this.isLeader && this.options.clock.now() < this.busyUntilMs
   }
 
   /** Reloads the replica after a snapshot has replaced its rows. */

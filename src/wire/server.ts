@@ -52,7 +52,14 @@ export function createServer(given: ServerOptions): Server {
   const connectionsMax = connectionsWithin(given.openFilesMax ?? null)
   const limits = { ...connectionLimits, connectionsMax, ...given.limits }
   const addresses = given.advertise === undefined ? null : new AddressChooser(given.advertise)
-  const connections = new Connections(limits, clock, rejections, given.isShortOfMemory, addresses)
+  const connections = new Connections(
+    limits,
+    clock,
+    rejections,
+    given.isShortOfMemory,
+    addresses,
+    given.isFull,
+  )
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
   const authenticate = authenticator({ service, peerService, clock, checksCertificates, access })
   const grpc = new GrpcService(options, connections)

@@ -1045,8 +1045,8 @@ export const mutations: readonly Mutation[] = [
     reason:
       'A call in flight to a partitioned leader waits until its deadline, although a new leader has been elected.',
     file: 'src/node/routing/forwarded-calls.ts',
-    find: 'if (sentMs <= beforeMs && (isElsewhere || isPartitioned)) abandon()',
-    replace: 'if (sentMs <= beforeMs && isElsewhere && isPartitioned) abandon()',
+    find: 'sentMs <= beforeMs && (isElsewhere || isPartitioned)',
+    replace: 'sentMs <= beforeMs && isElsewhere && isPartitioned',
   },
   {
     name: 'cut-off-and-silent',

@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { BusyMap } from '../../lib/busy-map.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { CallResult } from '../ports.ts'
+import type { LocatedCall } from './located-call.ts'
 
 export interface ForwardedCallsOptions {
   readonly clock: Clock
@@ -10,22 +11,33 @@ export interface ForwardedCallsOptions {
   readonly leaderTerm: (shard: number) => number
   /** True if the shard's quorum is unreachable from here. */
   readonly isPartitioned: (shard: number) => boolean
+  /** Whether the call's time is up. */
+  readonly isLate: (located: LocatedCall) => boolean
+  /** Called repeatedly while a response is slow to arrive. */
+  readonly onSlow: (shard: number, node: string) => void
 }
 
-/** A retryable call that is waiting for another node's response. */
+/** A call that is waiting for another node's response. */
 interface ForwardedCall {
+  readonly located: LocatedCall
+  readonly isRepeatable: boolean
   readonly node: string
   /** The presumed leader when the call was sent. */
   readonly likeliest: string | null
   readonly leaderTerm: number
   readonly sentMs: number
-  readonly abandon: () => void
+  readonly reject: (error: Error) => void
 }
 
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
 const responseMsMax = 300
+/** The longest wait beyond a call's timeout, for a shard that stays busy. */
+export const forwardedGraceMs = 300_000
 
 /**
+ * Ends the wait for responses that can no longer be expected. A call times out here instead of in the transport, because
+ * its deadline may be renewed.
+ *
  * A partitioned leader never responds, and the other nodes elect a new one. A retryable call then fails early instead
  * of waiting for its deadline, so that it can be sent to the new leader.
  */
@@ -41,20 +53,17 @@ export class ForwardedCalls {
   /** Resolves with the response, or rejects once it can no longer be expected. */
   waitFor(
     response: Promise<CallResult>,
-    shard: number,
-    node: string,
-    likeliest: string | null,
+    located: LocatedCall,
+    isRepeatable: boolean,
+    { node, likeliest }: Pick<ForwardedCall, 'node' | 'likeliest'>,
   ): Promise<CallResult> {
     return new Promise((resolve, reject) => {
+      const { shard } = located
       const id = ++this.lastId
       const forget = () => waiting.delete(id)
-      const abandon = () => {
-        forget()
-        const why = `${node} did not respond and no longer leads shard ${shard}`
-        reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
-      }
       const leaderTerm = this.options.leaderTerm(shard)
-      const each: ForwardedCall = { node, likeliest, leaderTerm, sentMs: this.options.clock.now(), abandon }
+      const sentMs = this.options.clock.now()
+      const each: ForwardedCall = { located, isRepeatable, node, likeliest, leaderTerm, sentMs, reject }
       const waiting = this.byShard.get(shard) ?? new BusyMap()
       this.byShard.set(shard, waiting)
       waiting.set(id, each)
@@ -71,10 +80,23 @@ export class ForwardedCalls {
       const leader = this.options.leaderOf(shard)
       const isPartitioned = this.options.isPartitioned(shard)
       const term = this.options.leaderTerm(shard)
-      for (const { node, likeliest, leaderTerm, sentMs, abandon } of waiting.values()) {
+      for (const [id, call] of waiting.entries()) {
+        const { located, node, likeliest, leaderTerm, sentMs, reject } = call
         // A node that was only a guess when the call was sent may have been elected since.
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
-        if (sentMs <= beforeMs && (isElsewhere || isPartitioned)) abandon()
+        if (call.isRepeatable && sentMs <= beforeMs && (isElsewhere || isPartitioned)) {
+          waiting.delete(id)
+          const why = `${node} did not respond and no longer leads shard ${shard}`
+          reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
+        } else if (this.options.isLate(located)) {
+          waiting.delete(id)
+          reject(
+            new RoundhouseError('DEADLINE', {
+              afterMs: Math.round(located.timeoutMs),
+              what: `a call at ${node}`,
+            }),
+          )
+        } else if (sentMs <= beforeMs) this.options.onSlow(shard, node)
       }
     }
   }

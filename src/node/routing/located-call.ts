@@ -15,8 +15,8 @@ export interface Part {
 export interface LocatedCall extends Part {
   readonly call: Call
   readonly timeoutMs: number
-  /** On the node's monotonic clock. */
-  readonly deadline: number
+  /** On the node's monotonic clock. It is renewed if it passes while the shard is busy (busy-shards.ts). */
+  deadline: number
   /** The next attempt is a read at the local follower. */
   isAtFollower: boolean
   /** The outcome of an attempt that was made early, as part of a batch. */

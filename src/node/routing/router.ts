@@ -38,6 +38,8 @@ export interface RouterOptions extends TransactionOptions {
 
 /** The most calls in flight at this node. Further calls are rejected. */
 export const callsMax = 20_000
+/** From this number on, each connection waits for its calls in flight. That leaves space for one call of every connection. */
+const fullCalls = 8_000
 /** The most argument bytes of all calls in flight. */
 export const callBytesMax = 256 * 1024 * 1024
 
@@ -162,6 +164,10 @@ export class Router {
   /** The number of calls in flight. */
   get callsInFlight(): number {
     return this.inFlight
+  }
+
+  get isFull(): boolean {
+    return this.inFlight >= fullCalls
   }
 
   /** The size of the arguments of the calls in flight. */

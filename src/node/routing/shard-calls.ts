@@ -15,6 +15,7 @@ import type { Replica } from '../../shard/replica.ts'
 import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import { LockGate, needsGate } from '../transactions/lock-gate.ts'
+import { BusyShards } from './busy-shards.ts'
 import type { Turn } from './call-order.ts'
 import {
   afterUnknown,
@@ -27,7 +28,7 @@ import {
   notSent,
 } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
-import { ForwardedCalls } from './forwarded-calls.ts'
+import { ForwardedCalls, forwardedGraceMs } from './forwarded-calls.ts'
 import { type LocatedCall, locate, type Part } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
 import {
@@ -82,13 +83,17 @@ export class ShardCalls {
   readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
   readonly forwarded: ForwardedCalls
   readonly gate: LockGate
+  private readonly busy: BusyShards
 
   constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
     this.options = options
     this.counters = counters
     const { clock, candidates, leaderTerm, nodeId } = options
     this.gate = new LockGate(clock, options.commands)
+    this.busy = new BusyShards(options)
     this.forwarded = new ForwardedCalls({
+      isLate: located => this.isLate(located),
+      onSlow: (shard, node) => this.busy.ask(shard, node),
       ...{ clock, leaderTerm, isPartitioned: shard => this.isPartitioned(shard) },
       leaderOf: shard => (this.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)),
     })
@@ -160,9 +165,13 @@ export class ShardCalls {
             notSent(new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' }))
           )
       }
-      if (turn === null || command.access !== 'read' || call.read === 'stale')
-        return await this.runWithRetries(located, turn)
-      return await readInOrder([turn], () => this.runWithRetries(located, turn), revisionOf)
+      const outcome =
+        turn === null || command.access !== 'read' || call.read === 'stale'
+          ? await this.runWithRetries(located, turn)
+          : await readInOrder([turn], () => this.runWithRetries(located, turn), revisionOf)
+      // The calls that have waited behind this one are moving, although the leader sees no backlog.
+      if (turn?.next?.waiting != null && outcome.status === 'applied') this.busy.note(located.shard)
+      return outcome
     } catch (error) {
       // Only a bug gets here.
       return failureOf(error as Error, false)
@@ -172,7 +181,7 @@ export class ShardCalls {
   }
 
   private async runWithRetries(located: LocatedCall, turn: Turn | null): Promise<CallOutcome> {
-    const { shard, command, call, deadline } = located
+    const { shard, command, call } = located
     const { clock, random } = this.options
     const search = new LeaderSearch()
     for (let attempt = 0; ; attempt++) {
@@ -194,8 +203,7 @@ export class ShardCalls {
       if (this.isPartitioned(shard))
         return isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure
       const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
-      if (clock.now() + pauseMs >= deadline || call.signal?.aborted === true)
-        return outOfTime(located, failure)
+      if (this.isOver(located, pauseMs)) return outOfTime(located, failure)
       this.counters.retried++
       const before = turn?.retry() ?? null
       await sleep(clock, pauseMs)
@@ -205,8 +213,18 @@ export class ShardCalls {
   }
 
   /** True if the caller has gone or the deadline has passed. Such a call must not be started or forwarded. */
-  private isOver({ call, deadline }: LocatedCall): boolean {
-    return call.signal?.aborted === true || this.options.clock.now() >= deadline
+  private isOver(located: LocatedCall, afterMs = 0): boolean {
+    return located.call.signal?.aborted === true || this.isLate(located, afterMs)
+  }
+
+  /** Whether the deadline passes within `afterMs`. If the shard is busy, the call gets a new one instead. */
+  private isLate(located: LocatedCall, afterMs = 0): boolean {
+    const atMs = this.options.clock.now() + afterMs
+    if (atMs < located.deadline) return false
+    // A caller that chose a short timeout would rather fail than wait.
+    if (2 * located.timeoutMs <= this.options.timeoutMsMax || !this.busy.has(located.shard)) return true
+    located.deadline = atMs + located.timeoutMs
+    return false
   }
 
   /**
@@ -311,11 +329,8 @@ export class ShardCalls {
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.counters.forwarded++
     const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
-    const sent = this.options.peers.execute(leader.address, call)
-    const response = isRepeatable(located)
-      ? this.forwarded.waitFor(sent, shard, leader.node, leader.likeliest)
-      : sent
-    return response.then(applied, failureOf)
+    const sent = this.options.peers.execute(leader.address, call, forwardedGraceMs)
+    return this.forwarded.waitFor(sent, located, isRepeatable(located), leader).then(applied, failureOf)
   }
 
   /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */

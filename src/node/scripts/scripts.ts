@@ -65,7 +65,7 @@ interface ScriptQueue {
 interface ScriptState {
   readonly shardCount: number
   readonly caller: number
-  readonly deadline: number
+  deadline: number
   routingKey: Bytes
   shard: number
   grants: Grants | null
@@ -238,6 +238,8 @@ export class Scripts {
         const reply = await this.finish(scriptCall, state, replies, true)
         return { ...result, reply }
       }
+      // The attempt may have waited for a busy shard beyond the deadline.
+      state.deadline = this.options.clock.now() + call.timeoutMs
       if (retryRequest.kind === 'script') {
         // The scripts were probably flushed at another node.
         this.bodies.forgetAll()

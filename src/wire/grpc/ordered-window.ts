@@ -12,6 +12,7 @@
 import type { ServerCall } from '../../net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
 import type { CallMemory } from '../shared/connections.ts'
+import type { Pace } from '../shared/pace.ts'
 
 export interface WindowLimits {
   readonly requestsMax: number
@@ -43,6 +44,7 @@ export class OrderedWindow<Request extends Sized> {
   private readonly stream: ServerCall<Request>
   private readonly limits: WindowLimits
   private readonly memory: CallMemory
+  private readonly pace: Pace
   private readonly handle: (request: Request) => Promise<Response> | Response
   /** Oldest first. The slots before `head` have been sent, and those before `next` have been written. */
   private slots: Slot[] = []
@@ -65,6 +67,7 @@ export class OrderedWindow<Request extends Sized> {
     this.stream = stream
     this.limits = limits
     this.memory = memory
+    this.pace = memory.newPace(limits.requestsMax)
     this.handle = handle
     this.expectedBytes = limits.responseBytes ?? firstResponseBytes
     stream.on('data', (request: Request) => this.accept(request))
@@ -142,6 +145,7 @@ export class OrderedWindow<Request extends Sized> {
     const slot = this.slots[this.head++]!
     this.bytes -= slot.bytes
     this.memory.add(-slot.bytes)
+    this.pace.ended()
     // Slots are removed in batches, because a shift per response would move the whole window each time.
     if (this.head === this.slots.length || this.head > this.limits.requestsMax) {
       this.slots.splice(0, this.head)
@@ -164,6 +168,6 @@ export class OrderedWindow<Request extends Sized> {
   private hasCapacity(): boolean {
     // Reading resumes when a response has been sent, so an empty window is never throttled.
     if (this.requestsInFlight > 0 && this.memory.isThrottled) return false
-    return this.requestsInFlight < this.limits.requestsMax && this.bytes < this.limits.bytesMax
+    return !this.pace.isFull(this.requestsInFlight) && this.bytes < this.limits.bytesMax
   }
 }

@@ -14,7 +14,7 @@ import { type ConcurrencyClass, exclusiveClass, localClass } from '../shared/pip
 const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }
 const writeClass: ConcurrencyClass = { group: 'keys', returnsData: false }
 /** A script may need a second attempt (node/scripts/scripts.ts), which other commands must not overtake. */
-const scriptClass: ConcurrencyClass = { group: 'scripts', returnsData: true }
+const scriptClass: ConcurrencyClass = { group: 'scripts', returnsData: true, firstLimit: 64 }
 /** A node delivers the messages of one publisher in order. */
 const publishClass: ConcurrencyClass = { group: 'publish', returnsData: false }
 

@@ -6,7 +6,7 @@
  *
  * - Unread responses cause back-pressure. A running call is expected to return as much as the largest recent response,
  *   and a call waits until there is space for that. A client that does not read delays only its own calls, until they
- *   fail with OVERLOADED.
+ *   fail with OVERLOADED. A call that waits behind running ones does not time out.
  * - Estimates can be wrong, and the client chooses the size of its requests. A connection that exceeds its hard limit
  *   is closed. If all connections together exceed theirs, the largest is closed. Its calls then have an unknown
  *   outcome, as after any broken connection.
@@ -23,6 +23,7 @@ import type { RejectionReporter } from '../../net/rejections.ts'
 import type { AddressChooser, AddressKind } from './advertised.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
+import { Pace } from './pace.ts'
 
 /** The approximate fixed cost of an open call: its stream, headers and timers. */
 export const callBytes = 8 * 1024
@@ -30,11 +31,12 @@ export const callBytes = 8 * 1024
 export const firstResponseBytes = 256 * 1024
 
 const throttledRetryMs = 10
+const recheckMsMin = 100
 
 /** A call that waits until there is space for its response. */
 interface Waiting {
   readonly start: () => void
-  readonly cancelTimer: () => void
+  cancelTimer: () => void
 }
 
 /** One connection, with its credentials and the memory that its calls hold. */
@@ -88,7 +90,12 @@ export class Connection {
 
   /** Whether new requests should wait for those in flight. Other nodes slow down their own clients instead. */
   get isThrottled(): boolean {
-    return !this.accepted.isNode && this.connections.isShortOfMemory()
+    return this.isNodeFull || (!this.accepted.isNode && this.connections.isShortOfMemory())
+  }
+
+  /** The part of `isThrottled` that concerns the number of calls. */
+  get isNodeFull(): boolean {
+    return !this.accepted.isNode && this.connections.isFull()
   }
 
   /** Returns OVERLOADED if this connection is in the reserve, which clients may not use. */
@@ -161,6 +168,11 @@ export class CallMemory {
     return this.connection?.isThrottled === true
   }
 
+  /** Returns a limit for the requests of a streaming call. */
+  newPace(limitMax: number): Pace {
+    return new Pace(this.connections.clock, limitMax, limitMax)
+  }
+
   /** Opens the account of another call on the same connection. */
   sibling(): CallMemory {
     return new CallMemory(this.connections, this.connection)
@@ -186,8 +198,8 @@ export class CallMemory {
   }
 
   /**
-   * Runs `start` once there is space for the response, or `reject` if there is none within `timeoutMs`. Neither runs if
-   * the caller leaves first. After `start`, the handler must call `responded`.
+   * Runs `start` once there is space for the response, or `reject` if unread responses take it up for `timeoutMs`. Neither
+   * runs if the caller leaves first. After `start`, the handler must call `responded`.
    */
   admit(timeoutMs: number, start: () => void, reject: (error: RoundhouseError) => void): void {
     const { connection } = this
@@ -224,7 +236,8 @@ export class CallMemory {
     this.unreadBytes += bytes
     connection.unreadBytes += bytes
     if (this.expectedBytes > 0) {
-      connection.responseBytes = Math.max(bytes, connection.responseBytes / 2)
+      // Whole bytes, so that the total returns to exactly 0, and at least one, so that every running call shows in it.
+      connection.responseBytes = Math.max(1, bytes, connection.responseBytes >>> 1)
       connection.expectedBytes -= this.expectedBytes
       this.expectedBytes = 0
     }
@@ -256,6 +269,7 @@ export class Connections {
   readonly rejections: RejectionReporter
   readonly table: ConnectionTable
   readonly isShortOfMemory: () => boolean
+  readonly isFull: () => boolean
   /** Without it, every client gets client addresses. */
   readonly addresses: AddressChooser | null
   slowSubscribers = 0
@@ -271,7 +285,9 @@ export class Connections {
     rejections: RejectionReporter,
     isShortOfMemory: () => boolean = () => false,
     addresses: AddressChooser | null = null,
+    isFull: () => boolean = () => false,
   ) {
+    this.isFull = isFull
     this.addresses = addresses
     this.isShortOfMemory = isShortOfMemory
     this.limits = limits
@@ -331,12 +347,18 @@ export class Connections {
     }
     this.waits++
     const max = this.limits.unreadBytesMax
-    const cancelTimer = this.clock.after(timeoutMs, () => {
+    const expire = () => {
+      const { expectedBytes, unreadBytes, responseBytes } = connection
+      // Running calls end by themselves, so behind them this one only waits for its turn.
+      if (expectedBytes > 0 || unreadBytes === 0 || unreadBytes + responseBytes <= max) {
+        waiting.cancelTimer = this.clock.after(Math.max(timeoutMs, recheckMsMin), expire)
+        return
+      }
       connection.waiting.delete(waiting)
       const what = 'bytes of unread responses on this connection'
       reject(new RoundhouseError('OVERLOADED', { what, max }))
-    })
-    const waiting = { start, cancelTimer }
+    }
+    const waiting: Waiting = { start, cancelTimer: this.clock.after(timeoutMs, expire) }
     connection.waiting.add(waiting)
     this.retryLater(connection)
     return waiting

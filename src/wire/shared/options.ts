@@ -21,6 +21,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly openFilesMax?: number | null
   /** While it returns true, a client's next requests wait for its earlier ones. */
   readonly isShortOfMemory?: () => boolean
+  /** The same, for a node that has enough calls in flight. */
+  readonly isFull?: () => boolean
   /** Without it, every client is told the client addresses of the nodes. */
   readonly advertise?: AdvertiseSettings
   /** Overrides of `connectionLimits`. */

@@ -10,6 +10,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { Fifo } from '../../lib/fifo.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Session } from './listener.ts'
+import { Pace } from './pace.ts'
 
 export const pipelineLimits = {
   /** Started requests whose responses are not written yet. Beyond it, no further input is parsed. */
@@ -39,6 +40,8 @@ export interface ConcurrencyClass {
   readonly group: string
   /** Whether the response can be large. */
   readonly returnsData: boolean
+  /** How many may run at once until their cost is known (pace.ts). Defaults to `requestsMax`. */
+  readonly firstLimit?: number
 }
 
 export const exclusiveClass: ConcurrencyClass = { group: 'exclusive', returnsData: false }
@@ -92,6 +95,7 @@ export class Pipeline<Request> implements Session {
   /** The group of the running requests. Meaningless while `running` is 0. */
   private group = ''
   private running = 0
+  private runningLimit: Pace
   private runningReads = 0
   private expectedBytes: number = pipelineLimits.firstResponseBytes
   /** Responses that wait in `slots` for their turn. */
@@ -119,6 +123,7 @@ export class Pipeline<Request> implements Session {
     this.clock = clock
     this.lingerMs = lingerMs
     this.memory = connection.startCall()
+    this.runningLimit = new Pace(clock, pipelineLimits.requestsMax, pipelineLimits.requestsMax)
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
     socket.on('end', () => {
@@ -246,22 +251,38 @@ export class Pipeline<Request> implements Session {
 
   private startNext(): boolean {
     const { request, bytes } = this.backlog.first!
-    const { group, returnsData } = this.protocol.concurrencyOf(request)
+    const {
+      group,
+      returnsData,
+      firstLimit = pipelineLimits.requestsMax,
+    } = this.protocol.concurrencyOf(request)
     const isLocal = group === localClass.group
     if (this.running > 0 && (this.group === exclusiveClass.group || (!isLocal && group !== this.group)))
       return false
     if (this.bufferedBytes + this.runningReads * this.expectedBytes >= pipelineLimits.responseBytesMax)
       return false
+    // The end of a running request starts the next one, so every connection has at least one in flight.
+    if (
+      !isLocal &&
+      this.running > 0 &&
+      (this.runningLimit.isFull(this.running) || this.connection.isNodeFull)
+    )
+      return false
     this.backlog.shift()
     const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
     this.slots.push(slot)
     if (!isLocal) {
+      if (firstLimit !== this.runningLimit.firstLimit)
+        this.runningLimit = new Pace(this.clock, firstLimit, pipelineLimits.requestsMax)
       this.group = group
       this.running++
     }
     if (returnsData) this.runningReads++
     this.protocol.start(request, response => {
-      if (!isLocal) this.running--
+      if (!isLocal) {
+        this.running--
+        this.runningLimit.ended()
+      }
       if (returnsData) {
         this.runningReads--
         this.expectedBytes = Math.max(response.length, this.expectedBytes * fading)

@@ -80,6 +80,8 @@ class Bench {
   level = 1
   nodes: NodeRecord[] = []
   forwarded: (address: string, call: Call) => Promise<CallResult> = async () => result('there')
+  /** What the other nodes say about their shards. */
+  isBusy = false
   readonly router: Router
   private readonly replicas = new Map<number, Replica>()
 
@@ -92,7 +94,8 @@ class Bench {
       readsAtFollower: () => false,
       touch: () => {},
     }
-    const peers: Pick<Peers, 'execute'> = {
+    const peers: Pick<Peers, 'execute' | 'request'> = {
+      request: async () => JSON.stringify({ isBusy: this.isBusy }),
       execute: (address, call) => {
         this.existing.push({ address, call })
         return this.forwarded(address, call)
@@ -585,6 +588,37 @@ describe('an unknown outcome', () => {
     bench.forwarded = () => Promise.reject(fail('DEADLINE', { afterMs: 1, what: 'x' }))
     await assert.rejects(bench.run('SET', [keyOn(0), 'v']), { code: 'DEADLINE' })
     assert.equal(bench.existing.length, 1)
+  })
+
+  it('is awaited beyond the timeout only while the leader reports that the shard is busy', async () => {
+    const bench = new Bench()
+    bench.forwarded = () => new Promise(() => {})
+    const errors: unknown[] = []
+    bench.run('SET', [keyOn(1), 'v'], { timeoutMs: 5_000 }).catch(error => errors.push(error.code))
+    const pass = async (ms: number) => {
+      for (let left = ms; left > 0; left -= 500) {
+        await new Promise<void>(resolve => void bench.clock.after(500, resolve))
+        bench.router.shards.forwarded.review()
+      }
+    }
+    bench.isBusy = true
+    await pass(30_000)
+    assert.deepEqual(errors, [])
+    bench.isBusy = false
+    await pass(8_000)
+    assert.deepEqual(errors, ['DEADLINE'])
+    assert.equal(bench.existing.length, 1)
+  })
+
+  it('does not use up the timeout of the calls that wait behind it', async () => {
+    const bench = new Bench()
+    bench.forwarded = () => new Promise(resolve => bench.clock.after(400, () => resolve(result('there'))))
+    const order = new CallOrder()
+    const calls = Array.from({ length: 30 }, () =>
+      bench.run('SET', [keyOn(1), 'v'], { order, timeoutMs: 5_000 }),
+    )
+    assert.deepEqual(new Set((await Promise.all(calls)).map(text)), new Set(['there']))
+    assert.equal(bench.clock.now(), 12_000)
   })
 
   it('is not awaited once another node leads, and only repeatable calls go to the new leader', async () => {

@@ -98,18 +98,19 @@ for (const endpoint of endpoints)
       assert.equal((await node.counters()).connections_cut, 0)
     })
 
-    it('slows a client down while the node is short of memory, and rejects nothing', async t => {
-      const node = await startNode(t, endpoint, {}, { isShortOfMemory: () => true, clock: new ManualClock() })
-      const release = deferred<void>()
-      node.service.onExecute = call => release.promise.then(() => resultOf(call))
-      const client = await node.connect()
-      const outcomes = [client.request()]
-      await until('the first request has started', () => node.service.calls.length === 1)
-      for (let i = 0; i < 50; i++) outcomes.push(client.request())
-      assert.equal(await settled(node), 1)
-      release.resolve()
-      assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
-    })
+    for (const state of ['isShortOfMemory', 'isFull'])
+      it(`slows a client down while the node reports ${state}, and rejects nothing`, async t => {
+        const node = await startNode(t, endpoint, {}, { [state]: () => true, clock: new ManualClock() })
+        const release = deferred<void>()
+        node.service.onExecute = call => release.promise.then(() => resultOf(call))
+        const client = await node.connect()
+        const outcomes = [client.request()]
+        await until('the first request has started', () => node.service.calls.length === 1)
+        for (let i = 0; i < 50; i++) outcomes.push(client.request())
+        assert.equal(await settled(node), 1)
+        release.resolve()
+        assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
+      })
 
     it('rejects an oversized request with an error and runs nothing of it', async t => {
       const node = await startNode(t, endpoint)

@@ -231,6 +231,16 @@ describe('unread responses on a connection', () => {
     })
   })
 
+  it('do not time out a call that waits behind running ones', async () => {
+    await withServer({ unreadBytesMax: 1.5 * firstResponseBytes, messageTimeoutMs: 50 }, async h => {
+      h.service.onExecute = () => new Promise(resolve => setTimeout(resolve, 150, value('v')))
+      const reader = session(h)
+      const streams = [call(reader).end(get), call(reader).end(get)]
+      assert.deepEqual(await Promise.all(streams.map(ended)), [status.OK, status.OK])
+      reader.destroy()
+    })
+  })
+
   it('are released with the calls that wait for them when the connection closes', async () => {
     await withServer({ unreadBytesMax }, async h => {
       h.service.onExecute = async () => value(large)

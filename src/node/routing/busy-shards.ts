@@ -1,0 +1,44 @@
+import { busyMs } from '../../shard/replica.ts'
+import { callPeer } from '../peer-methods.ts'
+import type { ShardContext } from './context.ts'
+
+/** The interval between two questions to a shard's leader. It must be well below `busyMs`. */
+const askIntervalMs = 250
+
+/**
+ * Knows which shards are busy: working through a backlog or on one long call. A call whose timeout ends then has only been
+ * waiting for its turn, so it gets more time. A shard without a leader or a quorum is not busy, and its calls time out.
+ */
+export class BusyShards {
+  private readonly options: Pick<ShardContext, 'host' | 'peers' | 'clock' | 'addressOf'>
+  private readonly busyUntilMs = new Map<number, number>()
+  /** Infinity while a question is in flight. */
+  private readonly nextAskMs = new Map<number, number>()
+
+  constructor(options: BusyShards['options']) {
+    this.options = options
+  }
+
+  has(shard: number): boolean {
+    const { host, clock } = this.options
+    return host.group(shard)?.isBusyLeader === true || clock.now() < (this.busyUntilMs.get(shard) ?? 0)
+  }
+
+  note(shard: number): void {
+    this.busyUntilMs.set(shard, this.options.clock.now() + busyMs)
+  }
+
+  /** Asks the node that a slow call was forwarded to. */
+  ask(shard: number, node: string): void {
+    const { peers, clock, addressOf } = this.options
+    const address = addressOf(node)
+    if (address === null || clock.now() < (this.nextAskMs.get(shard) ?? 0)) return
+    this.nextAskMs.set(shard, Number.POSITIVE_INFINITY)
+    const answered = ({ isBusy }: { readonly isBusy: boolean }) => {
+      if (isBusy) this.note(shard)
+      this.nextAskMs.set(shard, clock.now() + askIntervalMs)
+    }
+    // A node that cannot be reached, or runs an earlier release, counts as not busy.
+    callPeer(peers, address, 'busy', { shard }, busyMs).then(answered, () => answered({ isBusy: false }))
+  }
+}

@@ -1,0 +1,69 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { Command } from '../../src/commands/command.ts'
+import { commands } from '../../src/commands/table.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import type { Settled } from '../../src/shard/proposal.ts'
+import { SingleHost } from './single-host.ts'
+
+const slowMs = 20
+
+/** A host that leads replicas 1 to 3, on which INCR and STRLEN take `slowMs`. */
+async function slowHost() {
+  const host = new SingleHost()
+  const slowed = (name: string): [string, Command] => {
+    const command = commands.get(name)!
+    const run: Command['run'] = (...args) => {
+      host.world.nowMs += slowMs
+      return command.run(...args)
+    }
+    return [name, { ...command, run }]
+  }
+  host.table = new Map([...commands, slowed('INCR'), slowed('STRLEN')])
+  host.start()
+  for (const id of [1, 2, 3]) await host.found(id, id)
+  const increment = (replica: number, count: number) =>
+    Array.from({ length: count }, () => host.propose(replica, 'INCR', 'n'))
+  const timePut = async (replica: number) => {
+    const startMs = host.world.nowMs
+    assert.equal((await host.put(replica, 'k', 'v')).ok, true)
+    return host.world.nowMs - startMs
+  }
+  return { host, increment, timePut }
+}
+
+describe('a shard with a backlog', () => {
+  it('lets no write time out, and hardly delays another shard', async () => {
+    const { host, increment, timePut } = await slowHost()
+    const outcomes = increment(1, 15_000 / slowMs)
+    await host.run(1_000)
+    assert.ok((await timePut(3)) <= 5 * slowMs)
+    await host.run(20_000, () => outcomes.at(-1)!.length > 0)
+    assert.ok(outcomes.every(([outcome]) => outcome?.ok))
+  })
+
+  it('takes turns with the others that have one', async () => {
+    const { host, increment } = await slowHost()
+    for (const replica of [1, 2, 3]) increment(replica, 100)
+    await host.run(90 * slowMs)
+    for (const replica of [1, 2, 3]) assert.ok(Math.abs(Number(host.get(replica, 'n')) - 30) <= 3)
+  })
+
+  it('serves slow reads over many turns, in order and without a timeout', async () => {
+    const { host, timePut } = await slowHost()
+    const replica = host.host.replica(1)!
+    const count = 8_000 / slowMs
+    const served: (number | Settled)[] = []
+    for (let i = 0; i < count; i++)
+      replica.enqueueRead({
+        command: host.table.get('STRLEN')!,
+        args: [fromUtf8('k')],
+        deadline: host.world.nowMs + 5_000,
+        settle: outcome => void served.push(outcome.ok ? i : outcome),
+      })
+    host.host.touch(replica)
+    assert.ok((await timePut(3)) < 1_000)
+    await host.run(20_000, () => served.length === count)
+    assert.deepEqual(served, [...Array(count).keys()])
+  })
+})
