@@ -1,5 +1,5 @@
 # A build stage and a runtime stage. BuildKit is not required.
-ARG NODE_IMAGE=node:22-bookworm-slim
+ARG NODE_IMAGE=node:24-bookworm-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /app

@@ -17,20 +17,14 @@ x-tls: &tls
 
 services:
   certs:
-    image: roundhouse:local
-    build:
-      context: .
-      args:
-        NODE_IMAGE: ${NODE_IMAGE:-node:22-bookworm-slim}
-        NPM_REGISTRY: ${NPM_REGISTRY:-}
+    # The base image has the nodes' user, and exists before node1 has built roundhouse:local.
+    image: ${NODE_IMAGE:-node:24-bookworm-slim}
     user: root
     network_mode: none
     cap_drop: [ALL]
     # Needed to read another user's keys and to change their owner.
     cap_add: [CHOWN, DAC_OVERRIDE, FOWNER]
     security_opt: ['no-new-privileges:true']
-    healthcheck:
-      disable: true
     volumes:
       - './certs:/from:ro'
       - 'certs1:/to/node1'

@@ -11,11 +11,8 @@
 # Ports are published on 127.0.0.1 only, because without TLS or users anyone who can connect has full access.
 x-node: &node
   image: roundhouse:local
-  build:
-    context: .
-    args:
-      NODE_IMAGE: ${NODE_IMAGE:-node:22-bookworm-slim}
-      NPM_REGISTRY: ${NPM_REGISTRY:-}
+  # node1 builds the image for all nodes. Compose can fail if several services export the same tag.
+  pull_policy: never
   # Docker restarts a crashed node. A node that was stopped or has left the cluster exits with status 0 and stays
   # stopped, so run `docker-compose up -d` again after a reboot.
   restart: on-failure
@@ -27,6 +24,11 @@ x-node: &node
 services:
   node1:
     <<: *node
+    build:
+      context: .
+      args:
+        NODE_IMAGE: ${NODE_IMAGE:-node:24-bookworm-slim}
+        NPM_REGISTRY: ${NPM_REGISTRY:-}
     environment:
       NODE_ID: node1
       MEMORY: ${NODE_MEMORY:-1GiB}

@@ -1,18 +1,19 @@
 #!/usr/bin/env bash
 # Tests docker-compose.yml end to end. It builds the image, starts three nodes, and reaches them from the host and from
-# inside the network. It then adds a fourth node, kills processes with -9, recreates all containers on their volumes,
-# removes a node, and deletes a volume. Finally it tests docker-compose.tls.yml. The script prints each check, exits with
-# status 0 only if all of them pass, and always removes its containers, volumes and network.
+# inside the network, also with Kafka clients. It then adds a fourth node, kills processes with -9, recreates all
+# containers on their volumes, removes a node, and deletes a volume. Finally it tests docker-compose.tls.yml. The script
+# needs kcat. It prints each check, exits with status 0 only if all of them pass, and always removes its containers,
+# volumes and network.
 #
 #   PORT1 … PORT6       host ports (default: 8081 … 8086, or other ports if one is in use)
-#   NODE_IMAGE          base image (default: node:22-bookworm-slim, if it is present or can be pulled)
+#   NODE_IMAGE          base image (default: node:24-bookworm-slim, if it is present or can be pulled)
 #   BASE_IMAGE_SCRIPT   without a registry: a script that starts an engine, builds a base image and prints its name
 #   NPM_REGISTRY        alternative registry for `npm ci` in the image
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 base_image_script=${BASE_IMAGE_SCRIPT:-../shared/docker/base-image.sh}
-default_image=node:22-bookworm-slim
+default_image=node:24-bookworm-slim
 image=roundhouse:local
 export COMPOSE_PROJECT_NAME=roundhouse-test
 work=$(mktemp -d)
@@ -52,6 +53,15 @@ trap 'exit 143' TERM
 roundhouse() { node "$work/dist/main.js" "$@"; }
 # A client inside the network runs in its own container.
 inside() { docker run --rm --network "${COMPOSE_PROJECT_NAME}_default" "$image" "$@"; }
+# kafka_inside ARGUMENT…: runs test/deploy/kafka-client.cjs there.
+kafka_inside() {
+  timeout 120 docker run --rm --network "${COMPOSE_PROJECT_NAME}_default" --entrypoint node \
+    -v "$PWD/node_modules/kafkajs:/client/node_modules/kafkajs:ro" -v "$PWD/test/deploy/kafka-client.cjs:/client/main.cjs:ro" \
+    "$image" /client/main.cjs "$@"
+}
+# kafka PORT ARGUMENT…: runs kcat on the host.
+kafka() { timeout 120 kcat -q -b "127.0.0.1:$1" "${@:2}"; }
+brokers() { kafka "$1" -L | awk '$1 == "broker" { print $4 }' | xargs; }
 
 # is 'a description' expected actual
 is() { if [ "$2" = "$3" ]; then ok "$1: $3"; else fail "$1: expected '$2', got '$3'"; fi; }
@@ -139,12 +149,15 @@ if [ -z "${PORT1:-}${PORT2:-}${PORT3:-}${PORT4:-}" ] && ! free 8081 8082 8083 80
 fi
 p1=${PORT1:-8081} p2=${PORT2:-8082} p3=${PORT3:-8083} p4=${PORT4:-8084}
 
-say 'build'
+say 'docker-compose up without an image: it is built, and three nodes start'
 build_args=()
 for name in HTTP_PROXY HTTPS_PROXY NO_PROXY; do
   if [ -n "${!name:-}" ]; then build_args+=(--build-arg "$name=${!name}"); fi
 done
-quiet compose build --force-rm ${build_args[@]+"${build_args[@]}"} node1
+# `up` takes no build arguments, so behind a proxy it needs the layers in the cache.
+if ((${#build_args[@]} > 0)); then quiet compose build --force-rm "${build_args[@]}"; fi
+docker rmi --no-prune "$image" >/dev/null 2>&1 || true
+quiet compose up -d
 docker image inspect -f 'image of {{.Size}} bytes' "$image"
 is 'the image runs as' node "$(docker image inspect -f '{{.Config.User}}' "$image")"
 so 'the image contains no source and no build tools' docker run --rm --entrypoint sh "$image" \
@@ -157,8 +170,6 @@ ln -s "$PWD/node_modules" "$work/node_modules"
 
 # --- Three nodes ----------------------------------------------------------------------------------------------------
 
-say 'docker-compose up: three nodes'
-quiet compose up -d --no-build
 so 'health --wait returns' watched health --wait --nodes 3 --node "127.0.0.1:$p1"
 for node in node1 node2 node3; do within 90 "$node is healthy" healthy "$node"; done
 within 60 'three members' alive "$p1" 3
@@ -185,6 +196,22 @@ for node in node1 node2 node3; do
   is "get through $node:8080" 'hello from inside' "$(inside get greeting-inside --node "$node:8080")"
 done
 is "get through $p2, from this machine" 'hello from inside' "$(roundhouse get greeting-inside --node "127.0.0.1:$p2")"
+
+say 'Kafka clients on this machine and inside the network'
+for port in "$p1" "$p2" "$p3"; do
+  is "kcat -L through $port" "127.0.0.1:$p1 127.0.0.1:$p2 127.0.0.1:$p3" "$(brokers "$port")"
+done
+for node in node1 node2 node3; do
+  is "brokers through $node:8080" 'node1:8080 node2:8080 node3:8080' "$(kafka_inside "$node:8080" brokers)"
+done
+quiet roundhouse stream create news --partitions 12 --node "127.0.0.1:$p1"
+is 'the leaders of the partitions' '1, 2, 3,' "$(kafka "$p1" -L -t news | awk '$1 == "partition" { print $4 }' | sort -u | xargs)"
+for partition in $(seq 0 11); do quiet kafka "$p1" -P -t news -p "$partition" <<<"$partition"; done
+quiet kafka_inside node2:8080 produce news $(seq 12 23)
+is 'kcat consumes the records of both sides' "$(seq 0 23 | xargs)" "$(kafka "$p3" -C -t news -e | sort -n | xargs)"
+is 'so does a group on this machine' "$(seq 0 23 | xargs)" \
+  "$(kafka "$p2" -G outside -X auto.offset.reset=earliest -c 24 news | sort -n | xargs)"
+is 'and a group inside' "$(seq 0 23 | xargs)" "$(kafka_inside node3:8080 consume news 24 | sort -n | xargs)"
 
 # --- A fourth -------------------------------------------------------------------------------------------------------
 
@@ -218,6 +245,7 @@ share=$(look "$p1" 'Math.floor(s.nodes.reduce((sum, n) => sum + n.replicas, 0) /
 so "$moved replicas moved for a share of $share: at most 1.15 times that" [ $((moved * 100)) -le $((share * 115)) ]
 for port in "$p1" "$p2" "$p3" "$p4"; do so "the 500 keys through $port" holds "$port"; done
 within 60 'node4 is healthy' healthy node4
+is 'kcat -L lists node4' "127.0.0.1:$p1 127.0.0.1:$p2 127.0.0.1:$p3 127.0.0.1:$p4" "$(brokers "$p4")"
 
 # --- Crashes --------------------------------------------------------------------------------------------------------
 
@@ -257,6 +285,8 @@ within 90 'four members' alive "$p1" 4
 within 60 'every shard has a leader and three voters' whole "$p1"
 is 'the same cluster' "$cluster" "$(look "$p2" s.cluster_id)"
 so 'the 500 keys from the named volumes' holds "$p2"
+is 'brokers in the new network' 'node1:8080 node2:8080 node3:8080 node4:8080' "$(kafka_inside node4:8080 brokers)"
+is 'the Kafka records' "$(seq 0 23 | xargs)" "$(kafka "$p4" -C -t news -e | sort -n | xargs)"
 
 # --- A node leaves --------------------------------------------------------------------------------------------------
 
