@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type Client, connect } from '../src/client/entry.ts'
+import { programVersion } from '../src/lib/version.ts'
 import { Cluster, eventually } from './lib/cluster-harness.ts'
 import type { NodeProcess } from './lib/cluster-node.ts'
 
@@ -45,6 +46,11 @@ describe('a cluster of three node processes', () => {
       )
       await cluster.settled()
       assert.deepEqual(await getAll(added), values)
+      const { nodes } = await cluster.status(added)
+      assert.deepEqual(
+        nodes.map(({ version }) => version),
+        Array(4).fill(programVersion()),
+      )
     }),
   )
 })

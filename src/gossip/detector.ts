@@ -61,7 +61,7 @@ export class Detector {
   private readonly failedCalls = new Map<string, number>()
 
   constructor(
-    self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel'>,
+    self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version'>,
     settings: DetectorSettings,
     random: Random,
     now: number,

@@ -58,6 +58,8 @@ export interface MemberDetails {
   readonly redisClusterPort?: number
   /** The feature level of its release, if `feature_level_max` makes it register a lower one. */
   readonly releaseLevel?: number
+  /** The version of its program. Releases before 0.5 neither send nor relay it. */
+  readonly version?: string
   /** A digest of the node's access rules, if it has any. */
   readonly rules?: string
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
@@ -85,6 +87,7 @@ export const noLoad: Load = { replicas: 0, leaders: 0, storedBytes: 0, freeBytes
 export const textCharsMax = 300
 export const leadsMax = 4096
 export const rulesCharsMax = 64
+export const versionCharsMax = 64
 /** Leaves enough safe integers for any realistic number of refutations. */
 export const incarnationMax = 2 ** 52
 
@@ -128,6 +131,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     isCount(record.divergedReplicas ?? 0) &&
     (record.duplicateAddress ?? '').length <= textCharsMax &&
     (record.rules ?? '').length <= rulesCharsMax &&
+    (record.version ?? '').length <= versionCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
     overdueLocks.length <= leadsMax &&
     overdueLocks.every(({ shard, keys, primary }) => [shard, keys, primary].every(isUint32)) &&
@@ -168,7 +172,8 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
     compareTexts(locksText(a), locksText(b)) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
-    compareTexts(a.rules ?? '', b.rules ?? '')
+    compareTexts(a.rules ?? '', b.rules ?? '') ||
+    compareTexts(a.version ?? '', b.version ?? '')
   )
 }
 

@@ -48,7 +48,9 @@ export class View {
   private hints: Map<number, { nodeId: string; term: number }> | null = null
 
   /** `incarnation` should exceed that of earlier runs. If it does not, the first gossip response raises it. */
-  constructor(self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel'>) {
+  constructor(
+    self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel' | 'version'>,
+  ) {
     this.own = { ...self, heartbeat: 0, state: 'joining', load: noLoad, leads: [] }
     assert(isWellFormed(this.own), `this node's own record is malformed: ${JSON.stringify(this.own)}`)
   }

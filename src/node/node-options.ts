@@ -20,6 +20,8 @@ export interface NodeOptions {
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
+  /** The version of the program, for the cluster status. */
+  readonly version?: string
   /** The Redis Cluster port. 0 or absent if disabled. */
   readonly redisClusterPort?: number
   /** Digest of the current access rules. Empty or absent if there are none. */

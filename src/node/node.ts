@@ -128,6 +128,7 @@ export class Node implements Service, PeerService {
       zone: options.zone,
       ...(options.redisClusterPort ? { redisClusterPort: options.redisClusterPort } : {}),
       ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
+      ...(options.version === undefined ? {} : { version: options.version }),
       incarnation: options.startCount,
     }
     const gossip = defaultSettings(options.heartbeatIntervalMs, options.gossipPeerCount)

@@ -284,6 +284,8 @@ export interface NodeStatus {
   readonly level: number
   /** The higher level that its release supports, if `feature_level_max` holds it back. */
   readonly releaseLevel?: number
+  /** The version of its program. Absent if unknown. */
+  readonly version?: string
   /** Its Redis Cluster port, on the hosts of its addresses. 0 or absent if disabled. */
   readonly redisClusterPort?: number
   /** Digest of its access rules. Empty or absent if it has none. */

@@ -23,6 +23,7 @@ import {
   type OverdueLocks,
   rulesCharsMax,
   textCharsMax,
+  versionCharsMax,
 } from '../gossip/member.ts'
 
 /** More than enough for every shard of the largest cluster. */
@@ -49,6 +50,7 @@ export function writeMember(record: MemberRecord): Node {
       ...(redisClusterPort === 0 ? {} : { redis: redisClusterPort }),
       ...(record.releaseLevel === undefined ? {} : { release: record.releaseLevel }),
       ...(rules === '' ? {} : { rules }),
+      version: record.version,
       expires: record.certificateExpiresMs,
       duplicate: record.duplicateAddress || undefined,
       diverged: record.divergedReplicas || undefined,
@@ -109,6 +111,7 @@ function readHints(text: string): Omit<MemberDetails, 'peerAddress' | 'clientAdd
     ...(isPort(hints?.redis) ? { redisClusterPort: hints.redis } : {}),
     ...(isLevel(hints?.release) ? { releaseLevel: hints.release } : {}),
     ...(isDigest(hints?.rules) ? { rules: hints.rules } : {}),
+    ...(isVersion(hints?.version) ? { version: hints.version } : {}),
     ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
     ...(isAddress(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
     ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
@@ -139,6 +142,10 @@ function isLevel(value: unknown): value is number {
 
 function isDigest(value: unknown): value is string {
   return typeof value === 'string' && value.length > 0 && value.length <= rulesCharsMax
+}
+
+function isVersion(value: unknown): value is string {
+  return typeof value === 'string' && value.length <= versionCharsMax && /^[\w.+-]+$/.test(value)
 }
 
 function isTime(value: unknown): value is number {

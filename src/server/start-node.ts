@@ -258,6 +258,7 @@ async function bind(
     ...directory.identity,
     peerAddress: settings.advertiseAddr,
     clientAddress: settings.advertiseClientAddr,
+    version: programVersion(),
     rules: () => access.digest(),
     ...(tls === null ? {} : { certificateExpiresMs: () => firstExpiryMs(tls.server.current) }),
     seeds: settings.seed,

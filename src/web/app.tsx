@@ -105,14 +105,16 @@ function viewOf(view: string, name: string, more: string, live: Live) {
   return <ClusterView overview={overview} />
 }
 
-/** Names the connected node and shows whether it still responds. */
+/** Names the connected node and its version, and shows whether it still responds. */
 function Connection({ live: { overview, problem } }: { readonly live: Live }) {
   if (overview === null) return <span class="connection" />
   const isLost = problem !== null
+  const { clusterId, nodeId, nodes } = overview.cluster
+  const version = nodes.find(node => node.nodeId === nodeId)?.version
   return (
-    <span class={isLost ? 'connection lost' : 'connection'} title={`Cluster ${overview.cluster.clusterId}`}>
+    <span class={isLost ? 'connection lost' : 'connection'} title={`Cluster ${clusterId}`}>
       <i aria-hidden="true" />
-      {isLost ? `${overview.cluster.nodeId} is not responding` : `Live from ${overview.cluster.nodeId}`}
+      {isLost ? `${nodeId} is not responding` : `Live from ${nodeId}${version ? ` · ${version}` : ''}`}
     </span>
   )
 }

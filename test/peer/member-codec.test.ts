@@ -24,7 +24,7 @@ describe('an encoded member', () => {
     for (const record of [
       plain,
       { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12 } as const,
-      { ...plain, duplicateAddress: 'copy:1', divergedReplicas: 3 },
+      { ...plain, duplicateAddress: 'copy:1', divergedReplicas: 3, version: '0.5.0-rc.1' },
       {
         ...plain,
         overdueLocks: [
@@ -40,7 +40,7 @@ describe('an encoded member', () => {
   it('loses only its malformed hints', () => {
     const written = {
       ...writeMember(plain),
-      hints: '{"load":[1],"leads":7,"disk":"gone","stops":1,"expires":9e15}',
+      hints: '{"load":[1],"leads":7,"disk":"gone","stops":1,"expires":9e15,"version":"\\n"}',
     }
     assert.deepEqual(readMember(written), {
       ...plain,

@@ -1,5 +1,5 @@
 /**
- * earlier-release.tgz is the data directory of a release 0.1.0 node (feature level 2) that was stopped, restarted and
+ * earlier-release.tgz is the data directory of a release 0.2 node (feature level 2) that was stopped, restarted and
  * killed. It holds a key, a hash and 20 records from before the stop, and a key from after it. Every later release must
  * open it.
  */

@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import { programVersion } from '../../src/lib/version.ts'
 import { Cluster, fastFlags } from '../lib/cluster-harness.ts'
 import { findChromium, openChromium } from './chromium.ts'
 
@@ -134,6 +135,7 @@ describe('the web UI in a browser', { skip }, () => {
       await fetch(`http://${address}/streams/orders/records?key=u1`, { method: 'POST', body: hostileKey })
       const phone = { viewport: { width: 390, height: 844 }, reducedMotion: 'reduce' } as const
       const page = await open(address, '', phone)
+      await page.getByText(`Live from node2 · ${programVersion()}`).waitFor()
       const ring = page.getByRole('slider')
       await ring.focus()
       await ring.press('ArrowRight')

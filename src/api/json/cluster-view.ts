@@ -54,6 +54,8 @@ export interface PageNode {
   readonly state: 'joining' | 'alive' | 'leaving' | 'suspect' | 'dead' | 'left'
   readonly disk: 'ok' | 'nearly_full' | 'full' | 'hung'
   readonly level: number
+  /** Absent if unknown. */
+  readonly version?: string
   readonly replicas: number
   readonly leaders: number
   readonly silentMs: number

@@ -42,6 +42,7 @@ export function nodeJson(node: NodeStatus): Record<string, unknown> {
   return {
     ...snakeJson(plain),
     rules: node.rules || null,
+    version: node.version ?? null,
     release_feature_level: node.releaseFeatureLevel ?? node.featureLevel,
     certificate_expires: expiresMs === undefined ? null : new Date(Number(expiresMs)).toISOString(),
   }

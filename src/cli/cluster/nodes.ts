@@ -29,7 +29,7 @@ export const nodesSubcommand: Subcommand = {
         sortedByName(status.nodes).map(async node => ({ node, stats: await statsOf(node, input, shell) })),
       )
       const colors = colorsFor(shell.stdout, shell.env)
-      const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY']
+      const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY', 'VERSION']
       const lines = all.map(({ node, stats }) => [
         ...nodeCells(colors, node),
         // A node of an older release reports no level.
@@ -41,6 +41,7 @@ export const nodesSubcommand: Subcommand = {
               secondsText(stats.cpuS),
               bytesText(Number(stats.rssBytes)),
             ]),
+        node.version ?? '-',
       ])
       const json = all.map(({ node, stats }) => ({ ...nodeJson(node), ...statsJson(stats) }))
       printResult(input, shell, json, table(colors, head, lines))

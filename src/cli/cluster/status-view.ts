@@ -73,8 +73,8 @@ function backupText(colors: Colors, { nodeId, directory, finishedMs, bytes, erro
 export function nodesTable(colors: Colors, nodes: readonly NodeStatus[]): string {
   return table(
     colors,
-    nodeHeads,
-    sortedByName(nodes).map(node => nodeCells(colors, node)),
+    [...nodeHeads, 'VERSION'],
+    sortedByName(nodes).map(node => [...nodeCells(colors, node), node.version ?? '-']),
   )
 }
 

@@ -10,6 +10,9 @@ import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '..
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 
+/** Releases before 0.5 gossip no version, and drop it from the records that they relay. */
+const releaseOfLevel: Readonly<Record<number, string>> = { 2: '0.2', 3: '0.3', 4: '0.4', 5: '0.5' }
+
 /** Missed heartbeats after which a voter without a leader considers another node unreachable. */
 const silentHeartbeatsMax = 3
 /** Heartbeats of a stopped node that gossip may still deliver through other nodes. */
@@ -191,6 +194,8 @@ export class ClusterView {
       const replicas = [...(metadata?.shards ?? [])].filter(
         ([group, record]) => group !== metaGroup && membersOf(record).some(member => member.node === nodeId),
       ).length
+      // Without a record in gossip, the registered level may be that of `feature_level_max`.
+      const version = member && (member.version ?? releaseOfLevel[member.releaseLevel ?? levelOfNode(node)])
       return {
         nodeId,
         address: peerAddress,
@@ -207,6 +212,7 @@ export class ClusterView {
         isUnreachable: state !== 'joining' && this.isUnreachable(nodeId),
         clockAheadMs: this.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
+        ...(version ? { version } : {}),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
         ...(member?.divergedReplicas ? { divergedReplicas: member.divergedReplicas } : {}),
         ...((member?.releaseLevel ?? 0) > levelOfNode(node) ? { releaseLevel: member!.releaseLevel! } : {}),

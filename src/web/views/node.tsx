@@ -54,6 +54,7 @@ export function NodeView({ name, overview }: { readonly name: string; readonly o
           ['Client address', clientAddress || '–'],
           ['Peer address', address],
           ['Zone', zone || '–'],
+          ['Version', node.version ?? '–'],
           ...(own === null
             ? []
             : ([

@@ -449,6 +449,7 @@ describe('status', () => {
           feature_level: 1,
           release_feature_level: 1,
           rules: null,
+          version: null,
           certificate_expires: null,
         },
       ],
@@ -648,7 +649,7 @@ describe('nodes', () => {
     const { out } = await roundhouse([node], 'nodes')
     assert.match(
       out,
-      /NODE +CLIENTS[^\n]*MEMORY\nn1 .*alive .* 1m01s +2s +1\.0 MiB\nn2 .*alive .* - +- +-\n$/,
+      /NODE +CLIENTS[^\n]*MEMORY +VERSION\nn1 .*alive .* 1m01s +2s +1\.0 MiB +-\nn2 .*alive .*( +-){4}\n$/,
     )
     const json = JSON.parse((await roundhouse([node], 'nodes', '-o', 'json')).out)
     assert.deepEqual(

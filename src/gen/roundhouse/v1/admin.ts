@@ -81,7 +81,11 @@ export interface NodeStatus {
    * The number of the node's replicas that held committed entries which the cluster has lost. Each counts until its
    * file is removed from the node's quarantine directory.
    */
-  divergedReplicas?: number | undefined;
+  divergedReplicas?:
+    | number
+    | undefined;
+  /** The version of the node's program, such as 0.5.0, or only 0.4 if it follows from the feature level. Absent if unknown. */
+  version?: string | undefined;
 }
 
 export interface ShardStatus {
@@ -545,6 +549,7 @@ function createBaseNodeStatus(): NodeStatus {
     certificateExpiresMs: undefined,
     duplicateAddress: undefined,
     divergedReplicas: undefined,
+    version: undefined,
   };
 }
 
@@ -600,6 +605,9 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.divergedReplicas !== undefined) {
       writer.uint32(328).uint32(message.divergedReplicas);
+    }
+    if (message.version !== undefined) {
+      writer.uint32(338).string(message.version);
     }
     return writer;
   },
@@ -745,6 +753,14 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.divergedReplicas = reader.uint32();
             continue;
           }
+          case 42: {
+            if (tag !== 338) {
+              break;
+            }
+
+            message.version = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -780,6 +796,7 @@ export const NodeStatus: MessageFns<NodeStatus> = {
       : undefined;
     message.duplicateAddress = object.duplicateAddress ?? undefined;
     message.divergedReplicas = object.divergedReplicas ?? undefined;
+    message.version = object.version ?? undefined;
     return message;
   },
 };

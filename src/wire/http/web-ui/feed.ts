@@ -247,6 +247,7 @@ export class Feed {
     const isFresh = report !== undefined && nowMs - report.atMs < freshMs && !isDown
     return {
       ...{ nodeId, clientAddress, address, zone, state, disk, level, replicas, leaders },
+      ...(node.version === undefined ? {} : { version: node.version }),
       silentMs: Math.round(node.silentMs ?? 0),
       isDown,
       own: isFresh ? ownOf(report) : null,
