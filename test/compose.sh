@@ -57,7 +57,7 @@ inside() { docker run --rm --network "${COMPOSE_PROJECT_NAME}_default" "$image" 
 kafka_inside() {
   timeout 120 docker run --rm --network "${COMPOSE_PROJECT_NAME}_default" --entrypoint node \
     -v "$PWD/node_modules/kafkajs:/client/node_modules/kafkajs:ro" -v "$PWD/test/deploy/kafka-client.cjs:/client/main.cjs:ro" \
-    "$image" /client/main.cjs "$@"
+    "$image" --no-warnings /client/main.cjs "$@"
 }
 # kafka PORT ARGUMENT…: runs kcat on the host.
 kafka() { timeout 120 kcat -q -b "127.0.0.1:$1" "${@:2}"; }
