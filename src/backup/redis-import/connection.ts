@@ -9,6 +9,8 @@ import { ErrorReply, NotRedis, type RedisReply, ReplyParser } from './replies.ts
 export interface RedisEndpoint {
   readonly host: string
   readonly port: number
+  /** A Unix socket to use instead of the host and port, and what messages call its server. */
+  readonly local?: { readonly path: string; readonly name: string }
   readonly database: number
   readonly user: string | null
   readonly password: string | null
@@ -68,9 +70,10 @@ export class RedisConnection {
     }
   }
 
-  /** host:port */
+  /** host:port, or the name of a local server. */
   get address(): string {
-    const { host, port } = this.endpoint
+    const { host, port, local } = this.endpoint
+    if (local !== undefined) return local.name
     return `${host.includes(':') ? `[${host}]` : host}:${port}`
   }
 
@@ -214,7 +217,8 @@ function encode(command: RedisCommand): string {
   return `*${words.length}\r\n${words.map(word => `$${word.length}\r\n${word}\r\n`).join('')}`
 }
 
-function dial({ host, port, tls }: RedisEndpoint): Socket {
+function dial({ host, port, local, tls }: RedisEndpoint): Socket {
+  if (local !== undefined) return connect(local.path)
   if (tls === null) return connect({ host, port, noDelay: true, autoSelectFamily: true })
   const { ALPNProtocols: _, ...options } = tlsOptions(host, tls)
   return connectTls({ ...options, port })

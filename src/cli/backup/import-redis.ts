@@ -28,14 +28,25 @@ interface Imported {
 /** An import of all databases skips one for these reasons, as earlier releases did, instead of failing. */
 const skippable: readonly string[] = ['LEVEL_TOO_LOW', 'DENIED']
 
-/**
- * Returns the exit status, which is 1 if some keys could not be imported. A URL without a database imports every database into
- * the one with the same number. The cursors of the databases after 0 have the form `DATABASE/CURSOR`.
- */
-export async function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
-  const { database: into, 'from-cursor': given } = input.options
+export function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
   const endpoint = endpointOf(url, input, shell)
-  const isAll = into === undefined && !/\d/.test(new URL(url).pathname)
+  const isAll = input.options.database === undefined && !/\d/.test(new URL(url).pathname)
+  return importServer(endpoint, isAll, nodes, input, shell)
+}
+
+/**
+ * Returns the exit status, which is 1 if some keys could not be imported. With `isAll`, every database is imported into the
+ * one with the same number. The cursors of the databases after 0 have the form `DATABASE/CURSOR`.
+ */
+export async function importServer(
+  endpoint: RedisEndpoint,
+  isAll: boolean,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+): Promise<number> {
+  const { database: into, 'from-cursor': given } = input.options
+  const isFile = endpoint.local !== undefined
   const from = given === undefined ? null : String(given)
   const resumed = isAll ? /^(\d+)\/(.+)$/.exec(from ?? '') : null
   const copy = (database: number, cursor: string | null) =>
@@ -65,7 +76,10 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
   const skipped = new Map<number, string>()
   for (const database of isAll ? [...first.others.keys()].filter(each => each > start) : []) {
     if (database >= databaseCount) {
-      skipped.set(database, `the last database is ${databaseCount - 1}; import this URL with --database`)
+      const url = isFile
+        ? `load the file into a Redis and import redis://HOST/${database}`
+        : 'import this URL'
+      skipped.set(database, `the last database is ${databaseCount - 1}; ${url} with --database`)
       continue
     }
     try {
@@ -76,13 +90,15 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
       skipped.set(database, cause.message)
     }
   }
+  if (isFile && !isAll)
+    for (const database of first.others.keys()) skipped.set(database, '--database copies only database 0')
   report(first, more, skipped, endpoint, input, shell)
   if (!isAll && into === undefined && endpoint.database !== 0 && endpoint.database < databaseCount)
     shell.stderr.write(
       `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
     )
   const isComplete = [first, ...more.map(({ source }) => source)].every(({ leftOut }) => leftOut.size === 0)
-  return isComplete ? exitCodes.done : exitCodes.failed
+  return isComplete && !(isFile && skipped.size > 0) ? exitCodes.done : exitCodes.failed
 }
 
 /** `cursorPrefix` precedes the cursor that is printed after an interruption. */
@@ -120,7 +136,8 @@ async function importDatabase(
   } catch (error) {
     progress.stop()
     const cursor = cursorPrefix === '' ? source.next : cursorPrefix + (source.next ?? 'start')
-    if (cursor !== null)
+    // A cursor is valid only for one process, and the server of a file ends with this command.
+    if (cursor !== null && endpoint.local === undefined)
       shell.stderr.write(
         `Everything before cursor ${cursor} is written. Resume with --from-cursor ${cursor}\n`,
       )
@@ -149,9 +166,8 @@ function report(
   printResult(input, shell, json, `imported: ${countsText(first)}`)
   shell.stderr.write(leftOutText(first, ''))
   for (const [database, keys] of first.others) {
-    shell.stderr.write(
-      `database ${database} has ${countText(keys, 'key')}: redis://${endpoint.host}:${endpoint.port}/${database}\n`,
-    )
+    const url = endpoint.local === undefined ? `: redis://${endpoint.host}:${endpoint.port}/${database}` : ''
+    shell.stderr.write(`database ${database} has ${countText(keys, 'key')}${url}\n`)
     const source = more.find(each => each.database === database)?.source
     if (source !== undefined)
       shell.stderr.write(

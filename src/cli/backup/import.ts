@@ -1,6 +1,7 @@
 /** `import`: writes JSON lines (from `export`, a backup or another tool) or the keys of a Redis into a cluster. */
 import { createReadStream } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
+import { recognize } from '../../backup/redis-import/rdb-file.ts'
 import { restoreFences, restoreGroup } from '../../backup/restore/restore.ts'
 import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
@@ -17,6 +18,7 @@ import { countText, printResult } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
+import { importRdb } from './import-rdb.ts'
 import { importRedis, isRedisUrl } from './import-redis.ts'
 import { jsonTextsOf } from './json-objects.ts'
 import { targetOf } from './restore.ts'
@@ -35,7 +37,7 @@ export const importSubcommand: Subcommand = {
       name: 'source',
       kind: 'optional',
       describe:
-        'A file with JSON lines or a JSON array (default: standard input), or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
+        'A file with JSON lines or a JSON array (default: standard input), a Redis RDB file, or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
       offers: 'files',
     },
   ],
@@ -66,6 +68,7 @@ export const importSubcommand: Subcommand = {
   },
   examples: [
     ['import users.jsonl', 'keeps existing keys'],
+    ['import dump.rdb', 'needs redis-server or valkey-server on the PATH'],
     ['import redis://10.0.0.5:6379', 'copies all databases with types and expiry times; rediss:// uses TLS'],
     [
       'import redis://10.0.0.5:6379/3 --database 3',
@@ -84,12 +87,24 @@ export const importSubcommand: Subcommand = {
     const [here, other] = isRedisUrl(source) ? ['Redis source', 'from-line'] : ['file', 'from-cursor']
     if (input.options[other!] !== undefined) throw new UsageError([`--${other} does not apply to a ${here}`])
     const work = (nodes: Nodes) =>
-      isRedisUrl(source) ? importRedis(source, nodes, input, shell) : importLines(nodes, input, shell)
+      isRedisUrl(source) ? importRedis(source, nodes, input, shell) : importFile(nodes, input, shell)
     return await withNodes(input, shell, work, stepMs)
   },
 }
 
-async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<void> {
+async function importFile(nodes: Nodes, input: Input, shell: Shell): Promise<unknown> {
+  const file = await recognize(sourceOf(input.positionals[0], shell))
+  return await (file.isRdb
+    ? importRdb(file, nodes, input, shell)
+    : importLines(file.content, nodes, input, shell))
+}
+
+async function importLines(
+  source: AsyncIterable<Buffer>,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+): Promise<void> {
   const overwrite = input.options.overwrite === true
   const fromLine = integerOf(input.options['from-line'] ?? '1', '--from-line', 1, Number.MAX_SAFE_INTEGER)
   const database = parseDatabase(String(input.options.database ?? 0), '--database')
@@ -136,7 +151,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
     counts,
     fromLine,
   )
-  const { texts, numbering } = await jsonTextsOf(sourceOf(input.positionals[0], shell), lineBytesMax)
+  const { texts, numbering } = await jsonTextsOf(source, lineBytesMax)
   try {
     await writer.write(
       texts,

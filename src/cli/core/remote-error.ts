@@ -43,7 +43,7 @@ function unreachable(failures: readonly ConnectFailure[]): RoundhouseError {
   const advice =
     names.length > 0
       ? names.join(', ')
-      : 'start a local cluster with "npm start", or select another with --node'
+      : 'start a local cluster with "roundhouse dev start" (in a checkout, "npm start"), or select another with --node'
   return new RoundhouseError('UNREACHABLE', {
     address: failures.length === 1 ? at(failures) : 'any node',
     why: `no response from ${at(failures)}; ${advice}`,

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -139,4 +139,19 @@ export async function freePort(): Promise<number> {
   server.close()
   await once(server, 'close')
   return port
+}
+
+/** Returns the RDB file that redis-server saves after these commands. */
+export async function rdbOf(commands: readonly (readonly string[])[], ...flags: string[]): Promise<Buffer> {
+  const redis = await RealRedis.start(...flags)
+  if (redis === null) throw new Error('redis-server is not in PATH')
+  const connection = await RedisConnection.open(redis.port)
+  try {
+    for (const words of [...commands, ['SAVE']]) await connection.call(words)
+    const [, directory] = (await connection.call(['CONFIG', 'GET', 'dir'])) as string[]
+    return readFileSync(join(directory!, 'dump.rdb'))
+  } finally {
+    connection.close()
+    await redis.stop()
+  }
 }
