@@ -25,7 +25,7 @@ USER node
 VOLUME /data
 EXPOSE 8080
 # The exec form lets Docker kill a check that times out. Under a shell, the check would survive and become a zombie.
-HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
+HEALTHCHECK --interval=10s --timeout=15s --start-period=30s --retries=3 \
   CMD ["node", "/app/dist/health-check.js"]
 # The exec form delivers SIGTERM to Node.js. A node stops within 8 s, before Docker's 10 s limit.
 ENTRYPOINT ["node", "--max-semi-space-size=64", "/app/dist/main.js"]

@@ -2,11 +2,14 @@
  * The container image's health check. It exits with status 0 if the node at 127.0.0.1:$PORT is ready and reaches a quorum,
  * and with 1 otherwise. It runs every few seconds beside a busy node, so it loads none of the program's modules.
  */
-import * as http from 'node:http'
-import * as https from 'node:https'
-import { text } from 'node:stream/consumers'
+import type { IncomingMessage } from 'node:http'
 
-/** Below the image's limit of 5 s, so that the reason is reported. */
+// An `import` evaluates all lazy exports, and those of node:http load a whole WebSocket client.
+const http = process.getBuiltinModule('node:http')
+const https = process.getBuiltinModule('node:https')
+const { text } = process.getBuiltinModule('node:stream/consumers')
+
+/** Far below the image's limit, which also covers the start of this process on a busy machine. */
 const timeoutMs = 4_000
 
 const options = {
@@ -16,10 +19,12 @@ const options = {
   agent: false,
   // The certificate need not name the loopback address, and nothing secret is sent.
   rejectUnauthorized: false,
+  // Avoids loading the default CAs.
+  ca: [],
   signal: AbortSignal.timeout(timeoutMs),
 }
 
-function request(get: typeof https.get): Promise<http.IncomingMessage> {
+function request(get: typeof https.get): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => get(options, resolve).on('error', reject))
 }
 

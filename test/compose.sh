@@ -91,10 +91,14 @@ within() {
 
 # look PORT 'expression': evaluates a JavaScript expression in which `s` is the cluster status.
 look() {
-  roundhouse status --node "127.0.0.1:$1" --timeout 5s -o json |
-    node -e 'const s = JSON.parse(require("fs").readFileSync(0, "utf8")); console.log(eval(process.argv[1]))' "$2"
+  roundhouse status --node "127.0.0.1:$1" --timeout 20s -o json |
+    node -e 'const s = JSON.parse(require("fs").readFileSync(0, "utf8")); console.log(s.error ?? eval(process.argv[1]))' "$2"
 }
-judge() { [ "$(look "$@")" = true ]; }
+judge() {
+  local found
+  found=$(look "$@")
+  [ "$found" = true ] || { echo "$found" >&2 && return 1; }
+}
 container() { compose --profile all ps -a -q "$@"; }
 inspect() { docker inspect -f "$1" $(container "${@:2}") | xargs; }
 healthy() { [ "$(inspect '{{.State.Health.Status}}' "$1")" = healthy ]; }
