@@ -15,7 +15,8 @@ test/cost/figures.json. Counting instructions needs valgrind and gcc, and takes 
 
   --only NAME[,NAME]     run only these workloads
   --instructions WHICH   count the instructions of all workloads (default), of none, or of the named one
-  --profile WHAT         list the functions with the most instructions or allocations
+  --profile WHAT         list the functions with the most instructions, allocations or survivors (allocations that
+                         outlive the young generation)
   --top N                length of that list (40)
   --check                exit with status 1 if a figure has risen by more than 3%
   --record WHY           store the figures, with the reason for their change
@@ -44,8 +45,8 @@ for (const name of names) if (!Object.hasOwn(workloads, name)) usage(`--only: th
 const profile =
   values.profile === undefined
     ? null
-    : ((['instructions', 'allocations'] as const).find(each => each === values.profile) ??
-      usage('--profile: expected instructions or allocations'))
+    : ((['instructions', 'allocations', 'survivors'] as const).find(each => each === values.profile) ??
+      usage('--profile: expected instructions, allocations or survivors'))
 if (!['all', 'none', ...Object.keys(workloads)].includes(instructions))
   usage('--instructions: expected all, none or the name of a workload')
 if (!(Number(values.jobs) >= 1)) usage('--jobs: expected a positive integer')

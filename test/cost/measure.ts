@@ -17,7 +17,8 @@ export interface Job {
   readonly directory: string
   /** The compiled callgrind.c, if the process runs under Callgrind. */
   readonly callgrindLibrary: string | null
-  readonly samplesAllocations: boolean
+  /** `survivors` are the allocations that no collection of the young generation has freed. */
+  readonly sampled: 'allocations' | 'survivors' | null
 }
 
 /** The totals of the measured part. */
@@ -63,12 +64,12 @@ const measured = await prepare(warmUpRounds)
 collectGarbage({ type: 'minor' })
 collectGarbage({ type: 'minor' })
 
-const sampler = job.samplesAllocations ? new Session() : null
+const sampler = job.sampled === null ? null : new Session()
 sampler?.connect()
 await sampler?.post('HeapProfiler.startSampling', {
   samplingInterval: sampleBytes,
   includeObjectsCollectedByMajorGC: true,
-  includeObjectsCollectedByMinorGC: true,
+  includeObjectsCollectedByMinorGC: job.sampled === 'allocations',
 } as object)
 const collections = new GCProfiler()
 collections.start()

@@ -27,7 +27,7 @@ export interface RunOptions {
   readonly program: string
   readonly checkout: string
   readonly countsInstructions: boolean
-  readonly profile: 'instructions' | 'allocations' | null
+  readonly profile: 'instructions' | Job['sampled']
 }
 
 export interface Result {
@@ -53,7 +53,7 @@ async function measureIn(directory: string, workload: string, options: RunOption
     workload,
     directory,
     callgrindLibrary: countsInstructions ? compileLibrary(directory) : null,
-    samplesAllocations: profile === 'allocations',
+    sampled: profile === 'instructions' ? null : profile,
   }
   const hasAddresses = profile === 'instructions'
   const [command, ...args] = [
