@@ -50,6 +50,7 @@ import { type MemoryPlan, memoryLimitOf, planMemory } from './memory-plan.ts'
 import { processMemory } from './process-memory.ts'
 import { QuarantineDirectory } from './quarantine-directory.ts'
 import { scheduleBackups } from './schedule-backups.ts'
+import { keepCallsInYoungGeneration } from './v8-settings.ts'
 
 /**
  * The composition root: binds a node's ports to the real disk, network and clock. `test/sim` binds them to simulated
@@ -96,6 +97,7 @@ export const startNode: StartNode = (settings, log) =>
   })
 
 async function start(settings: Settings, log: Logger, memory: Memory): Promise<RunningNode> {
+  keepCallsInYoungGeneration()
   const directory = await openDataDirectory({
     path: settings.dataDir,
     nodeId: settings.nodeId,
