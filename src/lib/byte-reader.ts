@@ -38,13 +38,18 @@ export class ByteReader {
   }
 
   varint(): number {
-    let value = 0
-    let scale = 1
-    for (let count = 1; ; count++) {
+    const first = this.byte()
+    return first < 0x80 ? first : this.longVarint(first)
+  }
+
+  private longVarint(first: number): number {
+    let value = first & 0x7f
+    let scale = 0x80
+    for (let count = 2; ; count++) {
       const byte = this.byte()
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
-        if (byte === 0 && count > 1) throw new Malformed(`varint before byte ${this.position} is padded`)
+        if (byte === 0) throw new Malformed(`varint before byte ${this.position} is padded`)
         if (!Number.isSafeInteger(value))
           throw new Malformed(`varint before byte ${this.position} is too large`)
         return value

@@ -1,6 +1,7 @@
 import type { Arena } from './arena.ts'
 import { BrokenInvariant } from './assert.ts'
 import type { Bytes } from './bytes.ts'
+import { writeVarint } from './varint.ts'
 
 /**
  * An append-only byte buffer. Integers are either fixed-width big-endian or varints in their shortest form (LEB128:
@@ -42,11 +43,7 @@ export class ByteWriter {
     if (!(Number.isSafeInteger(value) && value >= 0))
       throw new BrokenInvariant(`${value} is not a valid varint`)
     this.reserve(8)
-    while (value >= 0x80) {
-      this.bytes[this.length++] = value | 0x80
-      value = Math.floor(value / 0x80)
-    }
-    this.bytes[this.length++] = value
+    this.length = writeVarint(this.bytes, this.length, value)
   }
 
   /** Delta-encodes ascending numbers as varints: the first number, then the difference of each from its predecessor. */

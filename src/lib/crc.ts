@@ -10,8 +10,17 @@ export function crc32(bytes: Bytes, seed = 0): number {
 
 /** The CRC of a short range [from, to), for which a view and a zlib call would cost more than the computation. */
 export function crc32Short(bytes: Bytes, from: number, to: number, seed = 0): number {
+  const steps = table
   let crc = ~seed
-  for (let at = from; at < to; at++) crc = (crc >>> 8) ^ table[(crc ^ bytes[at]!) & 0xff]!
+  let at = from
+  // Four bytes per step ("slicing by four").
+  for (; at + 4 <= to; at += 4)
+    crc =
+      steps[768 + ((crc ^ bytes[at]!) & 0xff)]! ^
+      steps[512 + (((crc >> 8) ^ bytes[at + 1]!) & 0xff)]! ^
+      steps[256 + (((crc >> 16) ^ bytes[at + 2]!) & 0xff)]! ^
+      steps[((crc >> 24) ^ bytes[at + 3]!) & 0xff]!
+  for (; at < to; at++) crc = (crc >>> 8) ^ steps[(crc ^ bytes[at]!) & 0xff]!
   return ~crc >>> 0
 }
 
@@ -48,9 +57,10 @@ function timesX(factor: number): number {
   return (factor >>> 1) ^ (polynomial & -(factor & 1))
 }
 
-const table = Int32Array.from({ length: 256 }, (_, byte) => {
-  let crc = byte
-  for (let bit = 0; bit < 8; bit++) crc = timesX(crc)
+/** Four tables of 256 entries: the CRC of a byte that is followed by zero to three more bytes. */
+const table = Int32Array.from({ length: 1024 }, (_, at) => {
+  let crc = at & 0xff
+  for (let bit = 0; bit < 8 * (1 + (at >> 8)); bit++) crc = timesX(crc)
   return crc
 })
 

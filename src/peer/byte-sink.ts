@@ -35,6 +35,13 @@ export class ByteSink {
     this.at = writeVarint(this.buffer, this.at, value)
   }
 
+  /** Writes a tag of one byte and a varint. */
+  tagged(tag: number, value: number): void {
+    const { buffer, at } = this
+    buffer[at] = tag
+    this.at = writeVarint(buffer, at + 1, value)
+  }
+
   bytes(value: Bytes): void {
     this.varint(value.length)
     if (this.isGathering && value.length >= apartBytesMin) {

@@ -24,6 +24,21 @@ export class ByteSource {
 
   /** Reads a varint of at most 2^53 - 1. */
   number(): number {
+    const { buffer, at } = this
+    // Most numbers take one or two bytes. This part is small enough to be inlined, and needs no floating point.
+    if (at + 1 >= buffer.length) return this.longNumber()
+    const first = buffer[at]!
+    if (first < 0x80) {
+      this.at = at + 1
+      return first
+    }
+    const second = buffer[at + 1]!
+    if (second >= 0x80) return this.longNumber()
+    this.at = at + 2
+    return (first & 0x7f) | (second << 7)
+  }
+
+  private longNumber(): number {
     const { buffer } = this
     let value = 0
     let scale = 1

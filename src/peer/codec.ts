@@ -8,7 +8,7 @@
  * The input is untrusted. The decoder rejects local-only message kinds, numbers above 2^53 - 1, nonconsecutive entries
  * and invalid lengths.
  */
-import { assert } from '../lib/assert.ts'
+import { BrokenInvariant } from '../lib/assert.ts'
 import { type Bytes, emptyBytes } from '../lib/bytes.ts'
 import { varintBytes } from '../lib/varint.ts'
 import type { ConfState, Entry, Message, MessageKind, Snapshot } from '../raft/types.ts'
@@ -42,6 +42,8 @@ const numberOfKind: Record<MessageKind, number | null> = {
   MsgStorageApplyResp: null,
 }
 
+/** A lookup by a varying property name is slower than one in a Map. */
+const numbersByKind = new Map(Object.entries(numberOfKind))
 const kindOfNumber: (MessageKind | undefined)[] = []
 for (const [kind, number] of Object.entries(numberOfKind)) {
   if (number !== null) kindOfNumber[number] = kind as MessageKind
@@ -61,15 +63,15 @@ const noMessages: readonly Message[] = []
 
 /** Every tag here takes one byte. Zero values are omitted. */
 const numberBytes = (value: number): number => (value === 0 ? 0 : 1 + varintBytes(value))
+/** Every kind's number is below 128. */
+const kindBytes = 2
 const lengthed = (bytes: number): number => 1 + varintBytes(bytes) + bytes
 const blobBytes = (value: Bytes): number => (value.length === 0 ? 0 : lengthed(value.length))
 
 export function messageBytes({ group, message: m }: PeerMessage): number {
-  const kind = numberOfKind[m.kind]
-  assert(kind !== null, () => `${m.kind} is never sent between nodes`)
   let bytes =
     numberBytes(group) +
-    numberBytes(kind) +
+    kindBytes +
     numberBytes(m.to) +
     numberBytes(m.from) +
     numberBytes(m.term) +
@@ -132,9 +134,7 @@ const varint = 0
 const lengthDelimited = 2
 
 function putNumber(sink: ByteSink, field: number, value: number): void {
-  if (value === 0) return
-  sink.byte((field << 3) | varint)
-  sink.varint(value)
+  if (value !== 0) sink.tagged((field << 3) | varint, value)
 }
 
 function putBlob(sink: ByteSink, field: number, value: Bytes): void {
@@ -144,14 +144,15 @@ function putBlob(sink: ByteSink, field: number, value: Bytes): void {
 }
 
 function putLength(sink: ByteSink, field: number, bytes: number): void {
-  sink.byte((field << 3) | lengthDelimited)
-  sink.varint(bytes)
+  sink.tagged((field << 3) | lengthDelimited, bytes)
 }
 
 /** Writes exactly `messageBytes` bytes. */
 export function writeMessage(sink: ByteSink, { group, message: m }: PeerMessage): void {
+  const kind = numbersByKind.get(m.kind)
+  if (kind == null) throw new BrokenInvariant(`${m.kind} is never sent between nodes`)
   putNumber(sink, 1, group)
-  putNumber(sink, 2, numberOfKind[m.kind]!)
+  putNumber(sink, 2, kind)
   putNumber(sink, 3, m.to)
   putNumber(sink, 4, m.from)
   putNumber(sink, 5, m.term)
@@ -253,11 +254,14 @@ export function readMessage(source: ByteSource, end: number): PeerMessage {
       case (12 << 3) | lengthDelimited:
         context = source.bytesWithin(end)
         break
-      case (13 << 3) | lengthDelimited:
-        entries ??= []
-        if (entries.length === entriesMax) throw malformedFrame(`at most ${entriesMax} entries in a message`)
-        entries.push(readEntry(source, source.lengthWithin(end)))
+      case (13 << 3) | lengthDelimited: {
+        if (entries?.length === entriesMax) throw malformedFrame(`at most ${entriesMax} entries in a message`)
+        const entry = readEntry(source, source.lengthWithin(end))
+        // Most appends have one entry, and the first push would reserve space for 17.
+        if (entries === null) entries = [entry]
+        else entries.push(entry)
         break
+      }
       case (14 << 3) | lengthDelimited:
         snapshot = readSnapshot(source, source.lengthWithin(end))
         break

@@ -24,7 +24,8 @@ const lengthed = (bytes: number): number => 1 + varintBytes(bytes) + bytes
 export function encodeRound(frame: RoundFrame): Buffer {
   const { epoch, number, cells } = frame
   let cellsBytes = 0
-  for (const cell of cells) cellsBytes += varintBytes(cell)
+  // Requests hold small integers and responses doubles, and V8 does not optimize `for…of` for both kinds of array.
+  for (let i = 0; i < cells.length; i++) cellsBytes += varintBytes(cells[i]!)
   const agreedBytes = frame.kind === 'response' ? lengthed(frame.agreed.length) : 0
   const bytes = 2 + varintBytes(epoch) + varintBytes(number) + lengthed(cellsBytes) + agreedBytes
   const sink = new ByteSink(lengthed(bytes))
@@ -36,7 +37,7 @@ export function encodeRound(frame: RoundFrame): Buffer {
   sink.varint(number)
   sink.byte(cellsTag)
   sink.varint(cellsBytes)
-  for (const cell of cells) sink.varint(cell)
+  for (let i = 0; i < cells.length; i++) sink.varint(cells[i]!)
   if (frame.kind === 'response') {
     sink.byte(agreedTag)
     sink.bytes(frame.agreed)
