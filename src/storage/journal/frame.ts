@@ -221,16 +221,23 @@ export function encodeFrame(
 ): EncodedFrame {
   let metaLength = frameHeaderBytes
   let entryCount = 0
+  let dataLength = 0
+  let referencedLength = 0
   for (const record of records) {
     metaLength += directoryRowBytes + headBytes(record)
-    entryCount += entriesOf(record).length
+    for (const { data } of entriesOf(record)) {
+      entryCount++
+      dataLength += data.length
+      if (data.length > copiedBytesMax) referencedLength += data.length
+    }
   }
   // From Node's pool: `Buffer.alloc` would allocate outside of the heap for each frame.
-  const meta = Buffer.allocUnsafe(metaLength).fill(0)
+  const meta = Buffer.allocUnsafe(align(metaLength + dataLength) - referencedLength).fill(0)
+  const seed = metaSeed(at)
   const view = new DataView(meta.buffer, meta.byteOffset, meta.length)
   const positions = new Array<number>(entryCount)
   const crcs = new Array<number>(entryCount)
-  const data = new ChunkList(meta)
+  const data = new ChunkList(meta, metaLength)
   let row = frameHeaderBytes
   let head = frameHeaderBytes + records.length * directoryRowBytes
   let entryNumber = 0
@@ -238,7 +245,8 @@ export function encodeFrame(
     const headStart = head
     const dataStart = data.length
     head = writeHead(view, meta, head, record)
-    let index = record.kind === 'append' || record.kind === 'copy' ? record.first : 0
+    const first = record.kind === 'append' || record.kind === 'copy' ? record.first : 0
+    let index = first
     for (const entry of entriesOf(record)) {
       const crc = entryChecksum(entry.data, at.incarnation, record.replica, index)
       positions[entryNumber] = at.position + data.length
@@ -252,15 +260,11 @@ export function encodeFrame(
       data.add(entry.data)
     }
     view.setFloat64(row, record.replica, true)
-    view.setFloat64(
-      row + 8,
-      record.kind === 'bounds' ? record.index : 'first' in record ? record.first : 0,
-      true,
-    )
+    view.setFloat64(row + 8, record.kind === 'bounds' ? record.index : first, true)
     view.setUint32(row + 16, entriesOf(record).length, true)
     view.setUint32(row + 20, headStart, true)
     view.setUint32(row + 24, head - headStart, true)
-    view.setUint32(row + 28, crc32Part(meta, headStart, head, metaSeed(at)), true)
+    view.setUint32(row + 28, crc32Part(meta, headStart, head, seed), true)
     view.setUint32(row + 32, dataStart, true)
     view.setUint8(row + 36, recordKinds.indexOf(record.kind))
     view.setUint8(row + 37, flagsOf(record))
@@ -268,7 +272,6 @@ export function encodeFrame(
   }
   const length = data.length
   assert(at.position + length < frameBytesMax, () => `journal: a frame of ${length} bytes at ${at.position}`)
-  const directory = meta.subarray(frameHeaderBytes, frameHeaderBytes + records.length * directoryRowBytes)
   view.setUint32(0, magic, true)
   view.setUint16(4, version, true)
   view.setUint16(6, at.flags, true)
@@ -281,10 +284,9 @@ export function encodeFrame(
   view.setUint32(52, length, true)
   view.setUint32(56, records.length, true)
   view.setUint32(60, at.previousCrc, true)
-  view.setUint32(64, crc32(directory, metaSeed(at)), true)
-  const crc = crc32(meta.subarray(0, 68))
+  view.setUint32(64, crc32Part(meta, frameHeaderBytes, row, seed), true)
+  const crc = crc32Part(meta, 0, 68)
   view.setUint32(68, crc, true)
-  data.pad(align(length) - length)
   return { chunks: data.finish(), bytes: align(length), crc, positions, crcs }
 }
 
@@ -302,19 +304,21 @@ function writeHead(view: DataView, meta: Buffer, at: number, record: FrameRecord
     case 'full': {
       const { hardState, configuration } = record
       const { term, vote, commit } = hardState
-      const numbers =
-        record.kind === 'append'
-          ? [term, vote, commit, record.previousTerm, record.reset?.index ?? 0, record.reset?.term ?? 0]
-          : [
-              term,
-              vote,
-              commit,
-              record.snapshotPoint.index,
-              record.snapshotPoint.term,
-              record.lastIndex,
-              record.lastTerm,
-            ]
-      for (let i = 0; i < numbers.length; i++, at += 8) view.setFloat64(at, numbers[i]!, true)
+      view.setFloat64(at, term, true)
+      view.setFloat64(at + 8, vote, true)
+      view.setFloat64(at + 16, commit, true)
+      if (record.kind === 'append') {
+        view.setFloat64(at + 24, record.previousTerm, true)
+        view.setFloat64(at + 32, record.reset?.index ?? 0, true)
+        view.setFloat64(at + 40, record.reset?.term ?? 0, true)
+        at += 48
+      } else {
+        view.setFloat64(at + 24, record.snapshotPoint.index, true)
+        view.setFloat64(at + 32, record.snapshotPoint.term, true)
+        view.setFloat64(at + 40, record.lastIndex, true)
+        view.setFloat64(at + 48, record.lastTerm, true)
+        at += 56
+      }
       view.setUint32(at, record.configurationSequence, true)
       view.setUint32(at + 4, configuration?.length ?? 0, true)
       if (configuration !== null) meta.set(configuration, at + 8)
@@ -329,48 +333,40 @@ function writeHead(view: DataView, meta: Buffer, at: number, record: FrameRecord
   }
 }
 
-/** Collects a frame's buffers: small ones are concatenated, and large ones are kept by reference. */
+/** Collects a frame's data: small entries are copied into its zeroed buffer, and large ones are kept by reference. */
 class ChunkList {
+  /** The length of the frame so far. */
   length: number
-  private readonly chunks: Bytes[]
-  private small: Bytes[] = []
-  private smallBytes = 0
+  private readonly buffer: Buffer
+  private readonly chunks: Bytes[] = []
+  /** The range [from, to) of the buffer is filled and not yet in `chunks`. */
+  private from = 0
+  private to: number
 
-  constructor(first: Bytes) {
-    this.chunks = [first]
-    this.length = first.length
+  constructor(buffer: Buffer, filled: number) {
+    this.buffer = buffer
+    this.length = this.to = filled
   }
 
   add(bytes: Bytes): void {
-    if (bytes.length === 0) return
     this.length += bytes.length
-    if (bytes.length > copiedBytesMax) {
-      this.flush()
-      this.chunks.push(bytes)
-    } else {
-      this.small.push(bytes)
-      this.smallBytes += bytes.length
+    if (bytes.length <= copiedBytesMax) {
+      this.buffer.set(bytes, this.to)
+      this.to += bytes.length
+      return
     }
+    if (this.from < this.to) this.chunks.push(this.buffer.subarray(this.from, this.to))
+    this.from = this.to
+    this.chunks.push(bytes)
   }
 
-  pad(count: number): void {
-    this.add(zeroes.subarray(0, count))
-  }
-
+  /** The rest of the buffer includes the padding. */
   finish(): readonly Bytes[] {
-    this.flush()
-    return this.chunks
-  }
-
-  private flush(): void {
-    if (this.small.length === 0) return
-    this.chunks.push(this.small.length === 1 ? this.small[0]! : Buffer.concat(this.small, this.smallBytes))
-    this.small = []
-    this.smallBytes = 0
+    const { buffer, chunks, from } = this
+    if (from < buffer.length) chunks.push(from === 0 ? buffer : buffer.subarray(from))
+    return chunks
   }
 }
-
-const zeroes = new Uint8Array(frameAlignment)
 
 function viewOf(bytes: Bytes): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)

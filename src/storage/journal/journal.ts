@@ -490,8 +490,8 @@ export class Journal {
       records.push({ kind: 'bounds', replica, index: snapshotPoint.index, term: snapshotPoint.term })
     }
     for (const { replica } of tombstones) records.push({ kind: 'tombstone', replica })
-    records.push(...copies.records)
-    records.push(...appends)
+    for (const record of copies.records) records.push(record)
+    for (const record of appends) records.push(record)
 
     let segment = this.files.current
     if (segment === undefined || segment.end + frameBytes(records) > segment.bytes) {
@@ -539,9 +539,9 @@ export class Journal {
     this.isSealed = isSeal
     if (isSeal) this.counts.seals++
     this.isCopying ||= relocations.length > 0
-    this.pendingBounds.clear()
+    if (this.pendingBounds.size > 0) this.pendingBounds.clear()
     this.pendingTombstones = []
-    const calls = [...done, ...tombstones.map(tombstone => tombstone.done)]
+    const calls = tombstones.length === 0 ? done : [...done, ...tombstones.map(tombstone => tombstone.done)]
     return { segment, position, sequence, oldestSegment, bytes, chunks, relocations, done: calls, isBatch }
   }
 
