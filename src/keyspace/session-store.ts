@@ -22,6 +22,7 @@ export const unwrittenBytesMax = 256 * 1024
 /** The estimated memory of a cached session, and of a cached reply besides its bytes. */
 const sessionOverheadBytes = 512
 const replyOverheadBytes = 224
+const shiftedMax = 4
 
 export interface Session {
   readonly id: string
@@ -119,8 +120,16 @@ export class SessionStore {
       if (reply === null) dropped.push(sequences[i]!)
       else this.bytes -= replyOverheadBytes + reply.length
     }
-    sequences.splice(0, count)
-    replies.splice(0, count)
+    // Usually one or two are dropped, and `splice` would allocate an array for them.
+    if (count > shiftedMax) {
+      sequences.splice(0, count)
+      replies.splice(0, count)
+      return
+    }
+    for (let i = 0; i < count; i++) {
+      sequences.shift()
+      replies.shift()
+    }
   }
 
   /** Visits the row changes that `flush` would make. A null value is a deletion. */

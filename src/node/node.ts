@@ -489,8 +489,8 @@ export class Node implements Service, PeerService {
   }
 
   submit(call: Call, receiver: CallReceiver): boolean {
-    if (this.isStopping || call.hops > 0) return false
-    rejectWhileRestoring(this.controller.metadata, call.command)
+    if (this.isStopping) return false
+    if (call.hops === 0) rejectWhileRestoring(this.controller.metadata, call.command)
     return this.router.submit(this.withoutLongKeys(call), receiver)
   }
 

@@ -60,16 +60,28 @@ export class ForwardedCalls {
     return new Promise((resolve, reject) => {
       const { shard } = located
       const id = ++this.lastId
-      const forget = () => waiting.delete(id)
       const leaderTerm = this.options.leaderTerm(shard)
       const sentMs = this.options.clock.now()
       const each: ForwardedCall = { located, isRepeatable, node, likeliest, leaderTerm, sentMs, reject }
-      const waiting = this.byShard.get(shard) ?? new BusyMap()
-      this.byShard.set(shard, waiting)
+      const waiting = this.byShard.get(shard) ?? this.addShard(shard)
       waiting.set(id, each)
-      response.then(forget, forget)
-      response.then(resolve, reject)
+      response.then(
+        result => {
+          waiting.delete(id)
+          resolve(result)
+        },
+        error => {
+          waiting.delete(id)
+          reject(error)
+        },
+      )
     })
+  }
+
+  private addShard(shard: number): BusyMap<number, ForwardedCall> {
+    const waiting = new BusyMap<number, ForwardedCall>()
+    this.byShard.set(shard, waiting)
+    return waiting
   }
 
   /** Must be called every few ticks. */

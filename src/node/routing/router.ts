@@ -1,5 +1,5 @@
 import { shardOfDatabase } from '../../api/databases.ts'
-import { shardOfSlot, slotCount, slotsOfShard } from '../../api/slot.ts'
+import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '../../api/slot.ts'
 import type { Command, GatherPart, Plan, Reply } from '../../commands/command.ts'
 import { planAcross } from '../../commands/shared/across.ts'
 import { checkDatabase, usesDatabase } from '../../commands/shared/databases.ts'
@@ -107,10 +107,15 @@ export class Router {
     const command = this.options.commands.get(call.command)
     const shardCount = this.options.shardCount()
     if (command === undefined || !isOnOneKey(command) || shardCount === null) return false
-    if (call.shard !== null || (call.database ?? 0) !== 0) return false
-    const slot = this.parse(call).slots[0]!
+    if ((call.shard ?? 0) >= shardCount || (call.database ?? 0) !== 0) return false
+    const [key] = this.parse(call).keys
     const admitted = this.admit(command, call, receiver)
-    this.slotCalls[slot]!++
+    let { shard } = call
+    if (shard === null) {
+      const slot = slotOf(key!)
+      this.slotCalls[slot]!++
+      shard = shardOfSlot(slot, shardCount)
+    }
     const done = (outcome: CallOutcome) => {
       if (admitted.outcome !== null) return
       admitted.outcome = outcome.status === 'applied' ? outcome.result : outcome.error
@@ -118,7 +123,7 @@ export class Router {
       if (this.finished.push(admitted) === 1) void Promise.resolve().then(() => this.deliver())
     }
     try {
-      this.shards.start({ shard: shardOfSlot(slot, shardCount), command, args: call.args }, call, done)
+      this.shards.start({ shard, command, args: call.args }, call, done)
     } catch (error) {
       done(failureOf(error as Error))
     }

@@ -22,7 +22,7 @@ import { crc32 } from '../../lib/crc.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { Respond } from '../../net/grpc/server-call.ts'
 import { factsOf, isExpected, statusOf } from '../../net/grpc/status.ts'
-import type { Call, Session } from '../../node/ports.ts'
+import type { Call, CallReceiver, CallResult, Session } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import {
   decodeRequest,
@@ -35,6 +35,7 @@ import {
 } from '../../peer/call-codec.ts'
 import { readMembers, writeMember } from '../../peer/member-codec.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
+import { startCall } from '../shared/start-call.ts'
 import { readAtomic, writeAtomic } from './atomic.ts'
 import type { Call as GrpcCall, Handlers } from './call.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
@@ -122,17 +123,28 @@ export class ClusterNodeHandlers {
       return
     }
     const run = () => {
-      let call: UnaryCall | null = null
-      respond(reply, memory, onUnexpected, () => {
+      const end = (outcome: CallResult | Error) => {
+        memory.ended()
+        if (outcome instanceof Error) return fail(reply, memory, outcome, onUnexpected)
+        let bytes: Buffer
+        try {
+          bytes = encodeResponse(outcome, message.id)
+        } catch (error) {
+          return fail(reply, memory, error, onUnexpected)
+        }
+        memory.responded(bytes.length)
+        reply(null, bytes)
+      }
+      memory.markRunning()
+      try {
         if (message.transfer !== undefined) throw misplacedTransfer()
         const requested = readRequest(message, isKeyed)
         requireForwarder(caller, requested)
-        call = new UnaryCall(requested, this.timeoutMs(arrival.deadlineMs), arrival)
-        return service.execute(call).then(result => {
-          call!.hasResponded = true
-          return encodeResponse(result, message.id)
-        })
-      })
+        const call = new UnaryCall(requested, this.timeoutMs(arrival.deadlineMs), arrival, end)
+        startCall(service, call, call)
+      } catch (error) {
+        end(error as Error)
+      }
     }
     // A waiting pop reserves no memory for its response, or a few of them would block the push that they wait for.
     const name = message.command.toUpperCase()
@@ -311,7 +323,7 @@ function misplacedTransfer(): RoundhouseError {
  * A call whose signal is created on demand. An AbortController costs a tenth of a whole call, and most calls never use
  * it. Copy this object field by field, because a spread would lose the signal.
  */
-class UnaryCall implements Call {
+class UnaryCall implements Call, CallReceiver {
   readonly command: string
   readonly args: Call['args']
   readonly database: number | undefined
@@ -322,11 +334,18 @@ class UnaryCall implements Call {
   readonly shard: number | null
   readonly timeoutMs: number
   /** Every call ends with a cancellation event, which means nothing after the response. */
-  hasResponded = false
+  private hasResponded = false
+  private readonly end: CallReceiver['receive']
   private readonly arrival: UnaryArrival<CommandRequest>
   private controller: AbortController | null = null
 
-  constructor(requested: RequestedCall, timeoutMs: number, arrival: UnaryArrival<CommandRequest>) {
+  constructor(
+    requested: RequestedCall,
+    timeoutMs: number,
+    arrival: UnaryArrival<CommandRequest>,
+    end: UnaryCall['end'],
+  ) {
+    this.end = end
     this.command = requested.command
     this.args = requested.args
     this.database = requested.database
@@ -337,6 +356,11 @@ class UnaryCall implements Call {
     this.shard = requested.shard
     this.timeoutMs = timeoutMs
     this.arrival = arrival
+  }
+
+  receive(outcome: CallResult | Error): void {
+    this.hasResponded = !(outcome instanceof Error)
+    this.end(outcome)
   }
 
   get signal(): AbortSignal {

@@ -10,6 +10,7 @@ import type { Call } from '../../node/ports.ts'
 import { decodeCalls, inFlightCallsMax, PackedWriter } from '../../peer/call-messages.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
+import { startCall } from '../shared/start-call.ts'
 import type { Call as GrpcCall } from './call.ts'
 
 type CallsStream = GrpcCall<Buffer>
@@ -82,7 +83,11 @@ export class PeerCalls {
     }
     const run = () => {
       memory.markRunning()
-      service.execute(call).then(ended, ended)
+      try {
+        startCall(service, call, { receive: ended })
+      } catch (error) {
+        ended(error as Error)
+      }
     }
     memory.admit(Math.min(call.timeoutMs, messageTimeoutMs), run, respond)
   }

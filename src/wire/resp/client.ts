@@ -241,7 +241,8 @@ export class RespClient implements PipelineProtocol<Request> {
       return
     }
     const written = toName(words[0]!)
-    const bytes = words.reduce((sum, word) => sum + word.length + respLimits.argumentOverheadBytes, 64)
+    let bytes = 64
+    for (const { length } of words) bytes += length + respLimits.argumentOverheadBytes
     this.pipeline.enqueue(
       { kind: 'command', written, name: written.toUpperCase(), args: words.slice(1), bytes },
       bytes,

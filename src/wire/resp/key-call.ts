@@ -4,6 +4,7 @@ import { redisValue } from '../../commands/redis/reply.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallReceiver, CallResult, Service } from '../../node/ports.ts'
+import { startCall } from '../shared/start-call.ts'
 
 /**
  * A Redis command in flight at the node. It takes the place of a chain of promises: a pipeline keeps hundreds of commands
@@ -32,10 +33,7 @@ export class KeyCall implements CallReceiver {
   /** If this throws, `onReply` is never called. */
   start(service: Service, call: Call): this {
     try {
-      if (service.submit?.(call, this) !== true) {
-        const receive = this.receive.bind(this)
-        service.execute(call).then(receive, receive)
-      }
+      startCall(service, call, this)
       return this
     } catch (error) {
       this.sequence?.settle()

@@ -304,11 +304,13 @@ export class Pipeline<Request> implements Session {
   private flushSoon(): void {
     if (this.isFlushDue) return
     this.isFlushDue = true
-    process.nextTick(() => {
-      this.isFlushDue = false
-      this.flush()
-      this.advance()
-    })
+    process.nextTick(this.flushAndAdvance)
+  }
+
+  private readonly flushAndAdvance = () => {
+    this.isFlushDue = false
+    this.flush()
+    this.advance()
   }
 
   private flush(): void {
