@@ -53,10 +53,11 @@ export class RaftLog {
 
   /** Returns undefined outside [firstIndex - 1, lastIndex]. */
   term(index: number): number | undefined {
-    const term = this.unstable.term(index)
-    if (term !== undefined) return term
-    if (index + 1 < this.firstIndex() || index > this.lastIndex()) return undefined
-    return this.storage.term(index)
+    const { unstable } = this
+    // A pending snapshot hides everything that Storage holds.
+    return index >= unstable.offset || unstable.snapshot !== null
+      ? unstable.term(index)
+      : this.storage.term(index)
   }
 
   matchTerm(index: number, term: number): boolean {

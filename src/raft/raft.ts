@@ -136,6 +136,9 @@ const leaderKinds: ReadonlySet<MessageKind> = new Set(['MsgApp', 'MsgHeartbeat',
 
 type CampaignKind = 'preElection' | 'election' | 'transfer'
 
+/** The `rejectHint` of an acknowledgment from a follower that `acceptsLateCommits`. Earlier releases ignore it. */
+const lateCommitsHint = 1
+
 /** Marks a vote request for a leadership transfer, which voters handle even if they have a live leader. */
 const campaignTransfer = fromLatin1('CampaignTransfer')
 
@@ -153,6 +156,11 @@ export class Raft {
   leader = none
   /** The target of a leadership transfer. The leader rejects proposals meanwhile (thesis §3.10). */
   leadTransferee = none
+
+  /** Set by the host of a follower without readers. Its acknowledgments then allow the leader to announce commits late. */
+  acceptsLateCommits = false
+  /** On a leader: a follower has not been told the commit index. The host must call `announceCommits` soon. */
+  hasUnannouncedCommit = false
 
   messages: Message[] = []
   messagesAfterAppend: Message[] = []
@@ -411,7 +419,12 @@ export class Raft {
    */
   private learnCommit(context: Uint8Array): void {
     const position = decodePosition(context)
-    if (position === null || position.index <= this.log.committed) return
+    if (position !== null) this.commitPosition(position)
+  }
+
+  /** Commits up to an entry that another replica has reported as committed, if this log has it. */
+  commitPosition(position: { readonly index: number; readonly term: number }): void {
+    if (position.index <= this.log.committed) return
     // If this log has that entry, it matches up to there (log matching, Raft §5.3), so that prefix is committed.
     if (this.role === 'leader' || !this.log.matchTerm(position.index, position.term)) return
     this.log.commitTo(position.index)
@@ -657,6 +670,7 @@ export class Raft {
       const last = this.log.maybeAppend(message.index, message.logTerm, message.entries, message.commit)
       if (last !== null) {
         response.index = last
+        if (this.acceptsLateCommits) response.rejectHint = lateCommitsHint
       } else {
         // The hint skips local entries with a term above the leader's at that index, since they cannot be in its log.
         const hint = this.log.findConflictByTerm(
@@ -810,6 +824,7 @@ export class Raft {
     const isUpdate =
       progress.maybeUpdate(message.index) || (progress.match === message.index && progress.state === 'probe')
     if (!isUpdate) return
+    progress.acceptsLateCommits = message.rejectHint === lateCommitsHint
     if (progress.state === 'probe') {
       progress.becomeReplicate()
     } else if (progress.state === 'replicate') {
@@ -971,8 +986,11 @@ export class Raft {
    * Sends the commit index together with any unsent entries. Usually there are none. The commit index is then sent
    * alone and, as in a heartbeat, capped at what the replica has acknowledged, so it needs no log comparison and no
    * response. If the message is lost, the next heartbeat carries the index.
+   *
+   * For a follower that accepts it, the message waits for `announceCommits`. In a busy group, the next append then makes it
+   * unnecessary. To the follower, that is a slow network.
    */
-  private sendCommit(to: number, progress: Progress): void {
+  private sendCommit(to: number, progress: Progress, mayWait = progress.acceptsLateCommits): void {
     const hasAll = progress.state === 'replicate' && progress.next > this.log.lastIndex()
     if (this.config.commitMessages !== true || !hasAll) {
       this.sendAppend(to, progress, true)
@@ -980,11 +998,27 @@ export class Raft {
     }
     const commit = Math.min(progress.match, this.log.committed)
     if (commit <= progress.commitSent) return
+    // A change of the configuration may remove this leader, which could then announce nothing.
+    if (mayWait && progress.commitSent >= this.pendingConfIndex) {
+      this.hasUnannouncedCommit = true
+      return
+    }
     const message = this.draft('MsgCommit', to)
     message.commit = commit
     message.leaderCommit = this.knownCommit()
     this.messages.push(message)
     progress.sentCommit(commit)
+  }
+
+  /** Sends the commit index to the followers that have all entries and do not know it yet. */
+  announceCommits(): void {
+    this.hasUnannouncedCommit = false
+    if (this.role !== 'leader') return
+    for (const id of this.tracker.ids) {
+      const progress = this.tracker.progress.get(id)!
+      const hasAll = progress.state === 'replicate' && progress.next > this.log.lastIndex()
+      if (id !== this.id && hasAll) this.sendCommit(id, progress, false)
+    }
   }
 
   private broadcastRest(): void {

@@ -103,6 +103,8 @@ export class Progress {
   wasActiveBefore = false
   /** True if sending is paused until an append or heartbeat response arrives. */
   isPausedByFlow = false
+  /** Whether the last acknowledgment allowed commits to be announced late. */
+  acceptsLateCommits = false
   isLearner: boolean
   readonly inflights: Inflights
 

@@ -33,7 +33,8 @@ export class Unstable {
   }
 
   term(index: number): number | undefined {
-    if (index >= this.offset) return this.entries[index - this.offset]?.term
+    const at = index - this.offset
+    if (at >= 0) return at < this.entries.length ? this.entries[at]!.term : undefined
     return this.snapshot !== null && this.snapshot.meta.index === index ? this.snapshot.meta.term : undefined
   }
 
@@ -62,7 +63,9 @@ export class Unstable {
    */
   stableTo(index: number, term: number): void {
     if (index < this.offset || this.term(index) !== term) return
-    this.entries.splice(0, index + 1 - this.offset)
+    const count = index + 1 - this.offset
+    if (count === this.entries.length) this.entries = []
+    else this.entries.splice(0, count)
     this.offset = index + 1
     this.offsetInProgress = Math.max(this.offsetInProgress, this.offset)
   }

@@ -161,10 +161,13 @@ export class Applier {
     }
   }
 
+  /** System groups never count as unread, because the node reads the cluster metadata constantly. */
+  isUnread(replica: Replica, nowMs: number): boolean {
+    return nowMs - replica.readAtMs >= readMs && this.options.freeSpace?.isOfUsers(replica.group) === true
+  }
+
   private mayGather(replica: Replica, nowMs: number): boolean {
-    // System groups never delay, because the node reads the cluster metadata constantly.
-    const isOfUsers = this.options.freeSpace?.isOfUsers(replica.group) === true
-    return isOfUsers && nowMs - replica.readAtMs >= readMs && replica.mayApplyLater
+    return replica.mayApplyLater && this.isUnread(replica, nowMs)
   }
 
   /** Returns true if no entries remain. */

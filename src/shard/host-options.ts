@@ -2,6 +2,7 @@ import type { CommandTable } from '../commands/command.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
+import type { DirtyReplicas } from './dirty-replicas.ts'
 import type { FreeSpace, Journal, Outbox, StateStore } from './ports.ts'
 import type { RaftSettings, Replica } from './replica.ts'
 import type { SnapshotFetch } from './snapshot-receiver.ts'
@@ -82,7 +83,9 @@ export interface Loop {
   /** Runs `work` in the next turn, or immediately if the host has stopped. */
   complete(work: () => void): void
   /** Replicas that the next turn processes. */
-  readonly dirty: Set<Replica>
+  readonly dirty: DirtyReplicas
+  /** Follows an acknowledgment of entries. Most of them commit nothing, and then leave the replica without work. */
+  acknowledged(replica: Replica): void
   /** Adds the replica to `dirty` and schedules a turn. */
   touch(replica: Replica): void
   readonly isStopped: boolean

@@ -5,6 +5,7 @@ import { Applier } from './applier.ts'
 import { BackgroundBudget } from './background.ts'
 import { Checkpointer } from './checkpointer.ts'
 import type { Member } from './configuration.ts'
+import { DirtyReplicas } from './dirty-replicas.ts'
 import { Elections } from './elections.ts'
 import { storesData } from './full-disk.ts'
 import { type HostLimits, type HostOptions, hostLimits, type Loop } from './host-options.ts'
@@ -20,11 +21,14 @@ import { Snapshotter } from './snapshotter.ts'
 import { SweepScheduler } from './sweep-scheduler.ts'
 import { nodeUncommittedBytesMax, type UncommittedBudget } from './writes.ts'
 
+/** A follower without readers learns of a commit with the next append, or after this long. */
+const lateCommitMs = 20
+
 /**
  * The loop that drives all replicas of a node. It has no clock or I/O of its own. Its inputs are frames, completions,
  * requests and ticks, and its effects go through ports. Every turn runs in the same order:
  *
- *   inbound frames → completions → proposals → at most one tick → the Ready of every dirty replica in id order → frames out
+ *   inbound frames → completions → proposals → at most one tick → the Ready of every dirty replica → frames out
  *   → one journal batch → apply → reads
  *
  * Appends are sent to followers immediately, before the leader's own write is durable.
@@ -35,7 +39,7 @@ export class Host implements Loop {
   readonly checkpointer: Checkpointer
   readonly applier: Applier
   readonly background: BackgroundBudget
-  dirty = new Set<Replica>()
+  readonly dirty = new DirtyReplicas()
   isStopped = false
   private readonly options: HostOptions
   private readonly limits: HostLimits
@@ -51,6 +55,7 @@ export class Host implements Loop {
   private completions: (() => void)[] = []
   private isTickDue = false
   private isScheduled = false
+  private isAnnouncementDue = false
   /** Replicas with requests that wait for `release`. */
   private readonly held = new Set<Replica>()
   private endHold: (() => void) | null = null
@@ -250,6 +255,23 @@ export class Host implements Loop {
     this.wake()
   }
 
+  acknowledged(replica: Replica): void {
+    const { raft } = replica
+    if (raft.hasReady() || replica.isRoleNew) this.dirty.add(replica)
+    if (!raft.raft.hasUnannouncedCommit || this.isAnnouncementDue) return
+    this.isAnnouncementDue = true
+    this.options.clock.after(lateCommitMs, () => this.announceCommits())
+  }
+
+  private announceCommits(): void {
+    this.isAnnouncementDue = false
+    for (const replica of this.all()) {
+      if (!replica.raft.raft.hasUnannouncedCommit || replica.halted !== null) continue
+      replica.raft.raft.announceCommits()
+      this.touch(replica)
+    }
+  }
+
   /** Holds new requests to user shards in order, until `release` or for at most `ms`. Requests in progress continue. */
   hold(ms: number): void {
     this.release()
@@ -341,12 +363,7 @@ export class Host implements Loop {
     const isTick = this.isTickDue
     if (isTick) this.tickAll()
     this.sweeps.propose(this.applier.isBehind)
-    // A checkpoint may finish after its replica was destroyed and its entries were removed from the journal.
-    const dirty = [...this.dirty]
-      .filter(each => this.replicas.get(each.id) === each)
-      .sort((a, b) => a.id - b.id)
-    // Replace the Set instead of clearing it: a long-lived Set allocates in the old generation (lib/busy-map.ts).
-    this.dirty = new Set()
+    const dirty = this.dirty.take(this.replicas)
     if (dirty.some(replica => replica.hasQueuedWrites)) this.countUncommitted()
     const { isHolding: isHeld } = this
     const { freeSpace } = this.options
@@ -397,6 +414,7 @@ export class Host implements Loop {
     this.inbox = []
     this.counters.messagesIn += inbox.length
     const isFull = freeSpace?.isFull() === true
+    const nowMs = this.options.clock.now()
     for (const { from, message } of inbox) {
       const replica = this.replicas.get(message.to)
       // Drop messages for unknown or halted replicas. A message never creates a replica.
@@ -407,6 +425,14 @@ export class Host implements Loop {
         continue
       }
       replica.noteSender(message.from, from)
+      if (message.kind === 'MsgAppResp') {
+        replica.step(message)
+        this.acknowledged(replica)
+        continue
+      }
+      if (message.kind === 'MsgApp')
+        replica.raft.raft.acceptsLateCommits =
+          this.applier.isUnread(replica, nowMs) && !replica.waitsForDeadlines
       if (message.kind === 'MsgSnap') this.snapshotReceiver.receive(replica, message)
       else replica.step(message)
       this.dirty.add(replica)

@@ -37,8 +37,8 @@ export class JournalBatch {
     this.records.delete(replica)
   }
 
-  recordsInOrder(): JournalRecord[] {
-    return [...this.records.values()].sort((a, b) => a.replica - b.replica)
+  allRecords(): JournalRecord[] {
+    return Array.from(this.records.values())
   }
 
   responses(): readonly { readonly replica: number; readonly responses: readonly Message[] }[] {

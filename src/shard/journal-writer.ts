@@ -94,7 +94,7 @@ export class JournalWriter {
     this.nextDone = []
     this.inFlight = batch
     this.start()
-    journal.write(batch.recordsInOrder(), error => {
+    journal.write(batch.allRecords(), error => {
       const ms = Math.round(clock.now() - this.startedMs)
       if (ms >= slowSyncMs) log.warn('slow sync', { ms, replicas: batch.size })
       this.written(error, () => {

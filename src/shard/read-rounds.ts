@@ -33,6 +33,7 @@ interface ReadQuery {
   readonly replica: Replica
   /** The last batch of reads that had arrived when the round started. */
   readonly batch: number
+  readonly term: number
   /** The replicas that were in the term after the round had started. */
   readonly agreed: number[]
   /** The leader's commit index, or 0 until its confirmation arrives. */
@@ -105,6 +106,7 @@ export class ReadRounds {
     const query: ReadQuery = {
       replica,
       batch: reads.lastBatch,
+      term: raft.term,
       agreed: [id],
       index,
       confirmation: null,
@@ -186,6 +188,8 @@ export class ReadRounds {
       if (query === undefined || query.index > 0) continue
       query.index = confirmations[at + 1]!
       query.confirmation = { configurationIndex: confirmations[at + 2]!, stampMs: confirmations[at + 3]! }
+      // The leader may announce this commit late. A complete commit index names an entry of the leader's own term.
+      query.replica.raft.raft.commitPosition({ index: query.index, term: query.term })
     }
     for (let position = 0; position < queries.length; position++) {
       const query = queries[position]!

@@ -132,14 +132,17 @@ export class ReadyHandler {
       const replica = this.options.replicas.get(id)
       if (replica === undefined || replica.halted !== null) continue
       for (const response of responses) this.send(replica, response)
-      this.options.loop.dirty.add(replica)
     }
   }
 
   private send(replica: Replica, message: Message): void {
     if (message.to === replica.id) {
       replica.step(message)
-      this.options.loop.dirty.add(replica)
+      const isAck =
+        message.kind === 'MsgAppResp' ||
+        (message.kind === 'MsgStorageAppendResp' && message.snapshot === null)
+      if (isAck) this.options.loop.acknowledged(replica)
+      else this.options.loop.dirty.add(replica)
       return
     }
     const node = replica.nodeOf(message.to)

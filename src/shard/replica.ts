@@ -144,6 +144,8 @@ export class Replica {
   copiedAt: number | null = null
   /** The digest from the last VERIFY checkpoint. */
   verified: { readonly index: number; readonly digest: RowsDigest } | null = null
+  /** Owned by dirty-replicas.ts. */
+  isDirty = false
   readonly heldForInstall: Message[] = []
   /** A hard state whose commit index has not been passed to the journal yet. */
   unwritten: HardState | null = null

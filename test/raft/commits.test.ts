@@ -76,6 +76,37 @@ describe('a commit', () => {
     )
   })
 
+  const respondLate = (from: number, index: number): Message => ({ ...respond(from, index), rejectHint: 1 })
+
+  it('waits for the next append or announcement if the follower accepts that', () => {
+    const node = leader()
+    node.raft.propose(fromUtf8('x'))
+    settle(node)
+    node.raft.step(respondLate(2, 2))
+    node.raft.step(respond(3, 2))
+    assert.deepEqual(commitsOf(take(node)), [{ to: 3, commit: 2, leaderCommit: 2 }])
+    assert.equal(node.raft.raft.hasUnannouncedCommit, true)
+    node.raft.propose(fromUtf8('y'))
+    assert.deepEqual(
+      settle(node).map(({ kind, to, commit }) => [kind, to, commit]),
+      [2, 3].map(to => ['MsgApp', to, 2]),
+    )
+    node.raft.step(respondLate(2, 3))
+    assert.deepEqual(commitsOf(take(node)), [])
+    node.raft.raft.announceCommits()
+    assert.deepEqual(commitsOf(take(node)), [{ to: 2, commit: 3, leaderCommit: 3 }])
+    assert.equal(node.raft.raft.hasUnannouncedCommit, false)
+  })
+
+  it('of a configuration change never waits', () => {
+    const node = leader()
+    const changes = [{ kind: 'removeNode', replica: 1 }] as const
+    assert.equal(node.raft.proposeConfChange({ transition: 'auto', changes, context: emptyBytes }), 'ok')
+    settle(node)
+    node.raft.step(respondLate(2, 2))
+    assert.deepEqual(commitsOf(take(node)), [{ to: 2, commit: 2, leaderCommit: 2 }])
+  })
+
   const follower = (): TestNode => {
     const node = testNode({ voters }, config)
     const entries: Entry[] = [1, 2, 3].map(index => ({ term: 1, index, kind: 'normal', data: emptyBytes }))
@@ -83,6 +114,14 @@ describe('a commit', () => {
     settle(node)
     return node
   }
+
+  it('is learned from a position only if the log has that entry', () => {
+    const { raft } = follower()
+    for (const position of [{ index: 2, term: 2 }, { index: 4, term: 1 }]) raft.raft.commitPosition(position)
+    assert.equal(raft.basicStatus().commit, 0)
+    raft.raft.commitPosition({ index: 2, term: 1 })
+    assert.equal(raft.basicStatus().commit, 2)
+  })
 
   it('is accepted without a response and never reverted', () => {
     const node = follower()

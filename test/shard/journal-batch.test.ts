@@ -21,15 +21,15 @@ const hardState = (term: number) => ({ term, vote: 1, commit: 3 })
 function merged(...records: readonly Partial<JournalRecord>[]): readonly JournalRecord[] {
   const batch = new JournalBatch()
   for (const each of records) batch.add(record(each), [])
-  return batch.recordsInOrder()
+  return batch.allRecords()
 }
 
 describe('a journal batch', () => {
-  it('holds one record per replica, in ID order', () => {
+  it('holds one record per replica', () => {
     const [a, b, c] = [9, 7, 8].map(replica => record({ replica, hardState: hardState(replica) }))
     const batch = new JournalBatch()
     for (const each of [a!, b!, c!]) batch.add(each, [])
-    assert.deepEqual(batch.recordsInOrder(), [b, c, a])
+    assert.deepEqual(batch.allRecords(), [a, b, c])
     assert.equal(batch.size, 3)
   })
 
@@ -112,7 +112,7 @@ describe('a journal batch', () => {
     batch.add(record({ entries: entries(1, 4) }), [])
     batch.add(record({ replica: 8 }), [])
     batch.drop(7)
-    assert.deepEqual(batch.recordsInOrder(), [record({ replica: 8 })])
+    assert.deepEqual(batch.allRecords(), [record({ replica: 8 })])
   })
 
   it('is equivalent to its records written one by one', () => {
