@@ -117,7 +117,11 @@ describe('a commit', () => {
 
   it('is learned from a position only if the log has that entry', () => {
     const { raft } = follower()
-    for (const position of [{ index: 2, term: 2 }, { index: 4, term: 1 }]) raft.raft.commitPosition(position)
+    for (const position of [
+      { index: 2, term: 2 },
+      { index: 4, term: 1 },
+    ])
+      raft.raft.commitPosition(position)
     assert.equal(raft.basicStatus().commit, 0)
     raft.raft.commitPosition({ index: 2, term: 1 })
     assert.equal(raft.basicStatus().commit, 2)
