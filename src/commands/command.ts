@@ -64,6 +64,8 @@ export interface Command {
   readonly isIdempotent?: true
   /** True if the command may access keys that it does not declare. It may then meet any lock in its shard. */
   readonly touchesAnyKey?: true
+  /** True for a write whose work grows with the stored data. From feature level 5, only the leader runs it. */
+  readonly mayBeLarge?: true
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean
   /** True if an argument packs many values. The value limit then applies to each of them, not to the argument. */
@@ -142,7 +144,7 @@ const blank: Record<keyof Command, undefined> = {
   touchesAnyKey: undefined, isReplyLong: undefined, isPacked: undefined, isInternal: undefined, isRouted: undefined,
   mayBeAtomic: undefined, needsLeader: undefined, operations: undefined, isIndependent: undefined, isGuard: undefined,
   gather: undefined, preconditions: undefined, across: undefined, plan: undefined, check: undefined,
-  prepare: undefined,
+  prepare: undefined, mayBeLarge: undefined,
 }
 
 function describe(access: Command['access'], about: Description): Command {
@@ -249,5 +251,8 @@ export type CommandTable = ReadonlyMap<string, Command>
 /** Lets a script run commands as part of the current entry or read. machine/inner-calls.ts implements it. */
 export interface InnerRunner {
   budget: Budget | null
+  readonly mayStoreScripts: boolean
+  /** A script was stored, or has called a write command that does more than remove data. */
+  hasAddedData: boolean
   run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter | null): Reply
 }

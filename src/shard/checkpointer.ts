@@ -201,7 +201,7 @@ export class Checkpointer {
   }
 
   private isBehind(replica: Replica): boolean {
-    if (replica.halted !== null || replica.isInstalling) return false
+    if (replica.halted !== null || replica.isInstalling || replica.isPartial) return false
     return replica.appliedIndex > (replica.state.checkpointed?.index ?? 0)
   }
 

@@ -1,5 +1,6 @@
 import type { CommandTable } from '../commands/command.ts'
 import { isFreeing } from '../commands/command.ts'
+import { headOf } from '../commands/effects/entry.ts'
 import { decodeEntry } from '../commands/machine/envelope.ts'
 import type { Entry, Message } from '../raft/types.ts'
 
@@ -17,6 +18,8 @@ function freesSpace({ kind, data }: Entry, table: CommandTable): boolean {
   // A new leader's empty entry passes, because reads wait until it is committed.
   if (data.length === 0) return true
   if (kind !== 'normal') return false
+  const effects = headOf(data)
+  if (effects !== null) return effects.isFreeing
   try {
     return decodeEntry(data).every(({ operations }) =>
       operations.every(({ command, args }) => isFreeing(table.get(command), args)),

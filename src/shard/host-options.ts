@@ -3,7 +3,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
 import type { DirtyReplicas } from './dirty-replicas.ts'
-import type { FreeSpace, Journal, Outbox, StateStore } from './ports.ts'
+import type { FreeSpace, Journal, LongRunner, Outbox, StateStore } from './ports.ts'
 import type { RaftSettings, Replica } from './replica.ts'
 import type { SnapshotFetch } from './snapshot-receiver.ts'
 
@@ -34,6 +34,8 @@ export interface HostOptions {
   readonly fetchBytesPerSecond: number
   /** Notifies the node that offered a snapshot that the download failed. */
   readonly reportFailure: (node: string, group: number, receiver: number) => void
+  /** If absent, long writes run on the main thread too. */
+  readonly longRunner?: LongRunner | undefined
   /** If absent, disks are assumed never to fill up. */
   readonly freeSpace?: FreeSpace
   /** Called when writes can no longer be made durable (a failed sync or commit). The node must stop serving. */

@@ -10,7 +10,9 @@ import { Elections } from './elections.ts'
 import { storesData } from './full-disk.ts'
 import { type HostLimits, type HostOptions, hostLimits, type Loop } from './host-options.ts'
 import { JournalWriter } from './journal-writer.ts'
+import { leaderRunLimits } from './leader-runs.ts'
 import type { PeerMessage, ReplicaRecovery, RoundFrame } from './ports.ts'
+import { nodeUncommittedBytesMax, type UncommittedBudget } from './proposal.ts'
 import { ReadRounds } from './read-rounds.ts'
 import { ReadyHandler } from './ready.ts'
 import { Recovery } from './recovery.ts'
@@ -19,7 +21,8 @@ import { type Quarantined, Replicas, type Unreadable } from './replicas.ts'
 import { SnapshotReceiver } from './snapshot-receiver.ts'
 import { Snapshotter } from './snapshotter.ts'
 import { SweepScheduler } from './sweep-scheduler.ts'
-import { nodeUncommittedBytesMax, type UncommittedBudget } from './writes.ts'
+
+const isBatchDue = (replica: Replica) => replica.writes.isBatchDue
 
 /** A follower without readers learns of a commit with the next append, or after this long. */
 const lateCommitMs = 20
@@ -375,6 +378,8 @@ export class Host implements Loop {
         this.rounds.add(replica)
       }
     }
+    if (dirty.some(isBatchDue))
+      this.runBatches(dirty.filter(each => isBatchDue(each) && !this.held.has(each)))
     this.rounds.start()
     for (const replica of dirty) {
       this.ready.take(replica)
@@ -391,6 +396,16 @@ export class Host implements Loop {
       const progressed = this.progressed
       this.progressed = new Set()
       this.options.onProgress(progressed)
+    }
+  }
+
+  /** The shards share one time budget. Those that it does not reach go first in the next turn. */
+  private runBatches(due: Replica[]): void {
+    const { clock } = this.options
+    const untilMs = clock.now() + leaderRunLimits.turnMs
+    for (const { writes } of due.sort((a, b) => a.writes.batchStartedMs - b.writes.batchStartedMs)) {
+      writes.runBatch(untilMs, this.uncommitted)
+      if (clock.now() >= untilMs) return
     }
   }
 

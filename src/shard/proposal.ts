@@ -1,5 +1,6 @@
 import type { Command, Reply } from '../commands/command.ts'
 import type { Operation } from '../commands/machine/envelope.ts'
+import type { EntryResult } from '../commands/shared/entry-result.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { SessionUse } from '../keyspace/sessions.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -13,6 +14,8 @@ export interface Write {
   readonly level?: number
   readonly isIndependent?: boolean
   readonly database?: number | undefined
+  /** No other copy of the request has been sent, and none will be once this one is answered. */
+  readonly isOnlyCopy?: boolean
   /** Returns true once an earlier write that this one must not overtake was rejected. */
   readonly isWithdrawn?: (() => boolean) | undefined
   /** On the node's monotonic clock. */
@@ -43,3 +46,22 @@ export type Settled =
   | { readonly ok: true; readonly replies: readonly Reply[]; readonly index: number }
   /** `isDefinite` means that the request was not and will not be applied, so it may be retried elsewhere. */
   | { readonly ok: false; readonly error: Error; readonly isDefinite: boolean }
+
+export function settledOf(result: EntryResult): Settled {
+  if (result.kind === 'rejected') return { ok: false, error: result.error, isDefinite: true }
+  return { ok: true, replies: result.replies, index: result.revision }
+}
+
+/** The limit on uncommitted proposal bytes across all groups of a node. */
+export const nodeUncommittedBytesMax = 256 * 1024 * 1024
+
+/** The unused part of that limit, shared by all groups. */
+export interface UncommittedBudget {
+  bytesLeft: number
+}
+
+export function overloaded(where: string, max: number): RoundhouseError {
+  return new RoundhouseError('OVERLOADED', { what: `bytes not yet committed at ${where}`, max })
+}
+
+export const nodeOverloaded = (): RoundhouseError => overloaded('this node', nodeUncommittedBytesMax)

@@ -121,6 +121,7 @@ export class Reads {
 
   /** Serves the reads whose index is applied until `untilMs`, and at least one. Returns true if none is left. */
   serveApplied(untilMs: number): boolean {
+    if (this.replica.isPartial) return true
     const { appliedIndex } = this.replica
     if (appliedIndex >= this.clockEntryIndex) {
       this.clockEntryIndex = 0

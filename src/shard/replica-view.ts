@@ -1,10 +1,14 @@
 import type { RoundhouseError } from '../errors.ts'
 import type { RawNode } from '../raft/raw-node.ts'
 import type { Configuration } from './configuration.ts'
+import type { ReplicaState } from './ports.ts'
+import type { Read } from './proposal.ts'
 
 /** What the queues of reads and writes need from their replica. replica.ts implements and documents it. */
 export interface ReplicaView {
+  readonly id: number
   readonly group: number
+  readonly state: ReplicaState
   readonly raft: RawNode
   readonly configuration: Configuration
   readonly appliedIndex: number
@@ -12,6 +16,9 @@ export interface ReplicaView {
   readonly isLeader: boolean
   readonly isDiverged: boolean
   readonly isInstalling: boolean
+  readonly isPartial: boolean
+  enqueueRead(read: Read): void
+  noteBusy(): void
   nodeOf(replica: number): string | null
   stampMs(): number | null
   clockUnknown(): RoundhouseError

@@ -1,4 +1,5 @@
 import type { Command, CommandTable, Reply } from '../commands/command.ts'
+import { followsPieces } from '../commands/effects/entry.ts'
 import {
   type Applied,
   clockEnvelope,
@@ -14,6 +15,7 @@ import { ChangeRing } from '../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
 import { type Config, productionConfig } from '../raft/raft.ts'
 import { RawNode } from '../raft/raw-node.ts'
@@ -35,12 +37,12 @@ import {
   nextConfiguration,
   nodesOf,
 } from './configuration.ts'
-import type { CheckpointMeta, Journal, ReplicaState, RowsDigest } from './ports.ts'
-import type { Read, Settled, Write } from './proposal.ts'
+import type { CheckpointMeta, Journal, LongRunner, ReplicaState, RowsDigest } from './ports.ts'
+import type { Read, Settled, UncommittedBudget, Write } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 import { Reads } from './reads.ts'
 import { SweepDebt } from './sweep-debt.ts'
-import { type UncommittedBudget, Writes } from './writes.ts'
+import { Writes } from './writes.ts'
 
 /**
  * One replica: its Raft node, its state machine, and the requests that wait for either.
@@ -55,6 +57,10 @@ export interface ReplicaOptions {
   readonly table: CommandTable
   readonly clock: Clock
   readonly random: Random
+  readonly log: Logger
+  readonly longRunner: LongRunner
+  /** Schedules a turn for the replica. */
+  readonly touch: (replica: Replica) => void
   readonly raft: RaftSettings
   readonly hardState: HardState
   /** As of `applied`. */
@@ -98,6 +104,8 @@ export const queuedMax = 50_000
 export const sendersMax = 64
 /** A replica counts as busy for this long after `noteBusy`, in which the calls that have waited can finish. */
 export const busyMs = 2_000
+/** The most steps of a large write in one turn, however little time they take. */
+const partialStepsMax = 16
 /** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
 const gatheredBytesMax = 64 * 1024
 
@@ -198,12 +206,19 @@ export class Replica {
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
     this.sweepDebt = new SweepDebt(this.machine)
-    const { table, random, isNearlyFull } = options
-    this.writes = new Writes(this, { table, random, isNearlyFull, stampMs: () => this.stampMs() })
+    const { table, random, isNearlyFull, clock, log, longRunner } = options
+    this.writes = new Writes(this, {
+      ...{ table, random, isNearlyFull, clock, log, longRunner },
+      machine: this.machine,
+      stampMs: () => this.stampMs(),
+      touch: () => options.touch(this),
+    })
     this.reads = new Reads(this, {
       machine: this.machine,
       clock: options.clock,
-      proposeClock: stampMs => this.writes.proposeOwn(clockEnvelope(stampMs)),
+      // With an index that is already applied, the reads try again in the next turn.
+      proposeClock: stampMs =>
+        this.writes.holdsOwnEntries ? this.appliedIndex : this.writes.proposeOwn(clockEnvelope(stampMs)),
     })
     const storage = new RaftStorage(
       options.journal,
@@ -253,9 +268,14 @@ export class Replica {
     return this.machine.revision
   }
 
+  /** Only a part of the next entry is in the rows. Nothing may read or checkpoint them until the rest is. */
+  get isPartial(): boolean {
+    return this.machine.isPartial
+  }
+
   /** Reads the local rows, however stale. For callers that must not wait for a leader. */
   peek(command: Command, args: readonly Uint8Array[]): Reply | null {
-    if (this.halted !== null || this.isInstalling) return null
+    if (this.halted !== null || this.isInstalling || this.isPartial) return null
     const result = this.machine.read(command, args, { wallNowMs: null })
     if (result.kind === 'rejected' && result.error.code === 'CORRUPT') this.halt(result.error.message)
     return result.kind === 'reply' ? result.reply : null
@@ -288,11 +308,11 @@ export class Replica {
   }
 
   get hasQueuedWrites(): boolean {
-    return this.writes.queuedCount > 0
+    return this.writes.isReady
   }
 
   get hasQueued(): boolean {
-    return this.writes.queuedCount > 0 || this.reads.queuedCount > 0
+    return this.writes.isReady || this.reads.queuedCount > 0
   }
 
   nodeOf(replica: number): string | null {
@@ -361,6 +381,10 @@ export class Replica {
     if (!this.isFresh || this.isInstalling)
       throw new RoundhouseError('NOT_READY', {
         why: `its replica of shard ${group} has not caught up since its start`,
+      })
+    if (this.isPartial)
+      throw new RoundhouseError('NOT_READY', {
+        why: `its replica of shard ${group} is applying a large write`,
       })
     const clusterMs = this.clusterMs()
     if (Number.isNaN(clusterMs)) throw this.clockUnknown()
@@ -435,7 +459,8 @@ export class Replica {
    * Proposed bytes are subtracted from `budget`, the node's remaining budget for uncommitted data.
    */
   proposeQueued(budget: UncommittedBudget): void {
-    if (this.hasQueuedWrites && this.sweepDebt.isOwed) this.proposeOwedSweeps(budget)
+    if (this.hasQueuedWrites && this.sweepDebt.isOwed && !this.writes.holdsOwnEntries)
+      this.proposeOwedSweeps(budget)
     this.writes.propose(budget)
   }
 
@@ -483,7 +508,7 @@ export class Replica {
 
   /** Proposes a sweep of up to `rows` rows if this replica leads and something is due. Returns whether it did. */
   proposeSweep(rows: number): boolean {
-    if (this.isSweeping || this.sweepBacklogMs() === null) return false
+    if (this.isSweeping || this.writes.holdsOwnEntries || this.sweepBacklogMs() === null) return false
     this.lastSweep = { rows: 0, elapsedMs: 0 }
     this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(this.stampMs()!, rows, this.options.level()))
     return this.isSweeping
@@ -565,7 +590,7 @@ export class Replica {
   enqueueApply(entries: readonly Entry[], responses: readonly Message[]): void {
     if (!this.hasCommitted) this.gatheredBytes = 0
     for (const { kind, data } of entries)
-      this.gatheredBytes += kind === 'normal' ? 1024 + data.length : gatheredBytesMax
+      this.gatheredBytes += kind === 'normal' && !followsPieces(data) ? 1024 + data.length : gatheredBytesMax
     this.applyQueue.push({ entries, responses, next: 0 })
   }
 
@@ -597,6 +622,7 @@ export class Replica {
 
   private applyQueued(untilMs: number, budget: BackgroundBudget | null): boolean {
     const firstIndex = this.appliedIndex
+    let steps = 0
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
       while (batch.next < batch.entries.length) {
@@ -607,6 +633,10 @@ export class Replica {
         else {
           this.isAtBackground = true
           return false
+        }
+        if (this.isPartial && this.halted === null) {
+          if (this.options.clock.now() >= untilMs || ++steps === partialStepsMax) return false
+          continue
         }
         batch.next++
         if (this.halted !== null || this.markedAt !== null) return true
@@ -643,6 +673,7 @@ export class Replica {
       this.halt(error.message, error.code !== 'UNSUPPORTED_ENTRY')
       return
     }
+    if (this.isPartial) return
     const isNewTerm = entry.term !== this.appliedTerm
     this.appliedIndex = entry.index
     this.appliedTerm = entry.term
@@ -698,6 +729,7 @@ export class Replica {
 
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
+    if (this.writes.isRunning) this.noteBusy()
     const dueMs = this.isBusyLeader ? Number.NEGATIVE_INFINITY : nowMs
     this.writes.expire(dueMs)
     this.reads.tick(dueMs)
@@ -734,6 +766,7 @@ export class Replica {
 
   /** Completes the rows and returns their metadata. The caller must freeze them before another entry is applied. */
   prepareCheckpoint(): CheckpointMeta {
+    assert(!this.isPartial, 'a checkpoint of a partly applied entry')
     // Without its sessions, a checkpoint would let a retried write apply again after a restart or in a snapshot.
     this.machine.flush()
     return {

@@ -10,6 +10,7 @@ import {
 } from './configuration.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
+import { localLongRunner } from './local-long-runner.ts'
 import type { ReplicaRecovery } from './ports.ts'
 import { Replica } from './replica.ts'
 
@@ -121,6 +122,9 @@ export class Replicas {
       table: tableOf(configuration.group),
       clock,
       random,
+      log,
+      longRunner: host.longRunner ?? localLongRunner(tableOf(configuration.group), host.schedule),
+      touch: each => loop.touch(each),
       raft,
       hardState,
       configuration,

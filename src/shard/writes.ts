@@ -1,4 +1,4 @@
-import type { Command, CommandTable, PrepareContext } from '../commands/command.ts'
+import type { Command, PrepareContext } from '../commands/command.ts'
 import { isFreeing } from '../commands/command.ts'
 import {
   type Envelope,
@@ -8,27 +8,28 @@ import {
   prepareOperation,
 } from '../commands/machine/envelope.ts'
 import type { Applied } from '../commands/machine/machine.ts'
+import type { EntryResult } from '../commands/shared/entry-result.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { Arena } from '../lib/arena.ts'
 import { BrokenInvariant } from '../lib/assert.ts'
 import { BusyMap } from '../lib/busy-map.ts'
 import type { Random } from '../lib/prng.ts'
 import type { Entry } from '../raft/types.ts'
+import { mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { EntryWriter } from './entry-writer.ts'
-import { type Settled, type Write, withdraw } from './proposal.ts'
+import { LeaderRuns, type LeaderRunsOptions } from './leader-runs.ts'
+import {
+  nodeOverloaded,
+  overloaded,
+  settledOf,
+  type UncommittedBudget,
+  type Write,
+  withdraw,
+} from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 
-/** The limit on uncommitted proposal bytes across all groups of a node. */
-export const nodeUncommittedBytesMax = 256 * 1024 * 1024
-
-/** The unused part of that limit, shared by all groups. */
-export interface UncommittedBudget {
-  bytesLeft: number
-}
-
 /** The private parts of a replica that its writes need. */
-export interface WritesOptions {
-  readonly table: CommandTable
+export interface WritesOptions extends LeaderRunsOptions {
   readonly random: Random
   /** The timestamp that a new entry would get, or null while the cluster time is unknown. */
   readonly stampMs: () => number | null
@@ -40,11 +41,17 @@ export interface WritesOptions {
 interface Proposed {
   readonly term: number
   readonly writes: (Write | null)[]
+  /** Their results, if the entry carries effects. */
+  readonly computed: readonly EntryResult[] | undefined
 }
+
+/** The most plain writes that join a batch in front of its first script. That saves the script a round trip. */
+const leadingWritesMax = 32
 
 /**
  * The writes of one replica. A write moves from queued → proposed (its entry has an index) → applied, in order of
  * arrival, and is settled exactly once. Writes that share an entry commit together but have their own results.
+ * A write that the leader runs by itself (leader-runs.ts) keeps all later ones in the queue until it is applied.
  */
 export class Writes {
   private readonly replica: ReplicaView
@@ -53,19 +60,52 @@ export class Writes {
   private readonly arena = new Arena()
   private queued: Write[] = []
   private readonly proposed = new BusyMap<number, Proposed>()
+  private readonly runs: LeaderRuns
+  /** The queue starts with a batch, which waits until the log is applied. */
+  private isBatchNext = false
+  /** When the last batch started, on the monotonic clock. */
+  batchStartedMs = 0
 
   constructor(replica: ReplicaView, options: WritesOptions) {
     this.replica = replica
     this.options = options
+    this.runs = new LeaderRuns(replica, options, {
+      queued: () => this.queued,
+      envelopeOf: (write, wallMs) => this.envelopeOf(write, { wallMs, random: options.random }),
+      isOutOfSpace: () => !this.hasSpaceAtQuorum(),
+      onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
+      rejectQueued: error => this.rejectQueued(error),
+    })
   }
 
   get queuedCount(): number {
     return this.queued.length
   }
 
-  /** Whether an entry that this replica proposed has not been applied or replaced yet. */
+  /** Whether a write is not settled, or an entry that this replica proposed has not been applied or replaced yet. */
   get isWaiting(): boolean {
-    return this.proposed.size > 0
+    return this.proposed.size + this.queued.length > 0 || !this.runs.isIdle
+  }
+
+  /** Whether the next turn can propose or run something. */
+  get isReady(): boolean {
+    const { runs } = this
+    if (!runs.isIdle) return runs.maySend
+    return this.queued.length > 0 && (!this.isBatchNext || runs.mayStart)
+  }
+
+  get isBatchDue(): boolean {
+    return this.isBatchNext && this.isReady
+  }
+
+  /** Whether a long write is running. */
+  get isRunning(): boolean {
+    return this.runs.isRunning
+  }
+
+  /** Sweeps and clock entries would delay a batch that is about to start, and outdate one that is running. */
+  get holdsOwnEntries(): boolean {
+    return this.isBatchNext || this.runs.isBusy
   }
 
   enqueue(write: Write): void {
@@ -74,9 +114,13 @@ export class Writes {
 
   /** Proposes the queued writes that fit, and rejects the others. Their bytes are subtracted from `budget`. */
   propose(budget: UncommittedBudget): void {
-    if (this.queued.length === 0) return
-    const writes = this.queued
-    this.queued = []
+    if (!this.isReady) return
+    if (!this.runs.isIdle) {
+      this.runs.send(budget)
+      return
+    }
+    const writes = this.takeCommands()
+    if (writes.length === 0) return
     const { raft } = this.replica
     const entries = this.encode(writes, budget.bytesLeft).finish()
     if (entries.length === 0) return
@@ -86,6 +130,32 @@ export class Writes {
       for (const { items } of entries) this.noteProposed(++index, items)
     } else for (const { items } of entries) reject(items, this.replica.notLeader())
     budget.bytesLeft -= raft.uncommittedBytes - before
+  }
+
+  /** Removes the writes in front of the next batch from the queue. */
+  private takeCommands(): Write[] {
+    const { queued } = this
+    const { table } = this.options
+    let count = 0
+    while (count < queued.length && !runsAtLeader(queued[count]!, table)) count++
+    this.isBatchNext = count < queued.length
+    if (!this.isBatchNext) {
+      this.queued = []
+      return queued
+    }
+    const mayJoin = count <= leadingWritesMax && this.runs.mayStart
+    return mayJoin && queued.slice(0, count).every(each => mayShareBatch(each, table))
+      ? []
+      : queued.splice(0, count)
+  }
+
+  /** Runs the batch that is due, until about `untilMs`, and proposes its effects. */
+  runBatch(untilMs: number, budget: UncommittedBudget): void {
+    this.isBatchNext = false
+    this.batchStartedMs = this.options.clock.now()
+    this.runs.start(untilMs)
+    if (this.queued.length > 0) this.replica.noteBusy()
+    this.runs.send(budget)
   }
 
   /** Proposes an internal entry, such as a clock entry or a sweep. Returns its index, or null if Raft rejects it. */
@@ -112,7 +182,7 @@ export class Writes {
       try {
         if (isOutOfSpace && !this.frees(write))
           throw new RoundhouseError('DISK_FULL', { shard: replica.group })
-        if (bytes >= nodeBytesLeft) throw overloaded('this node', nodeUncommittedBytesMax)
+        if (bytes >= nodeBytesLeft) throw nodeOverloaded()
         if (context === null) throw replica.clockUnknown()
         const envelope = this.envelopeOf(write, context)
         const bytesMax = envelopeBytes(envelope)
@@ -165,11 +235,11 @@ export class Writes {
     return write.operations.every(({ command, args }) => isFreeing(this.options.table.get(command), args))
   }
 
-  private noteProposed(index: number, writes: (Write | null)[]): void {
+  private noteProposed(index: number, writes: (Write | null)[], computed?: readonly EntryResult[]): void {
     // This replica proposed another entry at this index in an earlier term. Either entry may still commit.
     const earlier = this.proposed.get(index)
     if (earlier !== undefined) abandon(earlier.writes, `shard ${this.replica.group} changed its leader`)
-    this.proposed.set(index, { term: this.replica.raft.term, writes })
+    this.proposed.set(index, { term: this.replica.raft.term, writes, computed })
   }
 
   /** Settles the writes that were proposed at the index of an applied entry. `results` has one item per write of it. */
@@ -177,11 +247,27 @@ export class Writes {
     const waiting = this.proposed.size === 0 ? undefined : this.proposed.get(entry.index)
     if (waiting === undefined) return
     this.proposed.delete(entry.index)
-    const { writes } = waiting
+    const { writes, computed } = waiting
     // Another term at this index means that the proposal was overwritten. It cannot commit at any other index.
     if (waiting.term !== entry.term || results.length < writes.length)
       reject(writes, this.replica.notLeader())
+    else if (computed !== undefined) this.settleComputed(writes, computed, results)
     else for (let i = 0; i < writes.length; i++) writes[i]?.settle(settledOf(results[i]!))
+  }
+
+  private settleComputed(
+    writes: readonly (Write | null)[],
+    computed: readonly EntryResult[],
+    results: readonly Applied[],
+  ): void {
+    const outdated = writes.filter((_, i) => results[i]!.effects === 'outdated').filter(each => each !== null)
+    // Every later write is still in the queue, so these keep their place in front of them.
+    const isInOrder = this.runs.end(this.replica.appliedIndex)
+    if (isInOrder) this.queued.unshift(...outdated)
+    for (const [i, result] of results.entries())
+      if (result.effects !== 'outdated')
+        writes[i]?.settle(settledOf(result.effects === 'applied' ? computed[i]! : result))
+    if (!isInOrder) reject(outdated, this.replica.notLeader())
   }
 
   /** Terms never decrease along a log, so no entry of an earlier term can commit after this one (Raft §5.3). */
@@ -194,8 +280,9 @@ export class Writes {
   }
 
   rejectQueued(error: RoundhouseError): void {
-    const writes = this.queued
+    const writes = [...this.runs.abort(), ...this.queued]
     this.queued = []
+    this.isBatchNext = false
     reject(writes, error)
   }
 
@@ -208,8 +295,15 @@ export class Writes {
     }
   }
 
-  /** Fails the proposed writes whose deadline has passed. They may still be applied. */
+  /** Fails the writes whose deadline has passed. Those that were proposed may still be applied. */
   expire(nowMs: number): void {
+    const late = this.queued.filter(({ deadline }) => deadline <= nowMs)
+    if (late.length > 0) {
+      this.queued = this.queued.filter(({ deadline }) => deadline > nowMs)
+      this.isBatchNext &&= this.queued.length > 0
+      const why = `the call timed out waiting for earlier writes in shard ${this.replica.group}`
+      reject(late, new RoundhouseError('NOT_READY', { why }))
+    }
     for (const { writes } of this.proposed.values())
       for (let i = 0; i < writes.length; i++) {
         const write = writes[i]!
@@ -218,10 +312,6 @@ export class Writes {
         abandon([write], `shard ${this.replica.group} did not commit in time`)
       }
   }
-}
-
-function overloaded(where: string, max: number): RoundhouseError {
-  return new RoundhouseError('OVERLOADED', { what: `bytes not yet committed at ${where}`, max })
 }
 
 /** Fails writes that will never be applied. */
@@ -233,9 +323,4 @@ function reject(writes: readonly (Write | null)[], error: RoundhouseError): void
 function abandon(writes: readonly (Write | null)[], why: string): void {
   const error = new RoundhouseError('OUTCOME_UNKNOWN', { why })
   for (const write of writes) write?.settle({ ok: false, error, isDefinite: false })
-}
-
-function settledOf(applied: Applied): Settled {
-  if (applied.kind === 'rejected') return { ok: false, error: applied.error, isDefinite: true }
-  return { ok: true, replies: applied.replies, index: applied.revision }
 }

@@ -876,7 +876,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'guard-ignored',
     reason: 'An atomic entry is applied although the condition of one of its commands is not met.',
-    file: 'src/commands/machine/machine.ts',
+    file: 'src/commands/machine/operations.ts',
     find: 'if (commands.length > 1 && isUnmet',
     replace: 'if (commands.length < 1 && isUnmet',
   },
@@ -1233,7 +1233,7 @@ export const mutations: readonly Mutation[] = [
     reason:
       'When a batch gets no response, only its first write is reported as unknown: the others are applied but reported as rejected.',
     file: 'src/node/routing/shard-calls.ts',
-    find: "else if (outcome.status === 'unknown') batch[i]!.unknown ??= outcome",
+    find: "else if (outcome.status === 'unknown') noteUnknown(batch[i]!, outcome)",
     replace: '',
   },
   {

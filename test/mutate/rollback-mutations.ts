@@ -8,7 +8,7 @@ export const rollbackMutations: readonly Mutation[] = [
   {
     name: 'failed-command-stays-in-exec',
     reason: 'A command that fails inside MULTI keeps what it wrote before it failed.',
-    file: machine,
+    file: 'src/commands/machine/operations.ts',
     find: 'this.rows.rollBack(savepoint)',
     replace: '',
     needsTransactions: true,

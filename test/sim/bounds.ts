@@ -12,9 +12,9 @@ import { callBytesMax, callsMax } from '../../src/node/routing/router.ts'
 import { readsWaitingMax } from '../../src/raft/read-only.ts'
 import type { Inflights } from '../../src/raft/tracker.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
+import { nodeUncommittedBytesMax } from '../../src/shard/proposal.ts'
 import { queuedMax, type Replica, sendersMax } from '../../src/shard/replica.ts'
 import { incomingMax } from '../../src/shard/snapshot-receiver.ts'
-import { nodeUncommittedBytesMax } from '../../src/shard/writes.ts'
 import { ownEntryBytesMax } from './journal-rules.ts'
 
 /** A due checkpoint completes within this time on a healthy disk. */

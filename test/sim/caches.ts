@@ -25,7 +25,7 @@ export class Caches {
 
   /** Call it regularly. `peek` runs a read of rows without triggering the faults of the disk. */
   watch(replica: Replica, peek: (read: () => void) => void): void {
-    if (replica.halted !== null || replica.isInstalling) return
+    if (replica.halted !== null || replica.isInstalling || replica.isPartial) return
     const machine = machineOf(replica)
     if (!this.databases.has(replica)) {
       const reload = machine.reload.bind(machine)

@@ -6,6 +6,7 @@
  * - Confirmed data survives. No member of a group is destroyed, and a destroyed replica is never recreated.
  * - At most one configuration change is uncommitted. No timestamp is far from the voters' clocks.
  */
+import { headOf, readWrites } from '../../src/commands/effects/entry.ts'
 import { decodeEntry } from '../../src/commands/machine/envelope.ts'
 import { clock } from '../../src/commands/server/clock.ts'
 import { sweep } from '../../src/commands/server/sweep.ts'
@@ -127,7 +128,9 @@ export class JournalRules {
    */
   private noteStamp(ledger: ReplicaLedger, group: GroupTruth, { index, kind, data }: Entry): void {
     if (kind !== 'normal' || data.byteLength === 0) return
-    const { timestampMs } = decodeEntry(asRead(data))[0]!
+    const effects = headOf(asRead(data))
+    if (effects !== null && effects.kind !== 'writes') return
+    const { timestampMs } = effects === null ? decodeEntry(asRead(data))[0]! : readWrites(effects)
     const before = group.stampMs
     group.stampMs = Math.max(before, timestampMs)
     const voters = group.configurations.get(group.lastConfiguration)?.voters

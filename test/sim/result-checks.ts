@@ -58,7 +58,7 @@ interface ReadsInside {
 
 /** The private fields of a replica's writes. */
 interface WritesInside {
-  noteProposed: (index: number, writes: Write[]) => void
+  noteProposed: (index: number, writes: Write[], computed?: unknown) => void
 }
 
 export class ResultChecks {
@@ -261,11 +261,12 @@ export class ResultChecks {
         write.settle(result)
       },
     })
-    inside.noteProposed = (index, writes) => {
+    inside.noteProposed = (index, writes, computed) => {
       if (writes.length > 1) this.ledgers.coverage.see('writesShareEntry')
       note(
         index,
         writes.map(write => watched(index, replica.raft.term, write)),
+        computed,
       )
     }
   }

@@ -33,8 +33,3 @@ export interface Effects {
   /** The write may have seen an expiry after `logClockMs`, which must be committed before it is reported. */
   readonly needsClock: boolean
 }
-
-export interface RunControl {
-  /** Polled while a job runs. Once it returns true, the run ends and leaves no trace. */
-  shouldStop(): boolean
-}

@@ -27,6 +27,9 @@ import type { Command, PrepareContext } from '../command.ts'
  * Since feature level 4, an entry can instead be a *batch*: the version, the flags with only bits 1, 3 and 5, and then two
  * or more envelopes of that level or above. Each is applied as if it were an entry of its own.
  *
+ * Since feature level 5, it can also hold *effects*: the version, the flags with only bits 5 and 7, and then the format of
+ * effects/entry.ts.
+ *
  * The encoding is canonical: trailing bytes, padded varints and unknown flags are rejected.
  */
 export interface Envelope {
@@ -69,6 +72,7 @@ const flagDatabase = 16
 const flagBatch = 32
 const flagLevel5 = 64
 const batchFlags = flagLevel3 | flagLevel4 | flagBatch
+const effectsFlags = flagBatch | 128
 export const sessionIdBytes = 16
 export const batchLevel = 4
 export const batchHeaderBytes = 2
@@ -76,6 +80,15 @@ export const batchHeaderBytes = 2
 export function writeBatchHeader(writer: ByteWriter): void {
   writer.byte(version)
   writer.byte(batchFlags)
+}
+
+export function writeEffectsHeader(writer: ByteWriter): void {
+  writer.byte(version)
+  writer.byte(effectsFlags)
+}
+
+export function isEffectsEntry(bytes: Bytes): boolean {
+  return bytes[1] === effectsFlags && bytes[0] === version
 }
 
 export function encodeEnvelope(envelope: Envelope): Bytes {

@@ -1,7 +1,7 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Overlay, RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Command, Reply } from '../command.ts'
+import { type Command, isFreeing, type Reply } from '../command.ts'
 import type { Budget } from '../scripts/engine.ts'
 import type { KeyEvents } from './key-events.ts'
 
@@ -20,6 +20,9 @@ export class InnerCalls {
   private readonly events: KeyEvents
   /** Shared by all scripts of the entry or read. It is null until the first one runs. */
   budget: Budget | null = null
+  /** These two serve only a run at the leader, which resets them (effects/runner.ts). */
+  mayStoreScripts = true
+  hasAddedData = false
 
   constructor(rows: Overlay, events: KeyEvents) {
     this.rows = rows
@@ -34,7 +37,9 @@ export class InnerCalls {
     rows.meter = meter ?? outer
     try {
       const reply = command.run(keyspace, args)
-      if (savepoint !== null) events.applied(command, args)
+      if (savepoint === null) return reply
+      events.applied(command, args)
+      this.hasAddedData ||= !isFreeing(command, args)
       return reply
     } catch (error) {
       if (savepoint !== null) rows.rollBack(savepoint)

@@ -1,7 +1,7 @@
-import { isError, RoundhouseError } from '../../errors.ts'
+import { isError, type RoundhouseError } from '../../errors.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
-import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { limits } from '../../keyspace/limits.ts'
 import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
@@ -13,31 +13,26 @@ import {
   writeCount,
   writeNumber,
 } from '../../keyspace/rows/rows.ts'
-import type { SessionUsage } from '../../keyspace/sessions.ts'
+import type { SessionCheck, SessionUsage, SessionUse } from '../../keyspace/sessions.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
-import { nestedBytes } from '../redis/nested.ts'
+import { EffectsApplier } from '../effects/applier.ts'
+import { effectsLevel } from '../effects/job.ts'
 import { clock } from '../server/clock.ts'
-import { rejectedReply } from '../server/exec.ts'
-import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import { skipLockedLevel, sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
-import { decodeResult, type EntryResult, encodeResult } from '../shared/entry-result.ts'
+import { decodeResult, encodeResult } from '../shared/entry-result.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { Participant } from '../transactions/participant.ts'
-import { isContention, isRejection } from '../transactions/piece.ts'
-import { decodeEntry, type Envelope, type Operation } from './envelope.ts'
-import { InnerCalls, Withdrawal } from './inner-calls.ts'
+import { decodeEntry, type Envelope, isEffectsEntry } from './envelope.ts'
+import { Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
+import { type Applied, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
 
-/**
- * `isDuplicate` means that the session had already applied this sequence: nothing changed, and the result is the
- * original.
- */
-export type Applied = EntryResult & { readonly isDuplicate: boolean; readonly isWithdrawn?: true }
+export type { Applied }
 
 export type ReadResult =
   | { readonly kind: 'reply'; readonly reply: Reply; readonly revision: number }
@@ -58,9 +53,6 @@ const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.
 
 const noOperation = [null] as const
 
-/** Commands that replicas propose themselves. Every state machine supports them. */
-const internalCommands: CommandTable = new Map([sweep, clock, verify].map(command => [command.name, command]))
-
 /**
  * The replicated state machine of one shard (Raft §2). It is deterministic: its only clock is the entries' timestamps,
  * it has no outside randomness, and its only state is its rows.
@@ -75,7 +67,8 @@ export class StateMachine {
   /** Records key changes for watches, if not null. */
   private readonly changes: ChangeRing | null
   private readonly events = new KeyEvents()
-  private readonly inner: InnerCalls
+  private readonly operations: OperationRunner
+  private readonly effects: EffectsApplier
   /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
   private readonly keyspace: Keyspace
@@ -85,6 +78,8 @@ export class StateMachine {
   private lastIndex = 0
   /** How far revisions are ahead of Raft indexes, because of batches and restores (keyspace/keys.ts). */
   private raised = 0
+  /** The lowest revision that the effects being applied may have. */
+  private entryRevision = 0
   private markedIndex = 0
   private clockMs = 0
   private isInBatch = false
@@ -107,12 +102,20 @@ export class StateMachine {
   ) {
     this.base = rows
     this.rows = new Overlay(rows)
-    this.inner = new InnerCalls(this.rows, this.events)
     this.changes = changes
     this.movements = movements
     this.keyspace = new Keyspace(this.rows)
     this.table = table
     this.participant = new Participant(this.keyspace, this.rows, table, this.events)
+    this.operations = new OperationRunner(this.rows, table, this.events, this.participant)
+    this.effects = new EffectsApplier({
+      base: rows,
+      rows: this.rows,
+      keyspace: this.keyspace,
+      rings: [changes, movements].filter(ring => ring !== null),
+      startWrite: (revision, timestampMs, term) => this.startEffects(revision, timestampMs, term),
+      noteRow: (row, value) => this.noteRow(row, value),
+    })
     if (changes !== null)
       this.keyspace.keys.onKey = (row, kind, events) => this.events.note(row, kind, events)
     this.reload()
@@ -128,6 +131,7 @@ export class StateMachine {
     this.raised = readCount(this.rows, systemRows.raised)
     this.knownExpiry = undefined
     this.keyspace.geoObjects.reload()
+    this.effects.reload()
     this.participant.reload(this.revision)
     this.changes?.reset(this.revision)
     this.movements?.reset(this.revision)
@@ -157,30 +161,62 @@ export class StateMachine {
    * are Raft's no-op. Throws UNSUPPORTED_ENTRY or CORRUPT.
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
-    const results = this.applyInBatch(index, bytes, term)
+    let results = this.applyInBatch(index, bytes, term)
+    while (this.isPartial) results = this.applyInBatch(index, bytes, term)
     this.flush()
     return results.at(-1)!
   }
 
   /**
    * Like `apply`, but returns the result of each write, and defers the clock row to `endBatch` and the rows of sessions to
-   * `flush`. The rows must not be checkpointed until then.
+   * `flush`. The rows must not be checkpointed until then. If `isPartial` is true afterward, it must be called again with
+   * the same entry.
    */
   applyInBatch(index: number, bytes: Bytes, term: number): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
+    if (isEffectsEntry(bytes)) return this.applyEffects(index, bytes, term)
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
+    this.effects.dropPieces()
     const results = new Array<Applied>(envelopes.length)
     for (let i = 0; i < envelopes.length; i++)
       results[i] = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
-    if (envelopes.length > 1) {
+    this.endEntry(index, envelopes.length - 1)
+    return results
+  }
+
+  private endEntry(index: number, furtherRevisions: number): void {
+    if (furtherRevisions > 0) {
       // The next entry must start above the revisions of this one, also after a restart and in a snapshot.
-      this.raised += envelopes.length - 1
+      this.raised += furtherRevisions
       writeCount(this.base, systemRows.raised, this.raised)
     }
     this.lastIndex = index
     this.isInBatch = true
-    return results
+  }
+
+  /** Large effects are only partly in the rows. Until they are complete, the rows must not be read or checkpointed. */
+  get isPartial(): boolean {
+    return this.effects.isPartial
+  }
+
+  private applyEffects(index: number, bytes: Bytes, term: number): readonly Applied[] {
+    if (!this.isPartial) this.entryRevision = index + this.raised
+    const done = this.effects.apply({ index, term, data: bytes }, this.entryRevision)
+    if (done === null) return []
+    this.endEntry(index, done.revision - this.entryRevision)
+    return done.results
+  }
+
+  private startEffects(revision: number, timestampMs: number, term: number): void {
+    this.clockMs = Math.max(this.clockMs, timestampMs)
+    this.keyspace.startEntry(revision, this.clockMs, term, effectsLevel)
+    this.participant.start('entry')
+  }
+
+  /** What the session of a write would say to it at this time. It changes nothing. */
+  checkSession(session: SessionUse, nowMs: number): SessionCheck {
+    return this.keyspace.sessions.check(session, nowMs, effectsLevel)
   }
 
   private applyWrite(index: number, revision: number, term: number, envelope: Envelope | null): Applied {
@@ -228,9 +264,9 @@ export class StateMachine {
     const { operations, session, isIndependent = false, level = 1, database = 0 } = envelope
     const keyspace = this.keyspace.inDatabase(database)
     const commands = new Array<Command>(operations.length)
-    for (let i = 0; i < commands.length; i++) commands[i] = this.commandOf(operations[i]!.command)
+    for (let i = 0; i < commands.length; i++) commands[i] = this.operations.commandOf(operations[i]!.command)
     if (commands.includes(verify)) this.markedIndex = index
-    if (session === null) return this.run(keyspace, revision, commands, operations, isIndependent)
+    if (session === null) return this.operations.run(keyspace, revision, commands, operations, isIndependent)
     const check = this.keyspace.sessions.check(session, nowMs, level)
     switch (check.kind) {
       case 'rejected':
@@ -238,107 +274,22 @@ export class StateMachine {
       case 'repeated':
         return { ...decodeResult(check.result), isDuplicate: true }
       case 'new': {
-        const applied = this.run(keyspace, revision, commands, operations, isIndependent)
-        // The write will be proposed again under the same sequence.
-        if (applied.kind === 'rejected' && isContention(applied.error)) return applied
-        if (applied.isWithdrawn === true) return applied
-        // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
-        const isTaken =
-          level >= largeLimitsLevel &&
-          commands.some(({ takes, takesOf }, i) => takes === true || takesOf?.(operations[i]!.args) === true)
-        const response = encodeResult(
-          applied,
-          isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax,
-        )
+        const applied = this.operations.run(keyspace, revision, commands, operations, isIndependent)
+        if (!isFinal(applied)) return applied
+        const response = encodeResult(applied, storedBytesMax(operations, this.table, level))
         this.keyspace.sessions.keep(session, nowMs, level, response)
         return applied
       }
     }
   }
 
-  private commandOf(name: string): Command {
-    const command = this.table.get(name) ?? internalCommands.get(name)
-    if (command === undefined) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${name}` })
-    return command
-  }
-
-  /**
-   * Runs the operations atomically: a rejection discards all their writes. Independent operations fail individually.
-   */
-  private run(
-    keyspace: Keyspace,
-    revision: number,
-    commands: readonly Command[],
-    operations: readonly Operation[],
-    isIndependent: boolean,
-  ): Applied {
-    const replies = new Array<Reply>(commands.length)
-    let done = 0
-    try {
-      let bytes = 0
-      for (let i = 0; i < commands.length; i++) {
-        const command = commands[i]!
-        if (command.mayBeAtomic === false && (commands.length > 1 || command.access === 'read'))
-          throw new RoundhouseError('INVALID_ARGUMENT', {
-            what: `${command.name} in an entry`,
-            accepted: 'it alone, as a call',
-          })
-        const reply = isIndependent
-          ? this.runAlone(keyspace, command, operations[i]!.args)
-          : command.run(keyspace, operations[i]!.args, this.inner)
-        this.participant.checkUnlocked()
-        this.events.applied(command, operations[i]!.args)
-        // In a multi-operation entry, an unmet condition aborts the other operations.
-        const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
-        if (commands.length > 1 && isUnmet && !isIndependent)
-          throw new RoundhouseError('CONDITION_NOT_MET', { operation: i + 1, command: command.name })
-        replies[done++] = reply
-        // Each command limits its own reply. This limits their total.
-        if (commands.length === 1) continue
-        bytes += bytesOf(reply)
-        if (bytes > limits.replyBytesMax)
-          throw new RoundhouseError('REPLY_TOO_LARGE', {
-            max: limits.replyBytesMax,
-            hint: 'read outside of it',
-          })
-      }
-    } catch (error) {
-      this.rows.discard()
-      if (error instanceof Withdrawal)
-        return { kind: 'replies', replies: [error.reply], revision, isDuplicate: false, isWithdrawn: true }
-      if (!(isRejection(error) || isContention(error)) || isOfLaterRelease(error)) throw error
-      return {
-        kind: 'rejected',
-        error: this.participant.met ?? error,
-        operation: done,
-        revision,
-        isDuplicate: false,
-      }
-    } finally {
-      this.inner.budget = null
-    }
-    return { kind: 'replies', replies, revision, isDuplicate: false }
-  }
-
-  /**
-   * Runs an independent operation. If it is rejected, only its own writes are rolled back and the error becomes its
-   * reply. The rejection of a guard or by a limit is rethrown.
-   */
-  private runAlone(keyspace: Keyspace, command: Command, args: readonly Bytes[]): Reply {
-    const savepoint = this.rows.savepoint()
-    const { position } = this.events
-    try {
-      return command.run(keyspace, args, this.inner)
-    } catch (error) {
-      if (!(isRejection(error) || isContention(error)) || command.isGuard === true) throw error
-      if (keyspace.level >= limitsRejectAllLevel && isLimitError(error)) throw error
-      this.rows.rollBack(savepoint)
-      this.events.discard(position)
-      return rejectedReply(error)
-    }
-  }
-
   private noteWrite(row: string, value: Bytes | null): void {
+    this.noteRow(row, value)
+    this.changes?.note(row, value, this.base)
+    this.movements?.note(row, value, this.base)
+  }
+
+  private noteRow(row: string, value: Bytes | null): void {
     const namespace = namespaceOfRow(row)
     const database = databaseOfRow(row)
     // No command writes this row, so it can bypass the overlay.
@@ -351,8 +302,6 @@ export class StateMachine {
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
     this.participant.noteWrite(row, value)
-    this.changes?.note(row, value, this.base)
-    this.movements?.note(row, value, this.base)
   }
 
   /**
@@ -375,7 +324,7 @@ export class StateMachine {
 
   private runRead(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
     try {
-      const reply = command.run(keyspace, args, this.inner)
+      const reply = command.run(keyspace, args, this.operations.inner)
       this.participant.checkUnlocked()
       return { kind: 'reply', reply, revision: this.revision }
     } catch (error) {
@@ -383,7 +332,7 @@ export class StateMachine {
       if (!isError(error)) throw error
       return { kind: 'rejected', error: this.participant.met ?? error, revision: this.revision }
     } finally {
-      this.inner.budget = null
+      this.operations.inner.budget = null
     }
   }
 
@@ -396,19 +345,6 @@ export class StateMachine {
     if (this.knownExpiry === undefined) this.knownExpiry = this.keyspace.nextDueMs()
     return this.knownExpiry
   }
-}
-
-/** A transaction's piece has an unknown command. Other replicas apply it, so this one must stop instead of rejecting it. */
-function isOfLaterRelease(error: unknown): boolean {
-  return isError(error, 'UNSUPPORTED_ENTRY') && error.facts.what.startsWith('command ')
-}
-
-/** Approximate size of a reply. */
-function bytesOf(reply: Reply): number {
-  if (reply.kind === 'value') return reply.value.length
-  if (reply.kind === 'nested') return nestedBytes(reply.value)
-  if (reply.kind !== 'list') return 0
-  return reply.items.reduce((sum, { key, value }) => sum + 8 + (key?.length ?? 0) + (value?.length ?? 0), 0)
 }
 
 /** The entry to propose when `nextExpiry()` has passed. */

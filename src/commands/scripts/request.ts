@@ -23,6 +23,8 @@ export interface ScriptRequest extends ScriptInput {
   readonly isReadOnly: boolean
   /** An error of the script rejects the whole entry, as ATOMIC requires. */
   readonly isAllOrNothing: boolean
+  /** The request has not been sent before, and is not sent again once it is answered. It needs feature level 5. */
+  readonly isOnlyCopy?: boolean
   readonly shardCount: number
   /** A random number that identifies the call at its node (outcome.ts). */
   readonly caller: number
@@ -37,6 +39,7 @@ const flags = {
   allOrNothing: 8,
   grants: 16,
   completeGrants: 32,
+  onlyCopy: 64,
 } as const
 
 export function requestArgs(request: ScriptRequest): Bytes[] {
@@ -46,6 +49,7 @@ export function requestArgs(request: ScriptRequest): Bytes[] {
     (form === 'body' ? flags.body : form === 'unknown-sha' ? flags.unknownSha : 0) |
       (request.isReadOnly ? flags.readOnly : 0) |
       (request.isAllOrNothing ? flags.allOrNothing : 0) |
+      (request.isOnlyCopy === true ? flags.onlyCopy : 0) |
       (grants === null ? 0 : flags.grants | (grants.isComplete ? flags.completeGrants : 0)),
   )
   header.varint(request.shardCount)
@@ -60,13 +64,23 @@ export function requestArgs(request: ScriptRequest): Bytes[] {
   return [request.routingKey, header.finish(), request.script, ...keys, ...request.args]
 }
 
+export const isOnlyCopy = (args: readonly Bytes[]): boolean => (args[1]![0]! & flags.onlyCopy) !== 0
+
+/** Returns the arguments for sending a request again while its first copy may still arrive. */
+export function asFurtherCopy(args: readonly Bytes[]): readonly Bytes[] {
+  if (!isOnlyCopy(args)) return args
+  const header = Uint8Array.from(args[1]!)
+  header[0]! &= ~flags.onlyCopy
+  return args.with(1, header)
+}
+
 /** Throws Malformed. */
 export function readRequest(args: readonly Bytes[]): ScriptRequest {
   const header = new ByteReader(args[1]!)
   const bits = header.byte()
   const has = (flag: number) => (bits & flag) !== 0
   const [shardCount, keyCount, caller] = [header.varint(), header.varint(), header.varint()]
-  if (bits >= 2 * flags.completeGrants || shardCount === 0 || 3 + keyCount > args.length)
+  if (bits >= 2 * flags.onlyCopy || shardCount === 0 || 3 + keyCount > args.length)
     throw new Malformed('header of a script')
   const list = Array.from({ length: has(flags.grants) ? header.count() : 0 }, () => {
     const [action, verdict] = [scriptActions[header.byte()], verdicts[header.byte()]]

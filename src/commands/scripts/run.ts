@@ -91,7 +91,10 @@ function evaluate(
   const budget = budgetOf(inner)
   const program = compile(source, budget)
   const isNew = form === 'body' && findScript(rows, source.sha) === null
-  if (isNew && mayWrite) storeScript(rows, source, 'evaluated')
+  if (isNew && mayWrite && inner!.mayStoreScripts) {
+    storeScript(rows, source, 'evaluated')
+    inner!.hasAddedData = true
+  }
   const backend = new ShardBackend(keyspace, inner!, commands, request)
   const calls = new ScriptCalls(backend, !mayWrite || request.isReadOnly || program.isReadOnly)
   const value = runScript(program, request, calls, budget)

@@ -15,7 +15,7 @@ import { expiryIn, nameOf, positionIn } from './object-rows.ts'
  * ```
  */
 export class MovementRing extends ChangeRing {
-  override note(row: string, value: Bytes | null, rows: RowStore): void {
+  override note(row: string, value: Bytes | null, rows: Pick<RowStore, 'get'>): void {
     if (row.charCodeAt(0) !== objectCode) return
     const { timeMs, isSweep } = this.entry
     const old = rows.get(row)

@@ -1,7 +1,7 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
 import { KeyOrder } from './key-order.ts'
-import { getReplaced, type RecordStore, type RowStore } from './row-store.ts'
+import { getReplaced, type RecordStore, type RecordWriter, type RowStore } from './row-store.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
@@ -40,7 +40,7 @@ export class Overlay implements RowStore {
   /** Is told about every access while a script's command runs. It may throw. */
   meter: RowMeter | null = null
   /** Buffered operations on the record logs, in order. */
-  private readonly recordWrites: ((records: RecordStore) => void)[] = []
+  private readonly recordWrites: ((records: RecordWriter) => void)[] = []
   /**
    * By database and namespace, a range in which the base has no row. Deleted rows stay in the memtable as tombstones until the next
    * checkpoint; without this, each step of draining a range would skip the tombstones of all earlier steps again.
@@ -52,7 +52,7 @@ export class Overlay implements RowStore {
 
   constructor(base: RowStore) {
     this.base = base
-    const later = (write: (records: RecordStore) => void) => void this.recordWrites.push(write)
+    const later = (write: (records: RecordWriter) => void) => void this.recordWrites.push(write)
     this.records = {
       append: (log, first, added, stamp) => later(records => records.append(log, first, added, stamp)),
       trim: (log, start) => later(records => records.trim(log, start)),
@@ -189,15 +189,26 @@ export class Overlay implements RowStore {
       const key = this.keys[at]!
       const value = this.values[at]!
       before(key, value)
-      if (value === null) this.base.delete(key)
-      else {
-        this.base.put(key, value)
-        const gap = this.gaps.get(gapIdOf(key))
-        if (gap !== undefined && key >= gap.from && key < gap.to) gap.to = key
-      }
+      this.commitRow(key, value)
     }
     for (const write of this.recordWrites) write(this.base.records)
     this.discard()
+  }
+
+  /** Writes one row to the base, past the buffer. */
+  commitRow(key: string, value: Bytes | null): void {
+    if (value === null) this.base.delete(key)
+    else {
+      this.base.put(key, value)
+      const gap = this.gaps.get(gapIdOf(key))
+      if (gap !== undefined && key >= gap.from && key < gap.to) gap.to = key
+    }
+  }
+
+  /** Passes the buffered writes on in the order of `commit`, but keeps them and leaves the base alone. */
+  visit(row: (key: string, value: Bytes | null) => void, records: RecordWriter): void {
+    for (let at = 0; at < this.count; at++) row(this.keys[at]!, this.values[at]!)
+    for (const write of this.recordWrites) write(records)
   }
 
   discard(): void {

@@ -68,6 +68,8 @@ export interface RecordStore {
   trimOffsetFor(log: string, bytesMax: number): number
 }
 
+export type RecordWriter = Pick<RecordStore, 'append' | 'trim' | 'drop'>
+
 export function getReplaced(rows: RowStore, key: string): Bytes | undefined {
   return rows.getReplaced === undefined ? rows.get(key, true) : rows.getReplaced(key)
 }

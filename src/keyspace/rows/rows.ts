@@ -13,6 +13,7 @@ import type { RowStore } from './row-store.ts'
  *  'a' 'b' 'q' …                   geo objects, see geo/objects.ts
  *  'c' clock                       log clock ms(8) revision(8)
  *  'c' keys | sessions | groups    count(8)
+ *  'c' pieces                      the number of 'i' rows (8)
  *  'c' groupGeneration             the highest generation of any deleted consumer group (8)
  *  'c' databases                   see database-rows.ts
  *  'c' fences                      version of the fences, see geo/fences.ts
@@ -35,6 +36,7 @@ import type { RowStore } from './row-store.ts'
  *                                  key: a trimmed stream: sweep only its hidden entries
  *  'g' generation(12) part(8)      –   a deleted part of a stream
  *  'h' …                           fences, see fences.ts
+ *  'i' number(8)                   a piece of effects that are not applied yet, see commands/effects/applier.ts
  *  'j' …                           idempotent producers, see streams/producers.ts
  *  'k' key                         header: type(1) flags(1) revision(8) [expiry ms(8)], then by type
  *                                    string: the value
@@ -83,6 +85,7 @@ export const prefixes = {
   meta: 'm',
   node: 'n',
   partition: 'p',
+  piece: 'i',
   producer: 'j',
   objects: 'q',
   receipt: 'r',
@@ -117,6 +120,7 @@ export const systemRows = {
   streams: prefixes.clock + 'streams',
   transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',
+  pieces: prefixes.clock + 'pieces',
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',
 } as const

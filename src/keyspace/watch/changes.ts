@@ -189,7 +189,7 @@ export class ChangeRing {
   }
 
   /** Records a row write, or a deletion if `value` is null. `rows` is the state before the entry. */
-  note(row: string, value: Bytes | null, rows: RowStore): void {
+  note(row: string, value: Bytes | null, rows: Pick<RowStore, 'get'>): void {
     if (namespaceOfRow(row) !== headerCode) return
     const { index, timeMs, isSweep } = this.entry
     if (value !== null) {

@@ -1,4 +1,6 @@
 import type { Command } from '../../commands/command.ts'
+import { asFurtherCopy } from '../../commands/scripts/request.ts'
+import { internalNames } from '../../commands/scripts/run.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call } from '../ports.ts'
 import type { CallOutcome, Failure } from './call-outcome.ts'
@@ -13,6 +15,7 @@ export interface Part {
 
 /** A call routed to one shard, with its deadline and the results of its attempts. */
 export interface LocatedCall extends Part {
+  args: readonly Bytes[]
   readonly call: Call
   readonly timeoutMs: number
   /** On the node's monotonic clock. It is renewed if it passes while the shard is busy (busy-shards.ts). */
@@ -42,4 +45,11 @@ export function locate(
     outcome: null,
     unknown: null,
   }
+}
+
+/** Records an attempt that may have been applied, or may still be. */
+export function noteUnknown(located: LocatedCall, outcome: Failure): void {
+  located.unknown ??= outcome
+  // Even if the next copy of a script changes nothing, its session must store that, because this one may still arrive.
+  if (located.command.name === internalNames.run) located.args = asFurtherCopy(located.args)
 }

@@ -2,6 +2,8 @@ import { databasesLevel } from '../../api/databases.ts'
 import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { levelOf } from '../../commands/machine/release.ts'
+import { isOnlyCopy } from '../../commands/scripts/request.ts'
+import { internalNames } from '../../commands/scripts/run.ts'
 import { atomicReply } from '../../commands/server/atomic.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.ts'
@@ -29,7 +31,7 @@ import {
 } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
 import { ForwardedCalls, forwardedGraceMs } from './forwarded-calls.ts'
-import { type LocatedCall, locate, type Part } from './located-call.ts'
+import { type LocatedCall, locate, noteUnknown, type Part } from './located-call.ts'
 import { readInOrder } from './ordered-reads.ts'
 import {
   batchCommand,
@@ -197,7 +199,7 @@ export class ShardCalls {
       }
       const { unknown } = located
       const failure = unknown === null ? last : afterUnknown(unknown, last, call.session !== null)
-      if (command.access === 'write' && last.status === 'unknown') located.unknown ??= last
+      if (command.access === 'write' && last.status === 'unknown') noteUnknown(located, last)
       if (!mayResend(last, isRepeatable(located)) && !this.isBehind(last.error, located)) return failure
       if (!call.forward && !this.leadsLocally(shard)) return failure
       if (this.isPartitioned(shard))
@@ -427,6 +429,7 @@ export class ShardCalls {
         level,
         isIndependent,
         database,
+        isOnlyCopy: command.name === internalNames.run && isOnlyCopy(args),
         isWithdrawn,
         deadline,
         settle,
@@ -466,7 +469,7 @@ function shareOut(batch: readonly LocatedCall[], outcomes: readonly CallOutcome[
   for (let i = 1; i < batch.length; i++) {
     const outcome = outcomes[i]!
     if (outcome.status === 'applied' || !mayResend(outcome, true)) batch[i]!.outcome = outcome
-    else if (outcome.status === 'unknown') batch[i]!.unknown ??= outcome
+    else if (outcome.status === 'unknown') noteUnknown(batch[i]!, outcome)
   }
   return outcomes[0]!
 }

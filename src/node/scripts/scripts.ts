@@ -11,6 +11,7 @@ import { LRUCache } from 'lru-cache'
 import { shardOfDatabase } from '../../api/databases.ts'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
+import { effectsLevel } from '../../commands/effects/job.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { scriptError } from '../../commands/scripts/engine.ts'
 import type { Grants } from '../../commands/scripts/grants.ts'
@@ -229,7 +230,9 @@ export class Scripts {
     let mayMove = keys.length === 0 && steps.length === 1
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const next = attempt === 0 ? first : unordered(call)
-      const running = this.attempt(scriptCall, state, next)
+      // A later attempt may follow one that is still on its way, and a client with its own session may retry at any time.
+      const isOnlyCopy = attempt === 0 && call.isSessionOwn === true && scriptCall.transaction === null
+      const running = this.attempt(scriptCall, state, next, isOnlyCopy)
       const result = await (mayMove ? this.orEarlierResult(scriptCall, state, running) : running)
       const replies = scriptCall.split(result.reply)
       const retryRequest = retryRequestIn(replies[0]!)
@@ -283,6 +286,7 @@ export class Scripts {
     { steps, transaction }: Pick<ScriptCall, 'steps' | 'transaction'>,
     state: ScriptState,
     call: Call,
+    isOnlyCopy = false,
   ): Promise<CallResult> {
     const { routingKey, shardCount, caller, grants, bodies } = state
     const carried = new Set<string>()
@@ -305,6 +309,7 @@ export class Scripts {
           args,
           isReadOnly,
           isAllOrNothing,
+          isOnlyCopy: isOnlyCopy && (this.options.metadata()?.level ?? 1) >= effectsLevel,
           shardCount,
           caller,
           grants,

@@ -292,7 +292,7 @@ export class TrialRun implements Trial {
 /** Returns this node's replica of the shard if its rows can be read, however stale they are. */
 export function usableReplica({ options }: Steps, shard: number, mayApply = true): Replica | null {
   const replica = options.host.readable(shard, mayApply)
-  return replica === null || replica.isInstalling || !replica.isFresh ? null : replica
+  return replica === null || replica.isInstalling || replica.isPartial || !replica.isFresh ? null : replica
 }
 
 function checkAllowed({ command, keys }: Step): void {

@@ -1,0 +1,201 @@
+/**
+ * Applies the entries that carry effects (entry.ts). No command runs here: the rows are stored as the leader computed them.
+ *
+ * Invariant: effects are applied only to exactly the rows from which they were computed. Otherwise they are *outdated*,
+ * change nothing, and the leader runs their writes again.
+ *
+ * The pieces of a large write wait in rows of their own, so checkpoints and snapshots may fall between them. Its last entry
+ * moves them into place in steps. The replica serves no read and starts no checkpoint until the last step.
+ */
+import { RoundhouseError } from '../../errors.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { Overlay } from '../../keyspace/rows/overlay.ts'
+import type { RecordWriter, RowStore } from '../../keyspace/rows/row-store.ts'
+import { numberKey, prefixes, readCount, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
+import type { ChangeRing } from '../../keyspace/watch/changes.ts'
+import { Malformed } from '../../lib/byte-reader.ts'
+import { ByteWriter } from '../../lib/byte-writer.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { Applied } from '../machine/operations.ts'
+import { decodeResult } from '../shared/entry-result.ts'
+import { ChangeReader, type ChangeVisitor, isKeyHeader } from './changes.ts'
+import { type ComputedWrite, type EntryHead, readHead, readWrites } from './entry.ts'
+import { effectsLevel } from './job.ts'
+import { WatchedChanges } from './watched-changes.ts'
+
+/** The private parts of a state machine. */
+export interface ApplierOptions {
+  readonly base: RowStore
+  readonly rows: Overlay
+  readonly keyspace: Keyspace
+  readonly rings: readonly ChangeRing[]
+  /** Advances the log clock, and starts an entry in the keyspace. */
+  readonly startWrite: (revision: number, timestampMs: number, term: number) => void
+  /** Called before a row changes. */
+  readonly noteRow: (row: string, value: Bytes | null) => void
+}
+
+interface Entry {
+  readonly index: number
+  readonly term: number
+  readonly data: Bytes
+}
+
+export interface AppliedEffects {
+  /** One for each write. */
+  readonly results: readonly Applied[]
+  /** The shard's revision afterward. */
+  readonly revision: number
+}
+
+/** The changes of one step, which takes a millisecond or two. */
+const stepChangesMax = 512
+const geoObjectCode = prefixes.geoObject.charCodeAt(0)
+
+const pieceRow = (number: number) => prefixes.piece + numberKey(number)
+
+function placeholder(effects: 'applied' | 'outdated', revision: number): Applied {
+  return { kind: 'replies', replies: [], revision, isDuplicate: false, effects }
+}
+
+export class EffectsApplier implements ChangeVisitor {
+  private readonly options: ApplierOptions
+  private readonly watched: WatchedChanges
+  /** The number of stored pieces. They are those of the entries just before the next one. */
+  private pieces = 0
+  private steps: Generator<void, AppliedEffects> | null = null
+
+  constructor(options: ApplierOptions) {
+    this.options = options
+    this.watched = new WatchedChanges(options.base, options.rings)
+  }
+
+  get isPartial(): boolean {
+    return this.steps !== null
+  }
+
+  /** Must be called when the rows were replaced. */
+  reload(): void {
+    this.steps = null
+    this.watched.clear()
+    this.pieces = readCount(this.options.base, systemRows.pieces)
+  }
+
+  /** Must be called before any other kind of entry is applied. The rest of the pieces can then no longer arrive. */
+  dropPieces(): void {
+    if (this.pieces === 0) return
+    const { base } = this.options
+    while (this.pieces > 0) base.delete(pieceRow(--this.pieces))
+    base.delete(systemRows.pieces)
+  }
+
+  /** Takes one step, and returns null if more remain. `revision` is the lowest that the entry may have. Throws CORRUPT. */
+  apply(entry: Entry, revision: number): AppliedEffects | null {
+    try {
+      this.steps ??= this.stepsOf(entry, revision)
+      const step = this.steps.next()
+      if (step.done !== true) return null
+      this.steps = null
+      return step.value
+    } catch (error) {
+      if (!(error instanceof Malformed)) throw error
+      throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })
+    }
+  }
+
+  private *stepsOf({ index, term, data }: Entry, revisionMin: number): Generator<void, AppliedEffects> {
+    const head = readHead(data)
+    if (head.pieces !== this.pieces) this.dropPieces()
+    // One leader wrote all entries of a term, and an index has one entry in it. So nothing but the pieces came in between.
+    const isInPlace =
+      term === head.term && index === head.index + head.pieces + 1 && head.pieces === this.pieces
+    if (head.kind !== 'writes') {
+      if (isInPlace) this.store(data)
+      else this.dropPieces()
+      return { results: [placeholder('applied', revisionMin)], revision: revisionMin }
+    }
+    const { timestampMs, revision: first, writes } = readWrites(head)
+    const results: Applied[] = []
+    let revision = revisionMin
+    if (isInPlace && first >= revisionMin)
+      for (const write of writes) {
+        revision = first + results.length
+        this.options.startWrite(revision, timestampMs, term)
+        const rejection = this.checkSession(write, revision)
+        results.push(rejection ?? placeholder('applied', revision))
+        // The later writes have seen the changes of this one.
+        if (rejection !== null) break
+        if (head.pieces > 0) yield* this.applyPieces()
+        for (const reader = new ChangeReader(write.changes); !reader.isAtEnd; ) reader.next(this)
+        this.finishWrite(write, revision)
+      }
+    this.dropPieces()
+    while (results.length < writes.length) results.push(placeholder('outdated', revision))
+    return { results, revision }
+  }
+
+  private store(entry: Bytes): void {
+    const { base } = this.options
+    base.put(pieceRow(this.pieces++), entry)
+    writeCount(base, systemRows.pieces, this.pieces)
+  }
+
+  /** The leader has checked the session too, but without the earlier writes of the entry, which may include a copy of this one. */
+  private checkSession({ session }: ComputedWrite, revision: number): Applied | null {
+    if (session === null) return null
+    const { sessions, nowMs } = this.options.keyspace
+    const check = sessions.check(session, nowMs, effectsLevel)
+    if (check.kind === 'new') return null
+    if (check.kind === 'repeated') return { ...decodeResult(check.result), isDuplicate: true }
+    return { kind: 'rejected', error: check.error, operation: 0, revision, isDuplicate: false }
+  }
+
+  private pieceAt(number: number): EntryHead | null {
+    const entry = this.options.base.get(pieceRow(number))
+    return entry === undefined ? null : readHead(entry)
+  }
+
+  /** Leaves the pieces of the result. */
+  private *applyPieces(): Generator<void, void> {
+    for (let number = 0; number < this.pieces; number++) {
+      const piece = this.pieceAt(number)
+      if (piece === null) throw new Malformed(`piece ${number} is missing`)
+      if (piece.kind !== 'changes') return
+      this.options.base.delete(pieceRow(number))
+      for (const reader = new ChangeReader(piece.body); !reader.isAtEnd; yield)
+        for (let left = stepChangesMax; left > 0 && !reader.isAtEnd; left--) reader.next(this)
+    }
+  }
+
+  private finishWrite({ session, result }: ComputedWrite, revision: number): void {
+    const { keyspace, rows, noteRow } = this.options
+    this.watched.record(revision, keyspace.nowMs)
+    if (session === null) return
+    keyspace.sessions.keep(session, keyspace.nowMs, effectsLevel, this.wholeResult(result))
+    rows.commit(noteRow)
+  }
+
+  private wholeResult(rest: Bytes): Bytes {
+    if (this.pieces === 0) return rest.slice()
+    const parts = Array.from({ length: this.pieces }, (_, number) => this.pieceAt(number)?.body ?? []).flat()
+    const writer = new ByteWriter(parts.reduce((sum, { length }) => sum + length, rest.length))
+    for (const part of [...parts, rest]) writer.raw(part)
+    return writer.finish()
+  }
+
+  row(key: string, view: Bytes | null, events: string): void {
+    const { rows, keyspace, noteRow } = this.options
+    // A view would keep the whole entry in memory for as long as the row.
+    const value = view === null ? null : view.slice()
+    const isGeoObject = key.charCodeAt(0) === geoObjectCode
+    // The views of paginated queries are maintained by the commands, which have not run here.
+    if (isGeoObject) keyspace.geoObjects.reload()
+    if (isGeoObject || isKeyHeader(key)) this.watched.add(key, value, events, isGeoObject)
+    noteRow(key, value)
+    rows.commitRow(key, value)
+  }
+
+  get records(): RecordWriter {
+    return this.options.base.records
+  }
+}

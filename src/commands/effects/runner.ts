@@ -1,0 +1,115 @@
+/** Runs writes at the leader, on rows that it does not change, and returns what they would change. */
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { Overlay } from '../../keyspace/rows/overlay.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
+import type { Supervisor } from '../../lua/budget.ts'
+import { type CommandTable, isFreeing } from '../command.ts'
+import { KeyEvents } from '../machine/key-events.ts'
+import { type Applied, isFinal, OperationRunner } from '../machine/operations.ts'
+import { Budget } from '../scripts/engine.ts'
+import { runsScript } from '../scripts/run.ts'
+import { SupervisedRows } from '../scripts/supervision.ts'
+import { encodeResult } from '../shared/entry-result.ts'
+import { Participant } from '../transactions/participant.ts'
+import { encodeChanges } from './changes.ts'
+import type { Effects, Job } from './job.ts'
+
+/** Throws what the supervisor throws, CORRUPT and STORAGE_FAILED. Any other rejection is the result of the effects. */
+export function runJob(view: RowStore, table: CommandTable, job: Job, supervisor: Supervisor): Effects {
+  const runner = new JobRunner(view, table)
+  runner.start()
+  return runner.run(job, supervisor)
+}
+
+/** Runs a batch of jobs. Each sees the changes of the earlier ones that were kept. */
+export class JobRunner {
+  private readonly batch: Overlay
+  private readonly rows: Overlay
+  private readonly keyspace: Keyspace
+  private readonly events = new KeyEvents()
+  private readonly participant: Participant
+  private readonly operations: OperationRunner
+
+  constructor(view: RowStore, table: CommandTable) {
+    this.batch = new Overlay(view)
+    this.rows = new Overlay(this.batch)
+    this.keyspace = new Keyspace(this.rows)
+    this.keyspace.keys.onKey = (row, kind, events) => this.events.note(row, kind, events)
+    this.participant = new Participant(this.keyspace, this.rows, table, this.events)
+    this.operations = new OperationRunner(this.rows, table, this.events, this.participant)
+  }
+
+  /** The view must not change from here to `end`. */
+  start(): void {
+    this.rows.forgetGaps()
+    this.participant.reload(0)
+  }
+
+  /** Lets the following jobs see the changes of the last one. */
+  keep(): void {
+    this.rows.commit()
+  }
+
+  end(): void {
+    this.rows.discard()
+    this.batch.discard()
+  }
+
+  /** See `runJob`. */
+  run(job: Job, supervisor: Supervisor): Effects {
+    const { rows, operations } = this
+    const { inner } = operations
+    rows.discard()
+    this.keyspace.startEntry(job.revision, job.nowMs, job.term, job.level)
+    this.events.start()
+    this.participant.start('entry')
+    const keyspace = this.keyspace.inDatabase(job.database)
+    const expiries = new NewExpiries(job)
+    keyspace.keys.expiryObserver = expiries
+    rows.meter = new SupervisedRows(supervisor)
+    inner.budget = new Budget(supervisor)
+    inner.mayStoreScripts = !job.isOutOfSpace
+    inner.hasAddedData = false
+    const commands = job.operations.map(({ command }) => operations.commandOf(command))
+    let applied: Applied
+    try {
+      applied = operations.run(keyspace, job.revision, commands, job.operations, job.isIndependent)
+    } finally {
+      rows.meter = null
+    }
+    const changes = encodeChanges(rows, this.events)
+    const addsData = job.operations.some(
+      (each, i) => commands[i]!.access === 'write' && !runsScript(each) && !isFreeing(commands[i], each.args),
+    )
+    return {
+      changes,
+      result: encodeResult(applied, Number.POSITIVE_INFINITY),
+      isFinal: isFinal(applied),
+      isFreeing: changes.length === 0 || !(addsData || inner.hasAddedData),
+      needsClock: expiries.isSeen,
+    }
+  }
+}
+
+/** Notices whether a job depends on an expiry that the log clock has not reached. For the fields of a hash, it assumes so. */
+class NewExpiries implements ExpiryObserver {
+  private readonly job: Job
+  isSeen = false
+
+  constructor(job: Job) {
+    this.job = job
+  }
+
+  onExpiry(expiresAtMs: number): void {
+    if (expiresAtMs > this.job.logClockMs && expiresAtMs <= this.job.nowMs) this.isSeen = true
+  }
+
+  onFieldCount({ expiringFields }: { readonly expiringFields: number }): void {
+    if (expiringFields > 0) this.isSeen = true
+  }
+
+  onLastField(): void {
+    this.isSeen = true
+  }
+}

@@ -1,0 +1,77 @@
+/** Which writes the leader runs by itself, and the effects of those that it has run together. */
+import type { CommandTable } from '../commands/command.ts'
+import type { ComputedWrite, ComputedWrites } from '../commands/effects/entry.ts'
+import { type Effects, effectsLevel } from '../commands/effects/job.ts'
+import { storedBytesMax } from '../commands/machine/operations.ts'
+import { runsScript } from '../commands/scripts/run.ts'
+import { decodeResult, type EntryResult, encodeResult } from '../commands/shared/entry-result.ts'
+import type { RoundhouseError } from '../errors.ts'
+import { type Bytes, emptyBytes } from '../lib/bytes.ts'
+import type { Write } from './proposal.ts'
+
+/** Whether only the leader runs the write, and the other replicas store its effects. */
+export function runsAtLeader({ level = 1, operations }: Write, table: CommandTable): boolean {
+  if (level < effectsLevel) return false
+  for (const operation of operations)
+    if (runsScript(operation) || table.get(operation.command)?.mayBeLarge === true) return true
+  return false
+}
+
+/** Whether the write may be one of several in a batch: it has only scripts, guards and Redis commands on keys. */
+export function mayShareBatch({ level = 1, operations }: Write, table: CommandTable): boolean {
+  return (
+    level >= effectsLevel &&
+    operations.every(operation => {
+      const command = table.get(operation.command)
+      const isOnKeys = command?.redis !== undefined && command.keys !== 'every-shard'
+      return isOnKeys || runsScript(operation) || command?.isGuard === true
+    })
+  )
+}
+
+/** The effects of a write that has changed nothing. */
+export function onlyResult(result: Bytes, isFinal: boolean): Effects {
+  return { changes: emptyBytes, result, isFinal, isFreeing: true, needsClock: false }
+}
+
+export function rejectionOf(error: RoundhouseError, revision: number): Bytes {
+  return encodeResult({ kind: 'rejected', error, operation: 0, revision })
+}
+
+export class ComputedBatch implements ComputedWrites {
+  readonly timestampMs: number
+  readonly revision: number
+  readonly writes: ComputedWrite[] = []
+  /** The caller and the whole result of each write. */
+  readonly callers: Write[] = []
+  readonly results: EntryResult[] = []
+  bytes = 0
+  isFreeing = true
+  /** If false, nothing that the results depend on is missing from the log, and they need only be confirmed like reads. */
+  needsEntry = false
+
+  constructor(timestampMs: number, revision: number) {
+    this.timestampMs = timestampMs
+    this.revision = revision
+  }
+
+  get nextRevision(): number {
+    return this.revision + this.writes.length
+  }
+
+  add(caller: Write, effects: Effects, table: CommandTable): void {
+    const session = effects.isFinal ? caller.session : null
+    const result = decodeResult(effects.result)
+    const bytesMax = storedBytesMax(caller.operations, table, effectsLevel)
+    const whole = effects.result.length <= bytesMax ? effects.result : encodeResult(result, bytesMax)
+    const stored = session === null ? emptyBytes : whole
+    this.writes.push({ session, result: stored, changes: effects.changes })
+    this.callers.push(caller)
+    this.results.push(result)
+    this.bytes += stored.length + effects.changes.length
+    this.isFreeing &&= effects.isFreeing
+    // Unless the session stores the result, a delayed copy of the call could run later and write after all.
+    const mayHaveCopy = session !== null && caller.isOnlyCopy !== true
+    this.needsEntry ||= effects.changes.length > 0 || effects.needsClock || mayHaveCopy
+  }
+}
