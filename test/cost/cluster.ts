@@ -11,7 +11,7 @@ import { framePrefixBytes } from '../../src/net/grpc/frame.ts'
 import type { GrpcPeers } from '../../src/peer/transport.ts'
 import type { startNode } from '../../src/server/start-node.ts'
 import type { Checkpointer } from '../../src/shard/checkpointer.ts'
-import { grpcConnection, grpcRequest, responseTo } from './clients.ts'
+import { grpcConnection, grpcRequest, respConnection, responseTo, respRequest } from './clients.ts'
 import { diskCounters, simulateDisk } from './disk.ts'
 import { simulateMachine } from './machine.ts'
 import { networkCounters, simulateNetwork } from './network.ts'
@@ -73,6 +73,7 @@ export async function startCluster(checkout: string, directory: string): Promise
     await server.startNode(config.readSettings(flags, {}), silentLogger, new AbortController().signal)
   }
   await settle()
+  await fillFirstSegment()
   shard.Checkpointer.prototype.startNext = startNext
   return {
     counters: () => ({ messages: messages(), ...networkCounters, syncs: diskCounters.syncs }),
@@ -130,6 +131,15 @@ async function settle(): Promise<void> {
     if (reason === null) return untilNoWorkerIsBusy()
     if (nowMs() > settleMsMax) throw new Error(`the cluster did not settle: ${reason}`)
   }
+}
+
+/** The first change of the journal's segment runs new code, which would discard optimized code in the middle of a run. */
+async function fillFirstSegment(): Promise<void> {
+  const connection = respConnection(ports[0])
+  for (let i = 0; i < 9; i++)
+    await responseTo(connection, respRequest([['SET', 'filler', 'x'.repeat(2 ** 19)]]))
+  await responseTo(connection, respRequest([['DEL', 'filler']]))
+  await untilNoWorkerIsBusy()
 }
 
 async function untilNoWorkerIsBusy(): Promise<void> {

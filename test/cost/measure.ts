@@ -2,13 +2,14 @@
 import { writeFileSync } from 'node:fs'
 import { Session } from 'node:inspector/promises'
 import { join } from 'node:path'
-import { GCProfiler, getHeapStatistics } from 'node:v8'
+import { GCProfiler, getHeapStatistics, setFlagsFromString } from 'node:v8'
+import vm from 'node:vm'
 import koffi from 'koffi'
 import type { Client, Request } from './clients.ts'
 import { startCluster } from './cluster.ts'
 import { allocationsByFunction, type Profile } from './profiles.ts'
 import { workloads } from './workloads.ts'
-import { elapse, nowMs, reseed } from './world.ts'
+import { elapse, hold, nowMs, reseed } from './world.ts'
 
 export interface Job {
   readonly checkout: string
@@ -38,6 +39,9 @@ const startCounting = library?.func('void start_counting()')
 const stopCounting = library?.func('void stop_counting()')
 const collectGarbage = globalThis.gc as unknown as (options?: { readonly type: 'minor' }) => void
 
+// The simulation replaces these.
+const [realMeasureMemory, realInterval, realClearInterval] = [vm.measureMemory, setInterval, clearInterval]
+
 const cluster = await startCluster(job.checkout, job.directory)
 const clients = await workload.setUp(cluster)
 
@@ -56,9 +60,26 @@ function sendAll({ connection }: Client, requests: readonly Request[]): Promise<
   })
 }
 
+/**
+ * V8 starts a full collection after every 64 MiB of new buffers. This one restarts that count, so that none falls into the
+ * measured round. Only an incremental collection keeps the optimized code.
+ */
+async function collectIncrementally(): Promise<void> {
+  setFlagsFromString('--incremental-marking')
+  process.emitWarning = () => {}
+  // No turn of the event loop may end the process while time stands still.
+  const keepAlive = realInterval(() => {}, 1)
+  await realMeasureMemory({ execution: 'eager' }).finally(hold())
+  realClearInterval(keepAlive)
+  setFlagsFromString('--no-incremental-marking')
+}
+
 const run = (round: readonly Request[][]) => Promise.all(clients.map((each, i) => sendAll(each, round[i]!)))
 
-for (let round = 0; round < warmUpRounds; round++) await run(await prepare(round))
+for (let round = 0; round < warmUpRounds; round++) {
+  if (round === warmUpRounds - 1) await collectIncrementally()
+  await run(await prepare(round))
+}
 const measured = await prepare(warmUpRounds)
 // Two collections empty the young generation. The one at the end charges the run for the objects that it leaves there.
 collectGarbage({ type: 'minor' })

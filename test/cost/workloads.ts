@@ -91,7 +91,8 @@ const idle: Workload = {
   operation: 'an idle second of all three nodes',
   operationsPerRequest: 1,
   requests: 10,
-  async setUp() {
+  async setUp(cluster) {
+    await cluster.checkpoint()
     const nothing = { bytes: Buffer.alloc(0), responses: 0 }
     return [{ connection: (_, done) => after(1_000, () => done(nothing.bytes)), next: () => nothing }]
   },
