@@ -23,6 +23,7 @@ import { varintBytes } from '../lib/varint.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../net/grpc/proto-io.ts'
 import type { Call, CallResult, Session, Transfer } from '../node/ports.ts'
 import { ByteSink } from './byte-sink.ts'
+import { decodePlainRequest } from './plain-request.ts'
 
 type Reply = CallResult['reply']
 type ListItem = Extract<Reply, { kind: 'list' }>['items'][number]
@@ -58,7 +59,8 @@ const argsField = 3
 
 /** Like `decodeMessage`, but the arguments of a long request are views. The generated code copies every argument. */
 export function decodeRequest(bytes: Bytes): CommandRequest {
-  if (bytes.length < longRequestBytes) return decodeMessage(CommandRequest, bytes)
+  if (bytes.length < longRequestBytes)
+    return decodePlainRequest(bytes) ?? decodeMessage(CommandRequest, bytes)
   const reader = new BinaryReader(bytes)
   const args: Buffer[] = []
   const others: Bytes[] = []

@@ -77,6 +77,11 @@ function statusWith(code: status, details: string, fields: Record<string, string
   return { code, details, metadata }
 }
 
+function reject(stream: Stream, memory: CallMemory, status: GrpcStatus): StreamReceiver {
+  stream.respond(statusAlone(status), true)
+  return { data: () => {}, complete: () => {}, taken: () => memory.close(), closed: () => memory.close() }
+}
+
 interface Served {
   readonly method: ServerMethod<unknown>
   readonly handler: Handler<unknown>
@@ -131,19 +136,21 @@ export class GrpcCalls implements RequestService {
     if (!isGrpc(headers)) return null
     const path = knownPath(headerOf(headers, ':path') ?? '')
     const memory = connection.startCall()
-    const reject = (status: GrpcStatus): StreamReceiver => {
-      stream.respond(statusAlone(status), true)
-      return { data: () => {}, complete: () => {}, taken: () => memory.close(), closed: () => memory.close() }
-    }
     const served = this.find(path)
-    if (served === undefined) return reject(statusWith(status.UNIMPLEMENTED, `unknown method ${path}`))
+    if (served === undefined)
+      return reject(stream, memory, statusWith(status.UNIMPLEMENTED, `unknown method ${path}`))
     const encoding = headerOf(headers, 'grpc-encoding') ?? 'identity'
     if (!isEncoding(encoding)) {
       const accepted = { 'grpc-accept-encoding': encodings.join() }
-      return reject(statusWith(status.UNIMPLEMENTED, `unsupported grpc-encoding ${encoding}`, accepted))
+      return reject(
+        stream,
+        memory,
+        statusWith(status.UNIMPLEMENTED, `unsupported grpc-encoding ${encoding}`, accepted),
+      )
     }
     const deadlineMs = deadlineOf(headerOf(headers, 'grpc-timeout'))
-    if (deadlineMs === null) return reject(statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
+    if (deadlineMs === null)
+      return reject(stream, memory, statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
 
     const { method, handler, need, description } = served
     const peerProof = headerOf(headers, peerHeader)
@@ -151,7 +158,7 @@ export class GrpcCalls implements RequestService {
     const deny = (error: unknown) => {
       const denial = statusOf(error)
       onDenied(denial.details)
-      return reject(denial)
+      return reject(stream, memory, denial)
     }
     const start = (principal: Principal): StreamReceiver => {
       try {

@@ -7,8 +7,16 @@ const firstNames: ReadonlyMap<string, string> = new Map([
   ['roundhouse.v1.Log', 'log.v1.Log'],
 ])
 
+/** A client usually repeats its path, and building the same string again would cost as much as parsing the request. */
+let last = { path: '', known: '' }
+
 /** Returns `/package.Service/Method` with the service's original name. */
 export function knownPath(path: string): string {
+  if (path !== last.path) last = { path, known: withFirstName(path) }
+  return last.known
+}
+
+function withFirstName(path: string): string {
   if (!path.startsWith('/roundhouse.v1.')) return path
   const [, service = '', method] = path.split('/')
   const first = firstNames.get(service)
