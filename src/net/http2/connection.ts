@@ -17,9 +17,9 @@ import {
   encodeHeaderFrames,
   encodeUint32,
   errorCodes,
+  type FrameHandler,
   FrameReader,
   flags,
-  frameHeaderBytes,
   framePayloadMax,
   frameTypes,
   initialWindowBytes,
@@ -293,21 +293,18 @@ export abstract class Connection {
     }
   }
 
-  private readonly takeFrame = (frame: Buffer): void => {
+  private readonly takeFrame: FrameHandler = (type, flag, stream, payload) => {
     if (this.isClosed) return
-    const type = frame[3]!
-    const flag = frame[4]!
-    const stream = frame.readUInt32BE(5) & 0x7fffffff
-    const length = frame.length - frameHeaderBytes
+    const { length } = payload
     if (!this.hasSettings && type !== frameTypes.settings) throw protocol('the first frame is not SETTINGS')
     if (this.continued !== null && type !== frameTypes.continuation)
       throw protocol('a header block was interrupted by another frame')
     switch (type) {
       case frameTypes.data:
-        this.takeData(stream, flag, frame)
+        this.takeData(stream, flag, payload)
         return
       case frameTypes.headers:
-        this.takeHeaders(stream, flag, frame)
+        this.takeHeaders(stream, flag, payload)
         return
       case frameTypes.priority:
         expect(stream !== 0, 'PRIORITY on stream 0')
@@ -319,38 +316,35 @@ export abstract class Connection {
         return
       case frameTypes.settings:
         expect(stream === 0, 'SETTINGS on a nonzero stream')
-        this.takeSettings(flag, frame)
+        this.takeSettings(flag, payload)
         return
       case frameTypes.pushPromise:
         throw protocol('unexpected PUSH_PROMISE')
       case frameTypes.ping:
         expect(stream === 0, 'PING on a nonzero stream')
         expectLength(length === 8, 'PING')
-        this.takePing(flag, frame.subarray(frameHeaderBytes))
+        this.takePing(flag, payload)
         return
       case frameTypes.goAway:
         expect(stream === 0, 'GOAWAY on a nonzero stream')
         expectLength(length >= 8, 'GOAWAY')
-        this.takeGoAway(
-          frame.readUInt32BE(frameHeaderBytes) & 0x7fffffff,
-          frame.readUInt32BE(frameHeaderBytes + 4),
-        )
+        this.takeGoAway(payload.readUInt32BE(0) & 0x7fffffff, payload.readUInt32BE(4))
         return
       case frameTypes.windowUpdate:
         expectLength(length === 4, 'WINDOW_UPDATE')
-        this.takeWindowUpdate(stream, frame)
+        this.takeWindowUpdate(stream, payload)
         return
       case frameTypes.continuation:
-        this.takeContinuation(stream, flag, frame)
+        this.takeContinuation(stream, flag, payload)
         return
       default:
       // Unknown frame types are ignored (section 4.1).
     }
   }
 
-  private takeData(id: number, flag: number, frame: Buffer): void {
+  private takeData(id: number, flag: number, payload: Buffer): void {
     expect(id !== 0, 'DATA on stream 0')
-    const length = frame.length - frameHeaderBytes
+    const { length } = payload
     this.receiveWindow -= length
     if (this.receiveWindow < 0)
       throw new ConnectionError(errorCodes.flowControl, 'DATA exceeds the connection window')
@@ -359,7 +353,7 @@ export abstract class Connection {
     // Credit the connection immediately, so a stream that is not being read cannot block the others. The stream's own
     // window bounds what it buffers.
     this.consumed(length)
-    const bytes = unpadded(frame, flag)
+    const bytes = unpadded(payload, flag)
     const stream = this.streams.get(id)
     if (stream === undefined) this.onClosedStreamData(id)
     else stream.received(length, bytes, isLast)
@@ -374,9 +368,9 @@ export abstract class Connection {
     this.echoed()
   }
 
-  private takeHeaders(id: number, flag: number, frame: Buffer): void {
+  private takeHeaders(id: number, flag: number, payload: Buffer): void {
     expect(id % 2 === 1, `HEADERS on even-numbered stream ${id}`)
-    let block = unpadded(frame, flag)
+    let block = unpadded(payload, flag)
     if ((flag & flags.priority) !== 0) {
       expectLength(block.length >= 5, 'HEADERS with a priority')
       block = block.subarray(5)
@@ -388,11 +382,10 @@ export abstract class Connection {
     }
   }
 
-  private takeContinuation(id: number, flag: number, frame: Buffer): void {
+  private takeContinuation(id: number, flag: number, part: Buffer): void {
     const { continued } = this
     if (continued === null || continued.stream !== id)
       throw protocol('CONTINUATION without a preceding HEADERS')
-    const part = frame.subarray(frameHeaderBytes)
     continued.parts.push(part)
     continued.bytes += part.length
     this.options.onHeld?.(part.length)
@@ -430,16 +423,16 @@ export abstract class Connection {
     this.streams.get(id)?.close(true)
   }
 
-  private takeSettings(flag: number, frame: Buffer): void {
-    const length = frame.length - frameHeaderBytes
+  private takeSettings(flag: number, payload: Buffer): void {
+    const { length } = payload
     if ((flag & flags.ack) !== 0) {
       expectLength(length === 0, 'SETTINGS ack')
       return
     }
     expectLength(length % 6 === 0, 'SETTINGS')
     this.changed()
-    for (let at = frameHeaderBytes; at < frame.length; at += 6)
-      this.takeSetting(frame.readUInt16BE(at), frame.readUInt32BE(at + 2))
+    for (let at = 0; at < length; at += 6)
+      this.takeSetting(payload.readUInt16BE(at), payload.readUInt32BE(at + 2))
     this.settle(this.requestedWindow)
     this.echoed()
     if (this.hasSettings) return
@@ -498,8 +491,8 @@ export abstract class Connection {
     this.changesLeft--
   }
 
-  private takeWindowUpdate(id: number, frame: Buffer): void {
-    const bytes = frame.readUInt32BE(frameHeaderBytes) & 0x7fffffff
+  private takeWindowUpdate(id: number, payload: Buffer): void {
+    const bytes = payload.readUInt32BE(0) & 0x7fffffff
     if (id === 0) {
       expect(bytes > 0, 'WINDOW_UPDATE with an increment of 0')
       this.window += bytes
@@ -590,12 +583,11 @@ function expectLength(holds: boolean, description: string): void {
 }
 
 /** Returns the payload without its padding (section 6.1). */
-function unpadded(frame: Buffer, flag: number): Buffer {
-  if ((flag & flags.padded) === 0) return frame.subarray(frameHeaderBytes)
-  const padding = frame[frameHeaderBytes]
+function unpadded(payload: Buffer, flag: number): Buffer {
+  if ((flag & flags.padded) === 0) return payload
+  const padding = payload[0]
   if (padding === undefined) throw new ConnectionError(errorCodes.frameSize, 'padded frame has no pad length')
-  const from = frameHeaderBytes + 1
-  const to = frame.length - padding
-  expect(to >= from, 'padding is longer than the frame')
-  return frame.subarray(from, to)
+  const to = payload.length - padding
+  expect(to >= 1, 'padding is longer than the frame')
+  return payload.subarray(1, to)
 }

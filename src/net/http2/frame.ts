@@ -114,19 +114,22 @@ export function encodeHeaderFrames(stream: number, block: Uint8Array, isLast: bo
   return frames.length === 1 ? frames[0]! : Buffer.concat(frames)
 }
 
+/** The payload is a view of bytes that are never overwritten. */
+export type FrameHandler = (type: number, flag: number, stream: number, payload: Buffer) => void
+
 /** Splits incoming chunks into frames. Only a frame that spans chunks is copied, and at most one frame is buffered. */
 export class FrameReader {
   /** An incomplete frame, of which `filled` bytes have arrived. It grows to the full size once the header is known. */
   private partial = Buffer.alloc(frameHeaderBytes)
   private filled = 0
 
-  /** Calls `take` for each complete frame. The frame's bytes are never overwritten. Throws ConnectionError. */
-  read(chunk: Buffer, take: (frame: Buffer) => void): void {
+  /** Calls `take` for each complete frame. Throws ConnectionError. */
+  read(chunk: Buffer, take: FrameHandler): void {
     let at = this.filled === 0 ? 0 : this.complete(chunk, take)
     while (chunk.length - at >= frameHeaderBytes) {
       const end = at + frameBytes(chunk, at)
       if (end > chunk.length) break
-      take(chunk.subarray(at, end))
+      deliver(chunk, at, end, take)
       at = end
     }
     if (at === chunk.length) return
@@ -136,11 +139,11 @@ export class FrameReader {
   }
 
   /** Continues the incomplete frame and returns the number of bytes consumed from the chunk. */
-  private complete(chunk: Buffer, take: (frame: Buffer) => void): number {
+  private complete(chunk: Buffer, take: FrameHandler): number {
     const at = this.fill(chunk, 0)
     if (this.filled < this.partial.length || this.filled < frameBytes(this.partial, 0)) return at
     this.filled = 0
-    take(this.partial)
+    deliver(this.partial, 0, this.partial.length, take)
     return at
   }
 
@@ -161,6 +164,11 @@ export class FrameReader {
     this.filled += bytes
     return bytes
   }
+}
+
+function deliver(bytes: Buffer, from: number, to: number, take: FrameHandler): void {
+  const stream = bytes.readUInt32BE(from + 5) & 0x7fffffff
+  take(bytes[from + 3]!, bytes[from + 4]!, stream, bytes.subarray(from + frameHeaderBytes, to))
 }
 
 /** Returns the size of the frame that starts at `at`, including its header. */

@@ -3,6 +3,7 @@
  * into a shared block; large ones are passed to the socket without a copy.
  */
 import type { Duplex } from 'node:stream'
+import { writeAtOnce } from '../socket-write.ts'
 import { frameHeaderBytes, writeFrameHeader } from './frame.ts'
 
 /** Size range of the block for small payloads. The size adapts to the connection's recent output. */
@@ -88,6 +89,11 @@ export class Output {
 
   /** Writes the pending output now. Call it before closing the socket. */
   flush(): void {
+    this.write(false)
+  }
+
+  /** With `mayCallBack`, the callbacks may run before it returns. */
+  write(mayCallBack: boolean): void {
     this.isScheduled = false
     this.seal()
     const { parts, waiting, socket } = this
@@ -107,7 +113,8 @@ export class Output {
       this.onTaken()
     }
     if (parts.length === 1) {
-      socket.write(parts[0]!, taken)
+      if (!mayCallBack) socket.write(parts[0]!, taken)
+      else if (writeAtOnce(socket, parts[0]!, taken)) taken()
       return
     }
     socket.cork()
@@ -156,5 +163,5 @@ export class Output {
 
 /** A shared function avoids allocating a closure per turn. */
 function flush(output: Output): void {
-  output.flush()
+  output.write(true)
 }

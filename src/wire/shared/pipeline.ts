@@ -8,6 +8,7 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { Fifo } from '../../lib/fifo.ts'
+import { writeAtOnce } from '../../net/socket-write.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Session } from './listener.ts'
 import { Pace } from './pace.ts'
@@ -309,11 +310,11 @@ export class Pipeline<Request> implements Session {
 
   private readonly flushAndAdvance = () => {
     this.isFlushDue = false
-    this.flush()
+    this.flush(true)
     this.advance()
   }
 
-  private flush(): void {
+  private flush(mayCallBack = false): void {
     const responses: Buffer[] = []
     let bytes = 0
     let requestBytes = 0
@@ -331,7 +332,11 @@ export class Pipeline<Request> implements Session {
     if (responses.length === 0) return
     this.waitingBytes -= bytes
     this.memory.add(-bytes - requestBytes)
-    this.write(responses.length === 1 ? responses[0]! : Buffer.concat(responses, bytes), null)
+    this.write(
+      responses.length === 1 ? responses[0]! : Buffer.concat(responses, bytes),
+      null,
+      mayCallBack && callbacks === null,
+    )
     if (callbacks !== null) for (const run of callbacks) run()
   }
 
@@ -345,7 +350,8 @@ export class Pipeline<Request> implements Session {
     return true
   }
 
-  private write(bytes: Buffer, onSent: (() => void) | null): void {
+  /** With `mayCallBack`, further requests may start before it returns. */
+  private write(bytes: Buffer, onSent: (() => void) | null, mayCallBack = false): void {
     const { socket } = this.connection
     if (bytes.length === 0 || !socket.writable) {
       onSent?.()
@@ -354,14 +360,16 @@ export class Pipeline<Request> implements Session {
     this.writes++
     this.unsentBytes += bytes.length
     this.memory.add(bytes.length)
-    socket.write(bytes, () => {
+    const taken = () => {
       this.unsentBytes -= bytes.length
       this.memory.add(-bytes.length)
       this.cancelTimers()
       this.isStalled = false
       onSent?.()
       this.advance()
-    })
+    }
+    if (!mayCallBack) socket.write(bytes, taken)
+    else if (writeAtOnce(socket, bytes, taken)) taken()
   }
 
   /**
