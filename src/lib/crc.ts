@@ -57,8 +57,8 @@ function timesX(factor: number): number {
   return (factor >>> 1) ^ (polynomial & -(factor & 1))
 }
 
-/** Four tables of 256 entries: the CRC of a byte that is followed by zero to three more bytes. */
-const table = Int32Array.from({ length: 1024 }, (_, at) => {
+/** Four tables of 256 entries: the CRC of a byte that is followed by zero to three more bytes. A plain array is faster here than a typed one. */
+const table = Array.from({ length: 1024 }, (_, at) => {
   let crc = at & 0xff
   for (let bit = 0; bit < 8 * (1 + (at >> 8)); bit++) crc = timesX(crc)
   return crc

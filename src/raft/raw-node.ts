@@ -211,12 +211,12 @@ export class RawNode {
     const hardState = this.isHardStateNew() ? raft.hardState() : null
     const { messages, messagesAfterAppend, readStates } = raft
     raft.messages = []
-    raft.messagesAfterAppend = []
     if (readStates.length > 0) raft.readStates = []
 
     const hasWork =
       entries.length > 0 || hardState !== null || snapshot !== null || messagesAfterAppend.length > 0
     if (hasWork) {
+      raft.messagesAfterAppend = []
       const appendResponse = this.storageAppendResponse(snapshot)
       if (appendResponse !== null) messagesAfterAppend.push(appendResponse)
       const append = draft('MsgStorageAppend', localAppendThread, raft.id, 0)

@@ -346,10 +346,12 @@ export class Host implements Loop {
   wake(): void {
     if (this.isScheduled || this.isStopped) return
     this.isScheduled = true
-    this.options.schedule(() => {
-      this.isScheduled = false
-      if (!this.isStopped) this.turn()
-    })
+    this.options.schedule(this.runTurn)
+  }
+
+  private readonly runTurn = () => {
+    this.isScheduled = false
+    if (!this.isStopped) this.turn()
   }
 
   // --- A turn -------------------------------------------------------------------------------------------------------

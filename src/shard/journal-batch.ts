@@ -7,7 +7,8 @@ import type { JournalRecord } from './ports.ts'
  */
 export class JournalBatch {
   private readonly records = new Map<number, JournalRecord>()
-  private readonly waited = new Set<number>()
+  /** A list, because it is filled on every write and rarely searched. */
+  private readonly waited: number[] = []
   private readonly waiting: { readonly replica: number; readonly responses: readonly Message[] }[] = []
 
   /** Whether anything waits for this batch. A commit index alone is not urgent: it may be written later or lost. */
@@ -21,7 +22,7 @@ export class JournalBatch {
   add(record: JournalRecord, responses: readonly Message[], isUrgent = true): void {
     this.isUrgent ||= isUrgent
     const { replica } = record
-    if (isUrgent) this.waited.add(replica)
+    if (isUrgent) this.waited.push(replica)
     const earlier = this.records.get(replica)
     this.records.set(replica, earlier === undefined ? record : merge(earlier, record))
     if (responses.length > 0) this.waiting.push({ replica, responses })
@@ -29,7 +30,7 @@ export class JournalBatch {
 
   /** Whether the batch has an urgent record for this replica. */
   isWaitedFor(replica: number): boolean {
-    return this.waited.has(replica)
+    return this.waited.includes(replica)
   }
 
   /** Discards the replica's pending record. */

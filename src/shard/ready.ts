@@ -80,9 +80,10 @@ export class ReadyHandler {
     const isUpdate = replica.isVoteNew(hardState) || entries.length > 0
     // A rejected vote, or an append with only a commit index, depends on no new state. If the replica has no write
     // pending, the response can be sent immediately.
+    if (!isUpdate && responses.length === 0) return
     const isDurable = !isUpdate && !journal.isPending(replica.id)
     if (isDurable) for (const response of responses) this.send(replica, response)
-    else if (isUpdate || responses.length > 0) journal.add(recordOf(replica, entries), responses)
+    else journal.add(recordOf(replica, entries), responses)
   }
 
   /** Adds an unwritten commit index to the next journal batch, without triggering a write. */
