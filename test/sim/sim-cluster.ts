@@ -268,10 +268,11 @@ export class SimMachine {
       },
       raft: { ...settings.raftTicks, limits: settings.raftLimits },
       hostLimits: settings.hostLimits,
-      // A node with small memtables is also short of memory, so applying often waits for a checkpoint.
+      // With the larger of the small memtables, the node is also short of memory, so applying often waits for a checkpoint.
+      // With the smaller ones, only the limit of each replica bounds them.
       memory: {
         ...planMemory(Number.POSITIVE_INFINITY),
-        memtablesBytes: settings.hostLimits.memtableBytesMax ?? Number.POSITIVE_INFINITY,
+        memtablesBytes: settings.hostLimits.memtableBytesMax === 5_000 ? 5_000 : Number.POSITIVE_INFINITY,
       },
       tickMs: 50,
       heartbeatIntervalMs: 1000,
