@@ -1,6 +1,8 @@
 /** Races between a transaction and other work on its keys that random faults rarely produce. They run on a healed cluster. */
+import { RoundhouseError } from '../../../src/errors.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
+import { failureOf } from '../../../src/node/routing/call-outcome.ts'
 import { textOf } from '../client.ts'
 import { callOf, send, settle } from '../scripted-calls.ts'
 import type { SimCluster } from '../sim-cluster.ts'
@@ -14,7 +16,7 @@ const expiryMs = 100
 
 /** Returns what went wrong, or null. */
 export async function checkRaces(cluster: SimCluster): Promise<string | null> {
-  for (const play of [pushDuringTrial, sweepWhilePrepared, overtakeReads, failAfterWriting, commitLate]) {
+  for (const play of [pushDuringTrial, sweepWhilePrepared, overtakeReads, failAfterWriting, commitLate, loseCommitResponse]) {
     const scene = sceneOn(cluster)
     const wrong = scene === null ? null : await play(scene)
     if (wrong !== null) return wrong
@@ -81,4 +83,22 @@ async function commitLate({ cluster, leader, key, run }: Scene): Promise<string 
       return `a late COMMIT set only one of ${keys.join(' and ')}`
   }
   return null
+}
+
+/** COMMIT is applied, but its response is lost while the coordinator still has time. */
+async function loseCommitResponse({ leader, key, run }: Scene): Promise<string | null> {
+  if (leader.node === null) return null
+  const keys = [key(0, 'lost response'), key(1, 'lost response')] as const
+  const { shards } = leader.node.router
+  const { call } = shards
+  const lost = failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the response was lost' }))
+  shards.call = async (part, each) => {
+    const outcome = await call.call(shards, part, each)
+    return part.command.name === 'TXN.COMMIT' ? lost : outcome
+  }
+  await run('MSET', keys[0], 'set', keys[1], 'set')
+  shards.call = call
+  const { reply } = await run('MGET', ...keys)
+  const isPartial = reply !== null && new Set(valuesOf(reply)).size > 1
+  return isPartial ? `a COMMIT without a response set only one of ${keys.join(' and ')}` : null
 }
