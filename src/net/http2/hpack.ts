@@ -104,6 +104,8 @@ export class HeaderDecoder {
   /** Cache of decoded blocks, valid for the current contents of the table. */
   private readonly cache = new Map<string, HeaderList>()
   private cachedBytes = 0
+  /** The newest entry of the cache. A client usually repeats one block, and comparing it costs less than a lookup. */
+  private last: { readonly block: Buffer; readonly list: HeaderList } | null = null
   private bytes!: Buffer
   private at = 0
 
@@ -116,6 +118,7 @@ export class HeaderDecoder {
    * ConnectionError if it is malformed, because the two sides' tables are then permanently out of sync.
    */
   decode(block: Buffer): HeaderList | null {
+    if (this.last?.block.equals(block) === true) return this.last.list
     const isShort = block.length <= cachedBlockBytesMax
     const key = isShort ? block.toString('latin1') : ''
     const known = isShort ? this.cache.get(key) : undefined
@@ -155,10 +158,12 @@ export class HeaderDecoder {
     if (isTableChanged) {
       this.cache.clear()
       this.cachedBytes = 0
+      this.last = null
     }
     if (listBytes > this.limits.listBytesMax) return null
     if (!isTableChanged && isShort && this.cachedBytes < cachedBytesMax) {
       this.cache.set(key, list)
+      this.last = { block: Buffer.from(block), list }
       this.cachedBytes += Math.max(128, key.length)
     }
     return list

@@ -16,7 +16,14 @@ const expiryMs = 100
 
 /** Returns what went wrong, or null. */
 export async function checkRaces(cluster: SimCluster): Promise<string | null> {
-  for (const play of [pushDuringTrial, sweepWhilePrepared, overtakeReads, failAfterWriting, commitLate, loseCommitResponse]) {
+  for (const play of [
+    pushDuringTrial,
+    sweepWhilePrepared,
+    overtakeReads,
+    failAfterWriting,
+    commitLate,
+    loseCommitResponse,
+  ]) {
     const scene = sceneOn(cluster)
     const wrong = scene === null ? null : await play(scene)
     if (wrong !== null) return wrong
