@@ -9,6 +9,7 @@ import type { ResponseOf } from '../codec/message.ts'
 import { errorCodes } from '../errors.ts'
 import { consumerProtocolType, encodeAssignment, encodeSubscription } from './consumer-protocol.ts'
 import { GroupCalls } from './group-calls.ts'
+import { ResponseBudget } from './response-budget.ts'
 import { deleteGroupsSchema, describeGroupsSchema, listGroupsSchema } from './schemas.ts'
 
 type Description = ResponseOf<typeof describeGroupsSchema>['groups'][number]
@@ -21,10 +22,15 @@ export const describeGroups = defineApi(describeGroupsSchema, {
   async handle(request, context) {
     const operations = request.includeAuthorizedOperations ? { authorizedOperations: allOperations } : {}
     const groups: Description[] = []
+    const budget = new ResponseBudget()
     // A description can have megabytes, so repeating a name must not multiply it.
     for (const groupId of new Set(request.groups))
       try {
-        groups.push({ ...(await describe(groupId, context)), ...operations })
+        budget.check()
+        const group = await describe(groupId, context)
+        for (const { memberId, groupInstanceId, clientId, memberMetadata, memberAssignment } of group.members ?? [])
+          budget.spend(memberId, groupInstanceId, clientId, memberMetadata, memberAssignment)
+        groups.push({ ...group, ...operations })
       } catch (error) {
         if (hasCode(error, 'NO_SUCH_GROUP')) groups.push({ groupId, groupState: 'Dead', ...operations })
         else groups.push({ groupId, errorCode: context.failureOf(error).errorCode })

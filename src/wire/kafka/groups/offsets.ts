@@ -6,6 +6,7 @@ import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf, ResponseOf } from '../codec/message.ts'
 import { errorCodes } from '../errors.ts'
 import { accepted, GroupCalls, identityOf } from './group-calls.ts'
+import { ResponseBudget } from './response-budget.ts'
 import { offsetCommitSchema, offsetFetchSchema } from './schemas.ts'
 
 /** A partition of a request, and the error code that it has so far. */
@@ -114,9 +115,16 @@ export const offsetFetch = defineApi(offsetFetchSchema, {
   async handle(request, context) {
     if (context.version < batchVersion) return { topics: await fetchTopics(request, context), groups: [] }
     const groups: Fetched[] = []
+    const budget = new ResponseBudget()
     for (const [groupId, group] of new Map(request.groups.map(each => [each.groupId, each]))) {
       try {
-        groups.push({ groupId, topics: await fetchTopics(group, context) })
+        budget.check()
+        const topics = await fetchTopics(group, context)
+        for (const { name, partitions } of topics) {
+          budget.spend(name)
+          for (const { metadata } of partitions) budget.spend(metadata)
+        }
+        groups.push({ groupId, topics })
       } catch (error) {
         groups.push({ groupId, topics: [], errorCode: context.failureOf(error).errorCode })
       }

@@ -2,7 +2,7 @@ import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import { array, int16, int32, int64, string, struct } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
-import { allPartitions, mapPartitions, streamName } from './partitions.ts'
+import { mapPartitions, respondToPartitions, streamName } from './partitions.ts'
 
 export const deleteRecordsSchema = defineSchema({
   name: 'DeleteRecords',
@@ -32,14 +32,12 @@ const highWatermark = -1
 export const deleteRecords = defineApi(deleteRecordsSchema, {
   resource: 'topic',
   handle: async ({ topics }, context) => ({
-    topics: await allPartitions(
-      mapPartitions(topics, (topic, { partition, offset }) =>
+    topics: await respondToPartitions(topics, (topic, { partition, offset }) =>
         truncate(context, topic, partition, offset).then(
           lowWatermark => ({ partition, lowWatermark }),
           error => ({ partition, errorCode: context.failureOf(error).errorCode }),
         ),
       ),
-    ),
   }),
   reject: ({ topics }, { errorCode }) => ({
     topics: mapPartitions(topics, (_, { partition }) => ({ partition, errorCode })),

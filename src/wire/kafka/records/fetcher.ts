@@ -6,12 +6,13 @@
 import { setMaxListeners } from 'node:events'
 import { hasCode } from '../../../errors.ts'
 import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
+import { streamLimits } from '../../../metadata/streams.ts'
 import type { StreamService } from '../../../node/ports.ts'
 import type { RequestContext } from '../api.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
 import { batchAt } from './batch-format.ts'
 import { encodeBatch } from './encode-batch.ts'
-import { locate } from './partitions.ts'
+import { forEachPartition, locate } from './partitions.ts'
 
 export const fetchLimits = {
   /** The records of one response. One record may exceed it. */
@@ -96,7 +97,9 @@ export class Fetcher {
   async run(): Promise<void> {
     const { options, connection } = this.context
     const deadline = options.clock.now() + Math.min(this.limits.maxWaitMs, fetchLimits.waitMsMax)
-    await Promise.all(this.cursors.map(cursor => this.open(cursor).catch(error => this.fail(cursor, error))))
+    await forEachPartition(this.cursors, cursor => this.open(cursor).catch(error => this.fail(cursor, error)))
+    // Each partition has a wait of its own. Only a request that repeats partitions can have more than the cluster.
+    this.isComplete ||= this.cursors.length > streamLimits.allPartitionsMax
     while (this.cursors.length > 0) {
       await this.readAll()
       const waitMs = deadline - options.clock.now()

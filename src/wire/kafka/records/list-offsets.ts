@@ -3,7 +3,7 @@ import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import { array, int8, int16, int32, int64, string, struct } from '../codec/schema.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
-import { allPartitions, locate, mapPartitions } from './partitions.ts'
+import { locate, mapPartitions, respondToPartitions } from './partitions.ts'
 
 export const listOffsetsSchema = defineSchema({
   name: 'ListOffsets',
@@ -46,14 +46,14 @@ export const specialTimes = { latest: -1, earliest: -2 } as const
 export const listOffsets = defineApi(listOffsetsSchema, {
   resource: 'topic',
   async handle({ topics }, context) {
-    // As in Kafka, a repeated partition fails. Each search can read megabytes, and all of them start at once.
+    // As in Kafka, a repeated partition fails. Each search can read megabytes.
     const counts = new Map<string, Map<number, number>>()
     for (const { name, partitions } of topics) {
       const ofTopic = counts.get(name) ?? new Map<number, number>()
       counts.set(name, ofTopic)
       for (const { partition } of partitions) ofTopic.set(partition, (ofTopic.get(partition) ?? 0) + 1)
     }
-    const responses = mapPartitions(topics, async (topic, { partition, timestampMs }) => {
+    const responses = await respondToPartitions(topics, async (topic, { partition, timestampMs }) => {
       if (counts.get(topic)!.get(partition)! > 1) return { partition, errorCode: errorCodes.INVALID_REQUEST }
       try {
         return { partition, ...(await find(context, topic, partition, timestampMs)) }
@@ -61,7 +61,7 @@ export const listOffsets = defineApi(listOffsetsSchema, {
         return { partition, errorCode: context.failureOf(error).errorCode }
       }
     })
-    return { topics: await allPartitions(responses) }
+    return { topics: responses }
   },
   reject: ({ topics }, { errorCode }) => ({
     topics: mapPartitions(topics, (_, { partition }) => ({ partition, errorCode })),

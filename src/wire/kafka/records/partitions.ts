@@ -19,6 +19,36 @@ export function mapPartitions<Partition, Response>(
   }))
 }
 
+/** A request can name 250,000 partitions, and each may need a call of its own. */
+export const partitionsAtOnceMax = 1_024
+
+/** Runs `work` for each partition, in order and at most `partitionsAtOnceMax` at a time. It must not reject. */
+export async function forEachPartition<Partition>(
+  partitions: readonly Partition[],
+  work: (partition: Partition) => Promise<void>,
+): Promise<void> {
+  let next = 0
+  const run = async () => {
+    while (next < partitions.length) await work(partitions[next++]!)
+  }
+  await Promise.all(Array.from({ length: Math.min(partitions.length, partitionsAtOnceMax) }, run))
+}
+
+/** Like `mapPartitions` for a `respond` that takes time and does not reject. */
+export async function respondToPartitions<Partition, Response>(
+  topics: readonly Topic<Partition>[],
+  respond: (topic: string, partition: Partition) => Promise<Response>,
+): Promise<Topic<Response>[]> {
+  const slots = mapPartitions(topics, (topic, partition) => ({ topic, partition, response: null as Response }))
+  await forEachPartition(
+    slots.flatMap(({ partitions }) => partitions),
+    async slot => {
+      slot.response = await respond(slot.topic, slot.partition)
+    },
+  )
+  return mapPartitions(slots, (_, { response }) => response)
+}
+
 /** Waits for the responses of all partitions. None may reject. */
 export function allPartitions<Response>(
   topics: readonly Topic<Promise<Response>>[],

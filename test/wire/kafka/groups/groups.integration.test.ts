@@ -5,6 +5,7 @@ import { groupsSubcommand } from '../../../../src/cli/groups/groups.ts'
 import { type Client, connect } from '../../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import { decodeAssignment, decodeSubscription } from '../../../../src/wire/kafka/groups/consumer-protocol.ts'
+import { groupResponseLimits } from '../../../../src/wire/kafka/groups/response-budget.ts'
 import {
   deleteGroupsSchema,
   describeGroupsSchema,
@@ -133,6 +134,20 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.equal((await admin.call(offsetFetchSchema, { groups: [group, group] })).groups.length, 1)
     const { groups } = await admin.call(describeGroupsSchema, { groups: ['repeated', 'repeated'] })
     assert.equal(groups.length, 1)
+  })
+
+  it('ask the client to come back for the groups that a full response cannot hold', async t => {
+    const names = ['full-1', 'full-2']
+    for (const name of names) await (await stable(await memberOf(name))).commit(0, 1)
+    const { bytesMax } = groupResponseLimits
+    t.after(() => Object.assign(groupResponseLimits, { bytesMax }))
+    groupResponseLimits.bytesMax = 1
+    const responses = [
+      await admin.call(describeGroupsSchema, { groups: names }),
+      await admin.call(offsetFetchSchema, { groups: names.map(groupId => ({ groupId, topics: null })) }),
+    ]
+    for (const { groups } of responses)
+      assert.deepEqual(groups.map(errorName), ['NONE', 'COORDINATOR_LOAD_IN_PROGRESS'])
   })
 
   it('reject invalid names and timeouts', async () => {
