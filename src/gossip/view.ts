@@ -128,7 +128,7 @@ export class View {
     // When a leave is canceled, the higher incarnation overrides the "leaving" state known to other nodes.
     this.own = { ...before, ...changed, incarnation: before.incarnation + (isBack ? 1 : 0) }
     assert(isWellFormed(this.own), `this node's own record is malformed: ${JSON.stringify(this.own)}`)
-    this.hints = null
+    if (changesHints(before, this.own)) this.hints = null
     return differences(before, this.own)
   }
 
@@ -162,6 +162,7 @@ export class View {
     const before = this.own
     if (record.state === 'left') {
       this.own = { ...before, state: 'left' }
+      this.hints = null
       return differences(before, this.own)
     }
     const isAccusation = isSuspected(record.state) && record.incarnation >= before.incarnation
@@ -176,10 +177,7 @@ export class View {
 
   private replace(before: MemberRecord, after: MemberRecord): Change[] {
     this.others.set(after.nodeId, after)
-    const mayHint = (state: MemberState) => state !== 'dead' && state !== 'left'
-    if (compareLeads(before.leads, after.leads) !== 0 || mayHint(before.state) !== mayHint(after.state)) {
-      this.hints = null
-    }
+    if (changesHints(before, after)) this.hints = null
     return differences(before, after)
   }
 
@@ -189,11 +187,17 @@ export class View {
       if (term > (hints.get(shard)?.term ?? -1)) hints.set(shard, { nodeId, term })
     }
     for (const record of this.records()) {
-      if (record.state === 'dead' || record.state === 'left') continue
+      if (!mayHint(record)) continue
       for (const lead of record.leads) offer(record.nodeId, lead)
     }
     return hints
   }
+}
+
+const mayHint = ({ state }: MemberRecord) => state !== 'dead' && state !== 'left'
+
+function changesHints(before: MemberRecord, after: MemberRecord): boolean {
+  return compareLeads(before.leads, after.leads) !== 0 || mayHint(before) !== mayHint(after)
 }
 
 function differences(before: MemberRecord, after: MemberRecord): Change[] {

@@ -9,6 +9,7 @@
  *
  * Messages sent while dialing are queued until the link opens, because a late vote is better than another election.
  */
+
 import type { Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
 import { peerHeader } from '../auth/peer-proof.ts'
@@ -30,6 +31,7 @@ import {
   type TrafficClass,
   trafficClasses,
 } from './frames.ts'
+import { callOn } from './link-call.ts'
 import { encodeRound } from './round-codec.ts'
 
 export const linkLimits = {
@@ -37,6 +39,8 @@ export const linkLimits = {
   queuedBytesMax: 64 * 1024 * 1024,
   /** The part of that limit reserved for heartbeats, votes and acks. */
   controlReserveBytes: 4 * 1024 * 1024,
+  /** With more bytes queued than this, a call would be delayed, so it needs another connection. */
+  callBehindBytesMax: 64 * 1024,
   backoffMinMs: 50,
   backoffMaxMs: 1000,
   /** Covers the TCP connect and the TLS handshake, if any. */
@@ -46,7 +50,7 @@ export const linkLimits = {
    * Because of its retransmission backoff, TCP would be much slower both to detect a partition and to recover from one.
    */
   aliveMs: 1_500,
-  /** The window is small because the peer sends only the final response of each Frames call. */
+  /** The window is small because the peer sends only the responses to calls. */
   receiveWindowBytes: 65_535,
 } as const
 
@@ -94,11 +98,14 @@ type LinkFrame = Pick<EncodedFrame, 'parts' | 'bytes'>
 interface Open {
   readonly connection: ClientConnection
   readonly streams: Readonly<Record<TrafficClass, Stream>>
+  /** Whether the peer has accepted this node's handshake. */
+  isAdmitted: boolean
 }
 
 export class Link {
   readonly address: string
   private readonly options: LinkOptions
+  private readonly headersByPath = new Map<string, Buffer>()
   private open: Open | null = null
   /** Frames queued during a dial, or null if no dial is in progress. */
   private early: Early[] | null = null
@@ -134,6 +141,13 @@ export class Link {
     const bytes = encodeRound(round)
     if (this.open === null && this.early === null) this.options.counters.messagesDropped++
     else this.offer('control', { parts: [bytes], bytes: bytes.length, messages: 1 })
+  }
+
+  /** Makes a unary call (link-call.ts). Also resolves with null if the link is down or has a backlog. */
+  async call(path: string, request: Buffer, timeoutMs: number): Promise<Buffer | null> {
+    const { open } = this
+    if (open?.isAdmitted !== true || this.queuedBytes > linkLimits.callBehindBytesMax) return null
+    return callOn(open.connection, this.options.clock, { headers: this.headersOf(path), request, timeoutMs })
   }
 
   /** Writes the frame, or drops it if the queue is full. */
@@ -203,6 +217,7 @@ export class Link {
     const open: Open = {
       connection,
       streams: { appends: this.openStream(connection), control: this.openStream(connection) },
+      isAdmitted: false,
     }
     this.open = open
     const alive = () => {
@@ -226,30 +241,31 @@ export class Link {
     const lost = () => {
       if (this.open?.connection === connection) this.lose(reason)
     }
-    const { credentials, proof } = this.options
-    const stream = connection.request(
-      requestBlock(
-        framesPath,
-        this.address,
-        credentials._isSecure(),
-        proof === null ? [] : [peerHeader, proof],
-      ),
-      {
-        headers: list => {
-          const status = statusIn(list)
-          if (status !== null) reason = status.text || status.name
-          else if (this.open?.connection === connection) {
-            // The peer sends its response headers once it has admitted this node.
-            this.failures = 0
-            this.reportedReason = null
-          }
-        },
-        data: () => {},
-        complete: lost,
-        closed: lost,
+    const stream = connection.request(this.headersOf(framesPath), {
+      headers: list => {
+        const status = statusIn(list)
+        if (status !== null) reason = status.text || status.name
+        else if (this.open?.connection === connection) {
+          // The peer sends its response headers once it has admitted this node.
+          this.open.isAdmitted = true
+          this.failures = 0
+          this.reportedReason = null
+        }
       },
-    )
+      data: () => {},
+      complete: lost,
+      closed: lost,
+    })
     return stream!
+  }
+
+  private headersOf(path: string): Buffer {
+    const { credentials, proof } = this.options
+    const more = proof === null ? [] : [peerHeader, proof]
+    const headers =
+      this.headersByPath.get(path) ?? requestBlock(path, this.address, credentials._isSecure(), more)
+    this.headersByPath.set(path, headers)
+    return headers
   }
 
   private lose(reason: string): void {

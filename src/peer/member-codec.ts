@@ -29,8 +29,19 @@ import {
 /** More than enough for every shard of the largest cluster. */
 const hintsCharsMax = 256 * 1024
 
+/** Records are immutable, and each is sent several times before the next heartbeat replaces it. */
+const written = new WeakMap<MemberRecord, Node>()
+
 export function writeMember(record: MemberRecord): Node {
+  const node = written.get(record) ?? nodeOf(record)
+  written.set(record, node)
+  return node
+}
+
+function nodeOf(record: MemberRecord): Node {
   const { load, leads, state, disk = 'ok', isStopping = false, redisClusterPort = 0, rules = '' } = record
+  const pairs: number[] = []
+  for (const { shard, term } of leads) pairs.push(shard, term)
   return {
     nodeId: record.nodeId,
     nodeAddr: record.peerAddress,
@@ -44,7 +55,7 @@ export function writeMember(record: MemberRecord): Node {
     zone: record.zone,
     hints: JSON.stringify({
       load: [load.replicas, load.leaders, load.storedBytes, load.freeBytes, load.operationsPerSecond],
-      leads: leads.flatMap(({ shard, term }) => [shard, term]),
+      leads: pairs,
       ...(disk === 'ok' ? {} : { disk }),
       ...(isStopping ? { stops: true } : {}),
       ...(redisClusterPort === 0 ? {} : { redis: redisClusterPort }),
@@ -76,7 +87,7 @@ export function readMember(node: Node): MemberRecord | null {
     incarnation,
     heartbeat,
     state,
-    ...readHints(node.hints),
+    ...hintsIn(node.hints),
   }
 }
 
@@ -86,7 +97,21 @@ export function readMembers(self: Node | undefined, peers: readonly Node[]): Mem
   return nodes.map(readMember).filter(record => record !== null)
 }
 
-function readHints(text: string): Omit<MemberDetails, 'peerAddress' | 'clientAddress' | 'zone'> {
+type Hints = Omit<MemberDetails, 'peerAddress' | 'clientAddress' | 'zone'>
+
+/** The same text arrives from every peer, and again with each heartbeat until the member's load changes. */
+const recentHints = new Map<string, Hints>()
+const recentHintsLimits = { countMax: 64, charsMax: 4_096 }
+
+function hintsIn(text: string): Hints {
+  if (text.length > recentHintsLimits.charsMax) return readHints(text)
+  if (recentHints.size >= recentHintsLimits.countMax) recentHints.clear()
+  const hints = recentHints.get(text) ?? readHints(text)
+  recentHints.set(text, hints)
+  return hints
+}
+
+function readHints(text: string): Hints {
   const hints = text.length <= hintsCharsMax ? parse(text) : null
   const [replicas, leaders, storedBytes, freeBytes, operationsPerSecond] = numbers(hints?.load, 5, 5) ?? []
   const pairs = numbers(hints?.leads, 0, 2 * leadsMax) ?? []

@@ -49,6 +49,7 @@ export interface GrpcPeersOptions {
 /** Channels and bulk streams that are idle for this long are closed. */
 export const idleMs = 120_000
 const sweepMs = 30_000
+const heartbeatPath = '/clusterpb.ClusterNode/Heartbeat'
 
 export class GrpcPeers implements Peers {
   private readonly options: GrpcPeersOptions
@@ -110,14 +111,18 @@ export class GrpcPeers implements Peers {
     const { clusterId } = heartbeat
     const clocks = { wallMs: BigInt(heartbeat.wallMs), clusterMs: BigInt(heartbeat.clusterMs) }
     const request = encodeMessage(HeartbeatRequest, { self, peers, clusterId, ...clocks })
-    const bytes = await this.channels
-      .to(address)
-      .unary('/clusterpb.ClusterNode/Heartbeat', request, timeoutMs)
-      .catch((error: unknown) => {
-        if (error instanceof RemoteError && error.code === 'NOT_A_PEER')
-          this.options.onRecognized?.(address, false)
-        throw error
-      })
+    // A link is the cheaper way. A channel also reaches a node that has no link, and tells why a call has failed.
+    const link = [...this.links.values()].find(each => each.address === address)
+    const bytes =
+      (link && (await link.call(heartbeatPath, request, timeoutMs))) ??
+      (await this.channels
+        .to(address)
+        .unary(heartbeatPath, request, timeoutMs)
+        .catch((error: unknown) => {
+          if (error instanceof RemoteError && error.code === 'NOT_A_PEER')
+            this.options.onRecognized?.(address, false)
+          throw error
+        }))
     this.options.onRecognized?.(address, true)
     return decodeResponse(address, () => {
       const response = decodeMessage(HeartbeatResponse, bytes)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net'
-import { after, afterEach, before, beforeEach, describe, it } from 'node:test'
+import { after, afterEach, before, beforeEach, describe, it, mock } from 'node:test'
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js'
 import { isError, RemoteError, RoundhouseError } from '../../src/errors.ts'
 import { ClusterNodeService, CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
@@ -9,6 +9,7 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { type Clock, systemClock } from '../../src/lib/clock.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import type { Call, CallResult } from '../../src/node/ports.ts'
+import { Channel } from '../../src/peer/channel.ts'
 import { frameLimits } from '../../src/peer/frames.ts'
 import { linkLimits } from '../../src/peer/link.ts'
 import { GrpcPeers, idleMs } from '../../src/peer/transport.ts'
@@ -113,6 +114,25 @@ describe('frames between nodes', () => {
     assert.deepEqual(h.peerService.admitted, [me, me])
   })
 
+  it('share their connection with gossip, which uses a channel only to learn why it was rejected', async () => {
+    const gossip = () =>
+      peers.heartbeat(h.address, { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }, 2_000)
+    peers.send('n1', 'control', [heartbeat(1)])
+    await until('it arrives', () => received().length === 1)
+    const sentOverLink = async () => {
+      const channel = mock.method(Channel.prototype, 'unary')
+      assert.equal((await gossip().finally(() => channel.mock.restore())).clusterId, 'c1')
+      return channel.mock.callCount() === 0
+    }
+    // The first one may overtake the response to the handshake.
+    assert.ok((await sentOverLink()) || (await sentOverLink()))
+    h.service.heartbeat = () => {
+      throw new RoundhouseError('SHUTTING_DOWN', {})
+    }
+    await assert.rejects(gossip(), { code: 'SHUTTING_DOWN' })
+    assert.equal(peers.stats().connects, 1)
+  })
+
   it('carry entries byte for byte, in frames of at most 1 MiB', async () => {
     const messages = Array.from({ length: 12 }, (_, i) => append(i, 200 * 1024))
     peers.send('n1', 'appends', messages)
@@ -213,7 +233,11 @@ describe('frames between nodes', () => {
       // Data in flight never arrives, as behind a firewall that has forgotten the connection.
       network.hang('n1', 'outside')
       const silentFromMs = performance.now()
-      await assert.rejects(partitioned.request(proxy.address, 'cluster', '{}', 1_200), { code: 'DEADLINE' })
+      const gossip = { clusterId: 'c1', view: [], wallMs: 1, clusterMs: 2 }
+      await Promise.all([
+        assert.rejects(partitioned.heartbeat(proxy.address, gossip, 100), { code: 'OUTCOME_UNKNOWN' }),
+        assert.rejects(partitioned.request(proxy.address, 'cluster', '{}', 1_200), { code: 'DEADLINE' }),
+      ])
       await partitioned.request(proxy.address, 'cluster', '{}', 2_000)
       while (!(await arrives())) assert.ok(performance.now() < silentFromMs + 12_000, 'no frame arrives')
     } finally {
