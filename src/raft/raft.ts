@@ -223,14 +223,16 @@ export class Raft {
 
   // Time.
 
-  tick(): void {
-    if (this.role === 'leader') this.tickLeader()
-    else this.tickElection()
+  /** Returns false if no timer has expired. The tick has then changed nothing but the timers. */
+  tick(): boolean {
+    this.electionElapsed++
+    if (this.role === 'leader') return this.tickLeader()
+    if (this.electionElapsed < this.electionTimeout) return false
+    this.onElectionTimeout()
+    return true
   }
 
-  private tickElection(): void {
-    this.electionElapsed++
-    if (this.electionElapsed < this.electionTimeout) return
+  private onElectionTimeout(): void {
     this.electionElapsed = 0
     if (!this.isPromotable()) {
       // A learner cannot campaign, but it forgets a leader that has been silent for an election timeout. Otherwise it
@@ -241,22 +243,22 @@ export class Raft {
     this.hup(this.config.preVote ? 'preElection' : 'election')
   }
 
-  private tickLeader(): void {
+  private tickLeader(): boolean {
     this.heartbeatElapsed++
-    this.electionElapsed++
-    if (this.electionElapsed >= this.config.electionTick) {
+    const isCheckDue = this.electionElapsed >= this.config.electionTick
+    if (isCheckDue) {
       this.electionElapsed = 0
-      if (this.config.checkQuorum && !this.checkQuorum()) return
+      if (this.config.checkQuorum && !this.checkQuorum()) return true
       // Abort a transfer that has not completed within an election timeout (thesis §3.10).
       if (this.leadTransferee !== none) {
         this.leadTransferee = none
         this.maybeAutoLeave()
       }
     }
-    if (this.heartbeatElapsed >= this.config.heartbeatTick) {
-      this.heartbeatElapsed = 0
-      this.broadcastHeartbeat()
-    }
+    if (this.heartbeatElapsed < this.config.heartbeatTick) return isCheckDue
+    this.heartbeatElapsed = 0
+    this.broadcastHeartbeat()
+    return true
   }
 
   /**

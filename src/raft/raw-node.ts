@@ -105,8 +105,9 @@ export class RawNode {
     return this.raft.log.unstable.snapshot !== null
   }
 
-  tick(): void {
-    this.raft.tick()
+  /** Returns false if no timer has expired, so that the tick has produced no work. */
+  tick(): boolean {
+    return this.raft.tick()
   }
 
   /** Handles a message from a peer or a response from this replica's own storage. */

@@ -191,6 +191,10 @@ export function isResponse(kind: MessageKind): boolean {
   }
 }
 
+/** Whether the message is the heartbeat for a follower that lacks no entry, or the response to one. */
+export const isIdleHeartbeat = ({ kind, index }: Message): boolean =>
+  (kind === 'MsgHeartbeat' || kind === 'MsgHeartbeatResp') && index > 0
+
 /** Vote responses carry a position as their context (position.ts). */
 export const isVoteResponse = (kind: MessageKind): boolean =>
   kind === 'MsgVoteResp' || kind === 'MsgPreVoteResp'

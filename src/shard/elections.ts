@@ -63,6 +63,7 @@ export class Elections {
       else {
         this.campaigns.delete(replica)
         if (replica.raft.lead === 0) replica.raft.campaign()
+        this.loop.dirty.add(replica)
       }
     }
   }

@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../errors.ts'
 import { Durations, longDurationBoundsMs } from '../lib/durations.ts'
-import type { Message } from '../raft/types.ts'
+import { isIdleHeartbeat, type Message } from '../raft/types.ts'
 import { Applier } from './applier.ts'
 import { BackgroundBudget } from './background.ts'
 import { Checkpointer } from './checkpointer.ts'
@@ -35,6 +35,9 @@ const lateCommitMs = 20
  *   → one journal batch → apply → reads
  *
  * Appends are sent to followers immediately, before the leader's own write is durable.
+ *
+ * Timers and idle heartbeats do not make a replica dirty unless they cause work. One that has not been dirty for a heartbeat
+ * interval is *idle*: its Raft node gets every tick and message, but ticks do not search it for deadlines or deferred work.
  */
 export class Host implements Loop {
   readonly snapshotter: Snapshotter
@@ -373,6 +376,7 @@ export class Host implements Loop {
     const { isHolding: isHeld } = this
     const { freeSpace } = this.options
     for (const replica of dirty) {
+      replica.busyTick = this.ticks
       this.noticeLeadership(replica)
       if (isHeld && replica.hasQueued && freeSpace?.isOfUsers(replica.group) !== false) this.held.add(replica)
       else {
@@ -452,7 +456,8 @@ export class Host implements Loop {
           this.applier.isUnread(replica, nowMs) && !replica.waitsForDeadlines
       if (message.kind === 'MsgSnap') this.snapshotReceiver.receive(replica, message)
       else replica.step(message)
-      this.dirty.add(replica)
+      if (isIdleHeartbeat(message)) this.takeNow(replica)
+      else this.dirty.add(replica)
     }
   }
 
@@ -462,19 +467,38 @@ export class Host implements Loop {
     this.elections.tick()
     this.sweeps.tick()
     this.rounds.tick()
-    const now = this.options.clock.now()
+    const nowMs = this.options.clock.now()
     const { mayCampaign } = this.elections
     for (const replica of this.all()) {
       if (replica.halted !== null) continue
-      if (mayCampaign || replica.isLeader) replica.raft.tick()
-      if (replica.waitsForDeadlines) replica.expire(now)
-      // A leader that loses its quorum steps down without producing a Ready.
-      if (replica.raft.hasReady() || replica.isRoleNew) this.dirty.add(replica)
-      if (!this.isTickOf(replica)) continue
-      this.ready.writeCommit(replica)
-      if (replica.hasCommitted) this.dirty.add(replica)
+      if ((mayCampaign || replica.isLeader) && replica.raft.tick()) this.takeNow(replica)
+      if (!this.isIdle(replica)) this.tickBusy(replica, nowMs)
     }
     this.snapshotter.tick()
+  }
+
+  private tickBusy(replica: Replica, nowMs: number): void {
+    if (replica.waitsForDeadlines) {
+      replica.busyTick = this.ticks
+      replica.expire(nowMs)
+    }
+    if (replica.raft.hasReady()) this.dirty.add(replica)
+    if (!this.isTickOf(replica)) return
+    this.ready.writeCommit(replica)
+    if (replica.hasCommitted) this.dirty.add(replica)
+  }
+
+  /** The replica has had its tick for deferred work since it was last dirty. New work always makes it dirty. */
+  private isIdle(replica: Replica): boolean {
+    return this.ticks - replica.busyTick > this.options.raft.heartbeatTicks
+  }
+
+  /** A Ready that holds more than messages makes its replica dirty, at once or when its write is durable. */
+  private takeNow(replica: Replica): void {
+    this.ready.take(replica)
+    const hasRequests = !this.isIdle(replica) && replica.hasPendingRequests
+    // A leader that loses its quorum steps down without producing a Ready.
+    if (hasRequests || replica.isRoleNew || replica.unwritten !== null) this.dirty.add(replica)
   }
 
   private noticeLeadership(replica: Replica): void {

@@ -157,6 +157,8 @@ export class Replica {
   readonly heldForInstall: Message[] = []
   /** A hard state whose commit index has not been passed to the journal yet. */
   unwritten: HardState | null = null
+  /** The host's last tick at which this replica was dirty or had a waiting request. */
+  busyTick = 0
   /** The time of the last local read that bypassed the leader, on the monotonic clock. */
   readAtMs = Number.NEGATIVE_INFINITY
 

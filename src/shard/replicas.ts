@@ -84,7 +84,7 @@ export class Replicas {
     const member = { replica: id, node: this.options.host.nodeId }
     const replica = await this.persist(id, initialConfiguration(group, member))
     replica.raft.campaign()
-    this.options.loop.wake()
+    this.options.loop.touch(replica)
   }
 
   /**

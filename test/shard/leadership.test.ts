@@ -269,6 +269,25 @@ describe('an idle cluster', () => {
     const intervals = 10_000 / (50 * defaultRaftSettings.heartbeatTicks)
     assert.ok(frames <= 6 * (intervals + 1), `${frames} frames`)
     assert.deepEqual(terms(), before)
+    for (const machine of cluster.machines) {
+      const { busyTick } = replicaOf(machine)
+      await run(cluster, 1_000)
+      assert.equal(replicaOf(machine).busyTick, busyTick, 'a heartbeat has made a replica dirty')
+    }
+  })
+
+  it('gives up a silent leader on both sides within the election timeouts', async () => {
+    const cluster = await three(7)
+    await run(cluster, 5_000)
+    const old = leaderOf(cluster)!
+    const { id } = replicaOf(old)
+    cluster.network.isolate(old.address)
+    const isGivenUp = () => cluster.machines.every(machine => replicaOf(machine).raft.lead !== id)
+    const { electionTicks, heartbeatTicks } = defaultRaftSettings
+    assert.ok(await run(cluster, 50 * (2 * electionTicks + heartbeatTicks), isGivenUp))
+    await run(cluster, 1)
+    assert.equal(replicaOf(old).isRoleNew, false)
+    assert.equal(outcome((await settledBy(cluster, put(await newLeader(cluster, old), 'k')))!), 'done')
   })
 })
 

@@ -174,7 +174,7 @@ export class Invariants extends Ledgers {
       last.times = last.atMs === now ? last.times + 1 : 1
       last.atMs = now
       if (last.times === 2) this.violated(`${node}: replica ${replica.id} ticks twice at once`)
-      tick()
+      return tick()
     }
   }
 
