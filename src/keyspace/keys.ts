@@ -86,7 +86,7 @@ export class Keys {
   /**
    * An arena suits headers: they are allocated in log order and released in bulk, by a checkpoint or the change ring.
    */
-  private readonly arena = new Arena()
+  arena = new Arena()
 
   constructor(rows: RowStore) {
     this.rows = rows

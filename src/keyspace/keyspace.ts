@@ -18,6 +18,30 @@ import { Lists } from './types/lists.ts'
 import { Sets } from './types/sets.ts'
 import { SortedSets } from './types/sorted-sets.ts'
 
+function partsOf(keys: Keys) {
+  const sessions = new SessionTable(keys.rows)
+  const hashes = new Hashes(keys)
+  const partitions = new Partitions(keys)
+  const groups = new Groups(keys)
+  const fences = new Fences(keys, partitions)
+  const geoObjects = new GeoObjects(keys, fences)
+  return {
+    sessions,
+    hashes,
+    lists: new Lists(keys),
+    sets: new Sets(keys),
+    sortedSets: new SortedSets(keys),
+    partitions,
+    producers: new Producers(keys),
+    groups,
+    fences,
+    geoObjects,
+    sweeper: new Sweeper(keys, hashes, sessions, groups, geoObjects, fences),
+  }
+}
+
+type Parts = ReturnType<typeof partsOf>
+
 /**
  * The typed view of a shard's rows that commands use: strings and collections, each with an optional expiry. An expired
  * key is invisible even before it is swept. See keys.ts for the clock and rows/rows.ts for the encoding.
@@ -30,21 +54,11 @@ import { SortedSets } from './types/sorted-sets.ts'
 export class Keyspace {
   readonly rows: RowStore
   readonly keys: Keys
-  readonly sessions: SessionTable
-  readonly hashes: Hashes
-  readonly lists: Lists
-  readonly sets: Sets
-  readonly sortedSets: SortedSets
-  readonly groups: Groups
-  readonly partitions: Partitions
-  readonly producers: Producers
-  readonly fences: Fences
-  readonly geoObjects: GeoObjects
   readonly database: number
   readonly root: Keyspace
-  private readonly sweeper: Sweeper
+  private createdParts: Parts | null = null
   /** In the root: the keyspaces of the other databases, created on first use. */
-  private readonly others = new Map<number, Keyspace>()
+  private readonly others: Keyspace[] = []
   /** In the root: the number of entries and reads so far. In the others: its value when they last joined one. */
   private turn = 0
   private isEntry = false
@@ -54,24 +68,52 @@ export class Keyspace {
     this.database = database
     this.root = root ?? this
     this.keys = new Keys(rows)
-    this.sessions = new SessionTable(rows)
-    this.hashes = new Hashes(this.keys)
-    this.lists = new Lists(this.keys)
-    this.sets = new Sets(this.keys)
-    this.sortedSets = new SortedSets(this.keys)
-    this.partitions = new Partitions(this.keys)
-    this.producers = new Producers(this.keys)
-    this.groups = new Groups(this.keys)
-    this.fences = new Fences(this.keys, this.partitions)
-    this.geoObjects = new GeoObjects(this.keys, this.fences)
-    this.sweeper = new Sweeper(
-      this.keys,
-      this.hashes,
-      this.sessions,
-      this.groups,
-      this.geoObjects,
-      this.fences,
-    )
+  }
+
+  /** They are created on first use, because each dry run of a transaction has a keyspace, and most use only strings. */
+  private get parts(): Parts {
+    this.createdParts ??= partsOf(this.keys)
+    return this.createdParts
+  }
+
+  get sessions(): SessionTable {
+    return this.parts.sessions
+  }
+
+  get hashes(): Hashes {
+    return this.parts.hashes
+  }
+
+  get lists(): Lists {
+    return this.parts.lists
+  }
+
+  get sets(): Sets {
+    return this.parts.sets
+  }
+
+  get sortedSets(): SortedSets {
+    return this.parts.sortedSets
+  }
+
+  get groups(): Groups {
+    return this.parts.groups
+  }
+
+  get partitions(): Partitions {
+    return this.parts.partitions
+  }
+
+  get producers(): Producers {
+    return this.parts.producers
+  }
+
+  get fences(): Fences {
+    return this.parts.fences
+  }
+
+  get geoObjects(): GeoObjects {
+    return this.parts.geoObjects
   }
 
   /** `revision` and `term` are those of the entry. `logNowMs` is the log clock, including the entry's timestamp. */
@@ -92,7 +134,7 @@ export class Keyspace {
   inDatabase(database: number): Keyspace {
     const { root } = this
     if (database === 0) return root
-    const other = root.others.get(database) ?? root.open(database)
+    const other = root.others[database] ?? root.open(database)
     // It begins once per entry, because beginning again would reuse the generations of new collections.
     if (other.turn === root.turn) return other
     const { revision, logNowMs, wallNowMs, term, level } = root.keys
@@ -107,7 +149,7 @@ export class Keyspace {
     const prefix = databasePrefix(database)
     other.keys.onKey = (row, became, events) => this.keys.onKey(prefix + row, became, events)
     other.turn = -1
-    this.others.set(database, other)
+    this.others[database] = other
     return other
   }
 
@@ -282,7 +324,7 @@ export class Keyspace {
 
   /** Returns the log time at which a sweep next has work, which may be in the past, or null if nothing will expire. */
   nextDueMs(): number | null {
-    const due = this.everyDatabase().flatMap(each => each.sweeper.nextDueMs() ?? [])
+    const due = this.everyDatabase().flatMap(each => each.parts.sweeper.nextDueMs() ?? [])
     return due.length === 0 ? null : Math.min(...due)
   }
 
@@ -290,7 +332,7 @@ export class Keyspace {
   sweep(rowsMax: number, skipsLocked = false): number {
     let swept = 0
     for (const each of this.everyDatabase())
-      if (swept < rowsMax) swept += each.sweeper.sweep(rowsMax - swept, skipsLocked)
+      if (swept < rowsMax) swept += each.parts.sweeper.sweep(rowsMax - swept, skipsLocked)
     return swept
   }
 }

@@ -21,6 +21,10 @@ export class BusyMap<Key, Value> {
     return this.map.get(key)
   }
 
+  has(key: Key): boolean {
+    return this.map.has(key)
+  }
+
   set(key: Key, value: Value): void {
     if (++this.added > addedMin + 4 * this.map.size) {
       this.map = new Map(this.map)
@@ -40,6 +44,11 @@ export class BusyMap<Key, Value> {
   /** Returns a copy in insertion order, so the caller may modify the map while iterating. */
   values(): Value[] {
     return [...this.map.values()]
+  }
+
+  /** Like `values`, for the keys. */
+  keys(): Key[] {
+    return [...this.map.keys()]
   }
 
   /** Like `values`, but includes the keys. */

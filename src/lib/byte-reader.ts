@@ -1,4 +1,4 @@
-import { type Bytes, onHeapBytesMax, toName } from './bytes.ts'
+import { type Bytes, latin1Of, onHeapBytesMax, toName } from './bytes.ts'
 
 /** The input is truncated or not in the canonical form that ByteWriter produces. */
 export class Malformed extends Error {
@@ -85,6 +85,11 @@ export class ByteReader {
 
   sized(): Bytes {
     return this.raw(this.varint())
+  }
+
+  latin1(length: number): string {
+    this.skip(length)
+    return latin1Of(this.bytes, this.position - length, this.position)
   }
 
   /** Reads a length-prefixed string that recurs often (see `toName`). */

@@ -75,6 +75,10 @@ export class ByteWriter {
   /** Writes a varint length, then the latin1 string `text`. */
   sizedLatin1(text: string): void {
     this.varint(text.length)
+    this.latin1(text)
+  }
+
+  latin1(text: string): void {
     this.reserve(text.length)
     for (let i = 0; i < text.length; i++) this.bytes[this.length++] = text.charCodeAt(i)
   }

@@ -182,6 +182,7 @@ export class Node implements Service, PeerService {
           else {
             this.controller.progressed(replica)
             this.router.shards.gate.progressed(replica)
+            this.router.transactions.resolver.progressed(replica)
             this.streams.progressed(replica)
             this.watches.progressed(replica)
             this.movements.progressed(replica)

@@ -197,7 +197,10 @@ describe('a prepared piece', () => {
   it('keeps its locks in a replica that starts from the rows', () => {
     const shard = new Participant()
     shard.prepare('SET a 1; GET b')
-    assert.deepEqual(new StateMachine(shard.rows, commands).locks.holders, shard.machine.locks.holders)
+    assert.deepEqual(
+      new StateMachine(shard.rows, commands).locks.holders.entries(),
+      shard.machine.locks.holders.entries(),
+    )
   })
 })
 

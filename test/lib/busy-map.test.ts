@@ -17,9 +17,11 @@ describe('a busy map', () => {
           else map.clear()
         }
         assert.equal(busy.get(key), plain.get(key))
+        assert.equal(busy.has(key), plain.has(key))
         assert.equal(busy.size, plain.size)
       }
       assert.deepEqual(busy.entries(), [...plain])
+      assert.deepEqual(busy.keys(), [...plain.keys()])
       assert.deepEqual(busy.values(), [...plain.values()])
     }
   })

@@ -25,7 +25,9 @@ export function argsOfPart(command: Command, args: readonly Bytes[], positions: 
     return [...head, ...[keys, ids].flatMap(all => positions.map(position => all[position]!))]
   }
   assert(command.keys === 'alternate', `${command.name} can't be taken apart`)
-  return positions.flatMap(position => [args[2 * position]!, args[2 * position + 1]!])
+  const pairs: Bytes[] = []
+  for (const position of positions) pairs.push(args[2 * position]!, args[2 * position + 1]!)
+  return pairs
 }
 
 export function sumCounts(parts: readonly GatherPart[]): Reply {

@@ -9,6 +9,7 @@ import {
   type Participants,
   readLocks,
   readParticipants,
+  transactionArena,
   transactionIdBytes,
   writeLocks,
   writeParticipants,
@@ -80,7 +81,7 @@ export function hasFlag([request]: readonly Bytes[], flag: keyof typeof flagBits
 
 function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest): ByteWriter {
   const writer = new ByteWriter()
-  writer.raw(fromLatin1(id))
+  writer.latin1(id)
   writer.byte(
     (mayWait ? flagBits.mayWait : 0) |
       (isDry ? flagBits.isDry : 0) |
@@ -92,7 +93,7 @@ function writerOf({ id, mayWait, isDry, frees, takes, piece }: PieceRequest): By
 }
 
 function readRequest(reader: ByteReader): PieceRequest {
-  const id = toLatin1(reader.raw(transactionIdBytes))
+  const id = reader.latin1(transactionIdBytes)
   const flags = reader.byte()
   return {
     id,
@@ -129,18 +130,18 @@ export function encodePrepare(request: Prepare): Bytes[] {
     writer.raw(request.unless.id)
     writer.varint(request.unless.sequence)
   }
-  return [writer.finish()]
+  return [writer.finish(transactionArena)]
 }
 
 export function decodePrepare(args: readonly Bytes[]): Prepare {
-  return decode(args, reader =>
-    Object.assign(readRequest(reader), {
-      primaryShard: reader.varint(),
-      step: reader.varint(),
-      locks: readLocks(reader),
-      unless: reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() },
-    }),
-  )
+  return decode(args, reader => {
+    const { id, mayWait, isDry, frees, takes, piece } = readRequest(reader)
+    const primaryShard = reader.varint()
+    const step = reader.varint()
+    const locks = readLocks(reader)
+    const unless = reader.isAtEnd ? undefined : { id: reader.raw(sessionIdBytes), sequence: reader.varint() }
+    return { id, mayWait, isDry, frees, takes, piece, primaryShard, step, locks, unless }
+  })
 }
 
 export function encodeCommit(request: Commit): Bytes[] {
@@ -148,7 +149,7 @@ export function encodeCommit(request: Commit): Bytes[] {
   writeParticipants(writer, request.participants)
   writer.sized(request.expected)
   writer.sized(request.note)
-  return [writer.finish()]
+  return [writer.finish(transactionArena)]
 }
 
 export function decodeCommit(args: readonly Bytes[]): Commit {
@@ -165,7 +166,7 @@ export function encodeRead(request: Read): Bytes[] {
   const writer = writerOf(request)
   writer.varint(request.sinceRevision)
   writer.varint(request.sinceMs)
-  return [writer.finish()]
+  return [writer.finish(transactionArena)]
 }
 
 export function decodeRead(args: readonly Bytes[]): Read {
@@ -176,15 +177,15 @@ export function decodeRead(args: readonly Bytes[]): Read {
 
 export function encodeFinish({ id, verdict, revision }: Finish): Bytes[] {
   const writer = new ByteWriter()
-  writer.raw(fromLatin1(id))
+  writer.latin1(id)
   writer.byte(verdicts.indexOf(verdict))
   writer.varint(revision)
-  return [writer.finish()]
+  return [writer.finish(transactionArena)]
 }
 
 export function decodeFinish(args: readonly Bytes[]): Finish {
   return decode(args, reader => {
-    const id = toLatin1(reader.raw(transactionIdBytes))
+    const id = reader.latin1(transactionIdBytes)
     const verdict = verdicts[reader.byte()]
     if (verdict === undefined) throw new Malformed('unknown verdict')
     return { id, verdict, revision: reader.varint() }
@@ -198,7 +199,7 @@ export function encodeIds(ids: Iterable<string>): Bytes[] {
 export function decodeIds(args: readonly Bytes[]): string[] {
   return decode(args, reader => {
     const ids: string[] = []
-    while (!reader.isAtEnd) ids.push(toLatin1(reader.raw(transactionIdBytes)))
+    while (!reader.isAtEnd) ids.push(reader.latin1(transactionIdBytes))
     return ids
   })
 }
@@ -223,7 +224,8 @@ export function readResponse(
 ): { readonly numbers: readonly number[]; readonly bytes: Bytes } | RoundhouseError {
   if (reply.kind !== 'value') return rejectionIn(reply)!
   const reader = new ByteReader(reply.value)
-  const numbers = Array.from({ length: count }, () => reader.varint())
+  const numbers = new Array<number>(count)
+  for (let i = 0; i < count; i++) numbers[i] = reader.varint()
   return { numbers, bytes: reader.raw(reader.remaining) }
 }
 

@@ -7,11 +7,12 @@ import { exactConflictsLevel, transactionLimits } from '../../keyspace/transacti
 import { Locks } from '../../keyspace/transactions/locks.ts'
 import {
   deadlineOf,
-  decodePrepared,
   encodeOutcome,
   encodePrepared,
+  type KeyLocks,
   outcomeIn,
-  type PreparedPiece,
+  transactionArena,
+  writesIn,
 } from '../../keyspace/transactions/rows.ts'
 import { expiresWithin, Removals } from '../../keyspace/transactions/versions.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
@@ -121,11 +122,11 @@ export class Participant {
   prepare(request: Prepare): Reply {
     const { id, primaryShard, step, isDry, unless } = request
     if (unless !== undefined && this.hasApplied(unless)) return responseOf([0], emptyBytes)
-    const held = this.preparedOf(id)
+    const held = this.locks.holders.get(id)
     if (held !== undefined && held.step > step) throw conflict('a later step has been prepared')
     const isRepeated = held?.step === step
     // A duplicate must give the replies of the piece that is stored, so it runs at the same time.
-    const storedMs = isRepeated && held.writes.length > 0 ? readPiece(new ByteReader(held.writes)).timeMs : 0
+    const storedMs = isRepeated && held.hasWrites ? this.storedPiece(id).timeMs : 0
     const piece = this.timed(request.piece, storedMs)
     for (const [key, isExclusive] of request.locks) this.locks.check(key, isExclusive, id)
     const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece)
@@ -137,9 +138,7 @@ export class Participant {
     }
     // The coordinator may already have reported the stored revision to the primary shard, so a duplicate must not change it.
     if (isRepeated) return responseOf([held.revision], replies)
-    const locks = new Map(held?.locks)
-    for (const [key, isExclusive] of request.locks) addLock(locks, key, isExclusive)
-    for (const [key, isExclusive] of runner.locks) addLock(locks, key, isExclusive && !isDry)
+    const locks = locksAfter(request, held?.locks, runner.locks)
     this.checkCapacity(locks.size)
     const { revision } = this.keyspace
     const writes = isDry ? emptyBytes : this.writesOf(piece)
@@ -169,11 +168,11 @@ export class Participant {
    * in PREPARE. The one exception is an append to a stream that was deleted meanwhile, which is dropped with the stream.
    */
   finish({ id, verdict, revision }: Finish): Reply {
-    const held = this.preparedOf(id)
+    const held = this.locks.holders.get(id)
     if (held === undefined || (verdict === 'release' && held.revision !== revision)) return done
     // A duplicate of PREPARE that arrives after FINISH has another revision, so it is never applied.
-    if (verdict === 'commit' && held.revision === revision && held.writes.length > 0) {
-      const piece = readPiece(new ByteReader(held.writes))
+    if (verdict === 'commit' && held.revision === revision && held.hasWrites) {
+      const piece = this.storedPiece(id)
       const runner = this.runner()
       for (const operation of piece.operations) runner.run(piece, operation)
       this.noteTransacted()
@@ -223,8 +222,9 @@ export class Participant {
     }
   }
 
-  private preparedOf(id: string): PreparedPiece | undefined {
-    return this.locks.holders.has(id) ? decodePrepared(this.rows.get(prefixes.prepared + id)!) : undefined
+  /** Returns the writes of a prepared piece that has some. */
+  private storedPiece(id: string): Piece {
+    return readPiece(new ByteReader(writesIn(this.rows.get(prefixes.prepared + id)!)))
   }
 
   private hasApplied(write: NonNullable<Prepare['unless']>): boolean {
@@ -258,7 +258,8 @@ export class Participant {
     const { keys } = this.keyspace
     const { logNowMs, nowMs } = keys
     const timeMs = piece?.timeMs ?? logNowMs
-    const [afterMs, untilMs] = [Math.min(timeMs, logNowMs), Math.max(timeMs, logNowMs)]
+    const afterMs = Math.min(timeMs, logNowMs)
+    const untilMs = Math.max(timeMs, logNowMs)
     const isExact = piece !== null && piece.level >= exactConflictsLevel && afterMs < untilMs
     const window = isExact ? new ExpiryWindow(afterMs, untilMs, rejectExpired) : null
     runner.expiryObserver = window
@@ -283,8 +284,9 @@ export class Participant {
     const operations = piece.operations.filter(({ command }) => isWriting(this.table.get(command)!))
     if (operations.length === 0) return emptyBytes
     const writer = new ByteWriter()
-    writePiece(writer, { ...piece, isIndependent: true, operations })
-    return writer.finish()
+    const { timeMs, seed, level, isTried = false } = piece
+    writePiece(writer, { timeMs, seed, level, isIndependent: true, isTried, operations })
+    return writer.finish(transactionArena)
   }
 
   private checkCapacity(keys: number): void {
@@ -302,6 +304,19 @@ export class Participant {
 
 export function conflict(why: string): RoundhouseError {
   return new RoundhouseError('CONFLICT', { why })
+}
+
+/** The locks of a piece: those of its earlier step, those that the request names, and those of the keys that it accessed. */
+function locksAfter(
+  { locks: named, isDry }: Prepare,
+  held: KeyLocks | undefined,
+  accessed: KeyLocks,
+): KeyLocks {
+  if (held === undefined && named.size === 0 && !isDry) return accessed
+  const locks = new Map(held)
+  for (const [key, isExclusive] of named) addLock(locks, key, isExclusive)
+  for (const [key, isExclusive] of accessed) addLock(locks, key, isExclusive && !isDry)
+  return locks
 }
 
 function rejectExpired(): never {

@@ -6,7 +6,7 @@ import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
-import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
+import { type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
@@ -87,13 +87,13 @@ export function readPiece(reader: ByteReader): Piece {
   const seed = reader.varint()
   const flags = reader.byte()
   const level = (flags & flagLevel) === 0 ? transactionLevel : reader.varint()
-  const operations: PieceOperation[] = []
-  for (let left = reader.count(); left > 0; left--) {
+  const operations = new Array<PieceOperation>(reader.count())
+  for (let at = 0; at < operations.length; at++) {
     const position = reader.varint()
     const command = reader.name()
     const args = new Array<Bytes>(reader.count())
     for (let i = 0; i < args.length; i++) args[i] = reader.sized()
-    operations.push({ position, command, args })
+    operations[at] = { position, command, args }
   }
   const isIndependent = (flags & flagIndependent) !== 0
   return { timeMs, seed, level, isIndependent, isTried: (flags & flagTried) !== 0, operations }
@@ -157,7 +157,7 @@ export function isRejection(error: unknown): error is RoundhouseError {
 /** Runs the operations of pieces on a keyspace and records the keys that they access. */
 export class PieceRunner {
   /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
-  onLock: (key: string, isExclusive: boolean, isFirst: boolean) => void = () => {}
+  onLock: ((key: string, isExclusive: boolean, isFirst: boolean) => void) | null = null
   expiryObserver: ExpiryObserver | null = null
   private readonly accessed = new Map<string, boolean>()
   private readonly keyspace: Keyspace
@@ -179,6 +179,7 @@ export class PieceRunner {
   static dry(base: RowStore, table: CommandTable, revision: number, nowMs: number): PieceRunner {
     const rows = new Overlay(base)
     const keyspace = new Keyspace(rows)
+    keyspace.keys.arena = transactionArena
     keyspace.startEntry(revision, nowMs, 0, transactionLevel)
     return new PieceRunner(keyspace, rows, table, null)
   }
@@ -245,7 +246,7 @@ export class PieceRunner {
   private access(key: string, isExclusive: boolean): void {
     const held = this.accessed.get(key)
     if (held === true || held === isExclusive) return
-    this.onLock(key, isExclusive, held === undefined)
+    this.onLock?.(key, isExclusive, held === undefined)
     this.accessed.set(key, isExclusive)
   }
 }

@@ -47,13 +47,17 @@ export class Overlay implements RowStore {
    * Invariant: every put into a drained namespace goes through `commit`, which shortens the gap that it falls into.
    */
   private readonly gaps = new Map<number, { readonly from: string; to: string }>()
-  /** Reads bypass the buffer, because an entry that writes records never reads any. */
-  readonly records: RecordStore
+  private bufferedRecords: RecordStore | null = null
 
   constructor(base: RowStore) {
     this.base = base
+  }
+
+  /** Reads bypass the buffer, because an entry that writes records never reads any. */
+  get records(): RecordStore {
+    const { base } = this
     const later = (write: (records: RecordWriter) => void) => void this.recordWrites.push(write)
-    this.records = {
+    this.bufferedRecords ??= {
       append: (log, first, added, stamp) => later(records => records.append(log, first, added, stamp)),
       trim: (log, start) => later(records => records.trim(log, start)),
       drop: log => later(records => records.drop(log)),
@@ -62,6 +66,7 @@ export class Overlay implements RowStore {
       bytesOf: log => base.records.bytesOf(log),
       trimOffsetFor: (log, bytesMax) => base.records.trimOffsetFor(log, bytesMax),
     }
+    return this.bufferedRecords
   }
 
   /** Only for namespaces that are never drained (see `gaps`). */

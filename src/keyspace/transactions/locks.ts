@@ -1,13 +1,17 @@
 import { RoundhouseError } from '../../errors.ts'
+import { BusyMap } from '../../lib/busy-map.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { decodePrepared, type KeyLocks, type PreparedPiece, preparedIn } from './rows.ts'
 
 export type Holder = Omit<PreparedPiece, 'writes'> & { readonly hasWrites: boolean }
 
+/** The only claim on a key. Most keys have one, and it costs a fraction of a Map. */
+type SoleClaim<Owner> = readonly [owner: Owner, isExclusive: boolean]
+
 /** A table of shared and exclusive claims on keys. */
 export class KeyClaims<Owner> {
-  private readonly byKey = new Map<string, Map<Owner, boolean>>()
+  private readonly byKey = new BusyMap<string, SoleClaim<Owner> | Map<Owner, boolean>>()
 
   /** The number of claimed keys. */
   get size(): number {
@@ -20,24 +24,26 @@ export class KeyClaims<Owner> {
 
   add(owner: Owner, locks: KeyLocks): void {
     for (const [key, isExclusive] of locks) {
-      const owners = this.byKey.get(key)
-      if (owners === undefined) this.byKey.set(key, new Map([[owner, isExclusive]]))
-      else owners.set(owner, isExclusive)
+      const claims = this.byKey.get(key)
+      if (claims === undefined) this.byKey.set(key, [owner, isExclusive])
+      else if (claims instanceof Map) claims.set(owner, isExclusive)
+      else this.byKey.set(key, new Map([claims, [owner, isExclusive]]))
     }
   }
 
   remove(owner: Owner, locks: KeyLocks): void {
     for (const key of locks.keys()) {
-      const owners = this.byKey.get(key)
-      if (owners?.delete(owner) === true && owners.size === 0) this.byKey.delete(key)
+      const claims = this.byKey.get(key)
+      const isFree = claims instanceof Map ? claims.delete(owner) && claims.size === 0 : claims?.[0] === owner
+      if (isFree) this.byKey.delete(key)
     }
   }
 
   /** Whether a claim on the key excludes this access. Only two shared accesses are compatible. */
   excludes(key: string, isExclusive: boolean, isIgnored?: (owner: Owner) => boolean): boolean {
-    const owners = this.byKey.get(key)
-    if (owners === undefined) return false
-    for (const [owner, isHeldExclusively] of owners)
+    const claims = this.byKey.get(key)
+    if (claims === undefined) return false
+    for (const [owner, isHeldExclusively] of claims instanceof Map ? claims : [claims])
       if ((isExclusive || isHeldExclusively) && isIgnored?.(owner) !== true) return true
     return false
   }
@@ -56,7 +62,7 @@ export class KeyClaims<Owner> {
  * Invariant: between entries, the index equals what `reload` would build. It is therefore the same on all replicas.
  */
 export class Locks {
-  readonly holders = new Map<string, Holder>()
+  readonly holders = new BusyMap<string, Holder>()
   keys = new KeyClaims<string>()
 
   /** The number of prepared pieces. */

@@ -1,6 +1,7 @@
+import { Arena } from '../../lib/arena.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { endOf, prefixes, readCount, systemRows } from '../rows/rows.ts'
 
@@ -22,6 +23,11 @@ export const transactionIdBytes = 16
 
 /** Maps each key to whether its lock is exclusive. */
 export type KeyLocks = ReadonlyMap<string, boolean>
+
+export const noLocks: KeyLocks = new Map()
+
+/** Holds the requests, prepared pieces and dry runs of all shards, which become garbage within milliseconds. */
+export const transactionArena = new Arena()
 
 export interface PreparedPiece {
   /** The shard that decides the outcome. */
@@ -56,7 +62,7 @@ export function encodePrepared({ primaryShard, revision, step, locks, writes }: 
   writer.varint(step)
   writeLocks(writer, locks)
   writer.sized(writes)
-  return writer.finish()
+  return writer.finish(transactionArena)
 }
 
 export function decodePrepared(bytes: Bytes): PreparedPiece {
@@ -70,6 +76,17 @@ export function decodePrepared(bytes: Bytes): PreparedPiece {
   }
 }
 
+/** Returns the `writes` of an encoded piece. */
+export function writesIn(prepared: Bytes): Bytes {
+  const reader = new ByteReader(prepared)
+  for (let field = 0; field < 3; field++) reader.varint()
+  for (let left = reader.count(); left > 0; left--) {
+    reader.byte()
+    reader.skip(reader.varint())
+  }
+  return reader.sized()
+}
+
 export function writeLocks(writer: ByteWriter, locks: KeyLocks): void {
   writer.varint(locks.size)
   for (const [key, isExclusive] of locks) {
@@ -79,10 +96,12 @@ export function writeLocks(writer: ByteWriter, locks: KeyLocks): void {
 }
 
 export function readLocks(reader: ByteReader): KeyLocks {
+  const count = reader.count()
+  if (count === 0) return noLocks
   const locks = new Map<string, boolean>()
-  for (let left = reader.count(); left > 0; left--) {
+  for (let i = 0; i < count; i++) {
     const isExclusive = reader.byte() !== 0
-    locks.set(toLatin1(reader.sized()), isExclusive)
+    locks.set(reader.latin1(reader.varint()), isExclusive)
   }
   return locks
 }

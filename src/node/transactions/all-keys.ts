@@ -23,10 +23,11 @@ export function awaitedBy(located: LocatedCall, { holders }: Locks): string[] {
   // Only database 0 has locks.
   if (holders.size === 0 || ((call.database ?? 0) !== 0 && command.name !== 'FLUSHALL')) return []
   // A flush cannot delete a key under a shared lock either, and would be repeated at once until it can.
-  if (command.access === 'write') return [...holders.keys()]
+  if (command.access === 'write') return holders.keys()
   const prefix = prefixOf(located)
   const isRead = ([key, isExclusive]: readonly [string, boolean]) => isExclusive && key.startsWith(prefix)
-  return [...holders]
+  return holders
+    .entries()
     .filter(([, { hasWrites, locks }]) => hasWrites && (prefix === '' || [...locks].some(isRead)))
     .map(([id]) => id)
 }

@@ -10,7 +10,7 @@ import {
 } from '../../commands/transactions/messages.ts'
 import type { Piece } from '../../commands/transactions/piece.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
-import type { KeyLocks, Participants } from '../../keyspace/transactions/rows.ts'
+import { type KeyLocks, noLocks, type Participants } from '../../keyspace/transactions/rows.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult, Session } from '../ports.ts'
@@ -65,7 +65,6 @@ export class AppliedInPart extends Error {
   override readonly name = 'AppliedInPart'
 }
 
-const noLocks: KeyLocks = new Map()
 /** With less time than this, another attempt is pointless. */
 const retryMsMin = 200
 

@@ -188,7 +188,7 @@ export class Coordinator {
     const seed = this.steps.options.random.below(2 ** 32)
     return [...split.pieces].map(([shard, operations]) => ({
       shard,
-      piece: { timeMs: 0, seed, level: this.steps.level, isIndependent, operations },
+      piece: { timeMs: 0, seed, level: this.steps.level, isIndependent, isTried: false, operations },
     }))
   }
 
@@ -417,10 +417,11 @@ export class Coordinator {
       if (operations.length === 0 || this.steps.options.host.group(shard) === undefined) continue
       const revision = shard === primary ? committed : prepared.get(shard)!
       const timeMs = piece.timeMs || this.steps.timeMs
+      const { seed, level, isTried = false } = piece
       this.recent.add(shard, {
         id,
         revision,
-        piece: { ...piece, timeMs, isIndependent: true, operations },
+        piece: { timeMs, seed, level, isIndependent: true, isTried, operations },
       })
     }
   }

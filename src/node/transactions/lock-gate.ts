@@ -10,6 +10,7 @@ import { conflict } from '../../commands/transactions/participant.ts'
 import { addLock, addLocksOf } from '../../commands/transactions/piece.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { KeyClaims } from '../../keyspace/transactions/locks.ts'
+import { BusyMap } from '../../lib/busy-map.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Replica } from '../../shard/replica.ts'
@@ -108,7 +109,7 @@ class ShardQueue {
   /** For each order key, the write that the others wait behind and the number of those others. */
   private readonly queues = new Map<object, { head: Waiter | null; behind: number }>()
   /** Transactions whose FINISH is in flight. */
-  private readonly finishing = new Set<string>()
+  private readonly finishing = new BusyMap<string, true>()
   private inFlight = 0
   /** PREPAREs in flight that may lock keys which they do not declare. */
   private unpredictable = 0
@@ -172,7 +173,7 @@ class ShardQueue {
 
   private finish({ located, submit, done }: GatedCall): void {
     const { id } = decodeFinish(located.args)
-    this.finishing.add(id)
+    this.finishing.set(id, true)
     this.inFlight++
     submit(outcome => {
       this.finishing.delete(id)

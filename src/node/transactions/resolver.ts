@@ -33,6 +33,8 @@ export class Resolver {
   private pieces = new Map<string, PieceAge>()
   /** The transactions whose lease was renewed since the last review. */
   private readonly renewed = new Set<string>()
+  /** Whether a replica may hold a piece that is not in `pieces`. */
+  private hasNewPieces = true
   private reviewedMs = 0
   private readonly resolving = new Set<string>()
   private readonly forgetting = new Set<number>()
@@ -51,11 +53,12 @@ export class Resolver {
   /** Reports the keys that stay locked in the shards that this node leads. */
   overdueLocks(): OverdueLocks[] {
     const { clock, host } = this.steps.options
+    if (this.pieces.size === 0) return []
     const beforeMs = clock.now() - overdueMs
     return [...host.all()].flatMap(({ group: shard, isLeader, locks }) => {
       const keys = new Set<string>()
       let oldest: { readonly seenMs: number; readonly primary: number } | null = null
-      for (const [id, holder] of isLeader ? locks.holders : []) {
+      for (const [id, holder] of isLeader ? locks.holders.entries() : []) {
         const seenMs = this.pieces.get(`${shard} ${id}`)?.seenMs
         if (seenMs === undefined || seenMs > beforeMs) continue
         for (const key of holder.locks.keys()) keys.add(key)
@@ -63,6 +66,11 @@ export class Resolver {
       }
       return oldest === null || keys.size === 0 ? [] : [{ shard, keys: keys.size, primary: oldest.primary }]
     })
+  }
+
+  /** Called when the replica has applied entries or a snapshot, or its role has changed. */
+  progressed(replica: Replica): void {
+    this.hasNewPieces ||= replica.locks.size > 0
   }
 
   renew(ids: readonly string[]): void {
@@ -78,10 +86,12 @@ export class Resolver {
     // A node that was stalled could not receive renewals, so a long interval counts only in part.
     const elapsedMs = Math.min(nowMs - this.reviewedMs, renewalMs())
     this.reviewedMs = nowMs
+    if (!isForgetDue && !this.hasNewPieces && this.pieces.size + this.renewed.size === 0) return
+    this.hasNewPieces = false
     const pieces = new Map<string, PieceAge>()
     for (const replica of host.all()) {
       if (replica.group === metaGroup || replica.halted !== null) continue
-      for (const [id, { primaryShard }] of replica.locks.holders) {
+      for (const [id, { primaryShard }] of replica.locks.holders.entries()) {
         const name = `${replica.group} ${id}`
         const age = this.pieces.get(name) ?? { seenMs: nowMs, silentMs: -elapsedMs }
         age.silentMs = this.renewed.has(id) ? 0 : age.silentMs + elapsedMs

@@ -63,6 +63,7 @@ export class Steps {
   readonly leases: Leases
   private readonly shards: ShardCalls
   private inFlight = 0
+  private readonly ended = () => void this.inFlight--
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
     this.options = options
@@ -91,7 +92,9 @@ export class Steps {
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.inFlight++
     const call = plainCall(command.name, args, timeoutMs, session)
-    return this.shards.call({ shard, command, args }, call).finally(() => this.inFlight--)
+    const outcome = this.shards.call({ shard, command, args }, call)
+    void outcome.then(this.ended, this.ended)
+    return outcome
   }
 
   /** Like `call` for a step that cannot commit a transaction, such as a read. Its error never suggests that one did. */
