@@ -148,7 +148,7 @@ export function isOut(metadata: ClusterMetadata, group: number, replica: number)
   // An ID that this copy has not assigned yet belongs to a later operation, so nothing is known about it.
   if (replica >= metadata.nextReplica) return false
   const record = metadata.shards.get(group)
-  if (record === undefined) return false
+  if (record === undefined || record.voters.some(member => member.replica === replica)) return false
   const wanted = record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
   const named = [...record.voters, ...record.learners, ...record.former, ...wanted]
   return !named.some(member => member.replica === replica)

@@ -194,7 +194,7 @@ async function bind(
         journal.close(error => (error === null ? resolve() : reject(error))),
       ),
   )
-  journalBytes = () => journal.stats().usedBytes
+  journalBytes = () => journal.usedBytes
   if (torn !== null)
     log.warn('journal: discarded a torn last frame', { path: torn.path, position: torn.position })
   for (const each of damage) log.error('journal: damaged', { ...each })

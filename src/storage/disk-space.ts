@@ -147,8 +147,9 @@ export class DiskSpace {
   }
 
   private isFillDue(): boolean {
-    const { clock } = this.options
-    return this.heldBytes < this.wantedBytes && !this.isFilling && clock.now() >= this.fillAfterMs
+    const { clock, reserveBytes } = this.options
+    if (this.heldBytes >= reserveBytes || this.isFilling || clock.now() < this.fillAfterMs) return false
+    return this.heldBytes < this.wantedBytes
   }
 
   private stateAt(headroom: number, current: SpaceState): SpaceState {

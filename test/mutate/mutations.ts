@@ -1188,8 +1188,8 @@ export const mutations: readonly Mutation[] = [
     reason:
       'A diverged replica is replaced before its rows are saved, which destroys the only copy of the lost writes.',
     file: 'src/node/cluster/controller.ts',
-    find: 'if (replica?.isDiverged) this.saveDiverged(metadata, replica)',
-    replace: 'if (replica?.isDiverged && replica.halted !== null) replica.abandonDiverged()',
+    find: 'if (replica.isDiverged) this.saveDiverged(metadata, replica)',
+    replace: 'if (replica.isDiverged && replica.halted !== null) replica.abandonDiverged()',
   },
   {
     name: 'clone-gossips-at-once',

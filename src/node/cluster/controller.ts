@@ -66,6 +66,8 @@ export class Controller {
   private readonly options: ControllerOptions
   private reader = new MetadataReader()
   private known: ClusterMetadata | null = null
+  /** Whether that metadata has an open operation, or a node that is joining or leaving. */
+  private hasOpenWork = false
   /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
   private lastPlan: {
     readonly metadata: ClusterMetadata
@@ -129,6 +131,9 @@ export class Controller {
     }
     if (metadata === null || metadata === this.known) return
     this.known = metadata
+    this.hasOpenWork =
+      metadata.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
+      [...metadata.shards.values()].some(record => record.operation !== null)
     this.options.onMetadata(metadata)
     this.runRound()
   }
@@ -140,12 +145,7 @@ export class Controller {
 
   /** Called every few ticks. It runs a round every time while work is in progress, and rarely otherwise. */
   tick(): void {
-    const metadata = this.known
-    if (metadata === null) return
-    const isBusy =
-      metadata.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
-      [...metadata.shards.values()].some(record => record.operation !== null)
-    if (isBusy || ++this.roundsSkipped >= roundsSkippedMax) this.runRound()
+    if (this.hasOpenWork || ++this.roundsSkipped >= roundsSkippedMax) this.runRound()
   }
 
   /** Runs one round of all three roles. */
@@ -170,8 +170,8 @@ export class Controller {
     // After a restart, the metadata may be older than this node's actions. A replica that was destroyed would be
     // created again without its votes and, if it was the first of its group, as the only voter of an empty group.
     const isFresh = host.group(metaGroup)?.isFresh === true
-    for (const [group, { operation, birth }] of metadata.shards) {
-      if (operation === null || !isFresh) continue
+    for (const [group, { operation, birth }] of isFresh && this.hasOpenWork ? metadata.shards : []) {
+      if (operation === null) continue
       for (const { node, replica } of [...operation.voters, ...operation.learners]) {
         if (node !== nodeId || host.knows(replica)) continue
         this.once(`create ${replica}`, async () => {
@@ -180,25 +180,28 @@ export class Controller {
         })
       }
     }
-    const held = new Map([...host.all()].map(({ id, group }) => [id, group]))
-    for (const [id, { group }] of host.unreadable) if (group !== null) held.set(id, group)
+    for (const [id, { group }] of host.unreadable) if (group !== null) this.destroyIfOut(metadata, group, id)
     for (const [id, unfit] of host.quarantined) {
       // If the replica's configuration is lost, the metadata may still name its group.
       const group = unfit.group ?? groupNaming(metadata, id)
       if (group === null) continue
-      held.set(id, group)
       this.reportUnfit(metadata, group, id)
+      if (host.replica(id) === undefined) this.destroyIfOut(metadata, group, id)
     }
-    for (const [id, group] of held) {
-      const replica = host.replica(id)
-      if (replica?.isDiverged) this.saveDiverged(metadata, replica)
-      if (replica?.isDiverged || !isOut(metadata, group, id)) continue
-      // The metadata has removed this ID, and IDs are never reused, so the replica no longer counts.
-      this.once(`destroy ${id}`, async () => {
-        await host.destroy(id)
-        log.info('replica removed', { group, replica: id })
-      })
+    for (const replica of host.all()) {
+      if (replica.isDiverged) this.saveDiverged(metadata, replica)
+      else this.destroyIfOut(metadata, replica.group, replica.id)
     }
+  }
+
+  private destroyIfOut(metadata: ClusterMetadata, group: number, id: number): void {
+    const { host, log } = this.options
+    if (!isOut(metadata, group, id)) return
+    // The metadata has removed this ID, and IDs are never reused, so the replica no longer counts.
+    this.once(`destroy ${id}`, async () => {
+      await host.destroy(id)
+      log.info('replica removed', { group, replica: id })
+    })
   }
 
   /** A diverged replica is replaced only after its rows have been saved. */

@@ -9,6 +9,7 @@ import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
 import type { CommandTable } from '../../commands/command.ts'
 import { databaseSizes, sizesIn } from '../../commands/server/databases.ts'
+import { equalBytes } from '../../lib/bytes.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
 import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
 import { type Hash64, Ring } from '../../ring/ring.ts'
@@ -48,6 +49,7 @@ const background = new Set([
 ])
 /** With more nodes than this, their virtual nodes are too dense to draw. */
 const ringNodesMax = 32
+const noSlotCalls = new Uint8Array(slotCount * Uint32Array.BYTES_PER_ELEMENT)
 
 export class MetricsSampler implements MetricsService {
   static readonly pollMs = 1_000
@@ -169,6 +171,7 @@ export class MetricsSampler implements MetricsService {
   private heat(seconds: number): void {
     const { slotCalls } = this.options.router
     const { rates } = this
+    if (this.isIdle && equalBytes(new Uint8Array(slotCalls.buffer), noSlotCalls)) return
     const retained = (1 - freshShare) ** seconds
     let isIdle = true
     for (let slot = 0; slot < slotCount; slot++) {

@@ -370,6 +370,10 @@ export class Journal {
     return { next: null, bytes, broken: null }
   }
 
+  get usedBytes(): number {
+    return this.files.usedBytes
+  }
+
   stats(): JournalStats {
     return {
       ...this.counts,
