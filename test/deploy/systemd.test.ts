@@ -7,9 +7,35 @@ import { readSettings } from '../../src/config.ts'
 const unit = readFileSync('deploy/systemd/roundhouse@.service', 'utf8')
 const valuesOf = (name: string) => new RegExp(`^${name}=(.*)$`, 'm').exec(unit)?.[1]?.split(' ') ?? []
 
+/** The settings of an instance whose own file sets only the port. */
+function settingsOf(instance: string, port: string) {
+  const ofUnit = valuesOf('Environment').join('\n').replaceAll('%i', instance).replaceAll('%H', 'db1.example')
+  const shared = readFileSync('deploy/systemd/roundhouse.env', 'utf8').replace('#BACKUP_DIR', 'BACKUP_DIR')
+  return readSettings({}, { ...parseEnv(ofUnit), ...parseEnv(shared), PORT: port })
+}
+
+it('instances of the systemd unit share a zone, but no address or directory', () => {
+  assert.deepEqual(
+    [settingsOf('a1', '8081'), settingsOf('a2', '8082')].map(each => [
+      each.nodeId,
+      each.zone,
+      each.advertiseAddr,
+      each.dataDir,
+    ]),
+    [
+      ['a1', 'db1.example', '10.0.0.1:8081', '/var/lib/roundhouse/a1'],
+      ['a2', 'db1.example', '10.0.0.1:8082', '/var/lib/roundhouse/a2'],
+    ],
+  )
+  // The later file takes precedence.
+  assert.deepEqual(unit.match(/(?<=^EnvironmentFile=).*/gm), [
+    '-/etc/roundhouse/roundhouse.env',
+    '/etc/roundhouse/%i.env',
+  ])
+})
+
 it('the systemd unit allows what its settings file needs', () => {
-  const text = readFileSync('deploy/systemd/roundhouse.env', 'utf8').replace('#BACKUP_DIR', 'BACKUP_DIR')
-  const { host, backupDir } = readSettings({}, { ...parseEnv(text), NODE_ID: 'node1' })
+  const { host, backupDir } = settingsOf('a1', '8081')
   // A node that listens on all addresses lists the network interfaces.
   assert.equal(host, '0.0.0.0')
   assert.ok(valuesOf('RestrictAddressFamilies').includes('AF_NETLINK'))
