@@ -1,10 +1,10 @@
-/** Bundles src/web into dist/web: index.html and its assets, whose names contain a hash of their content. */
+/** Bundles src/web into dist/web, or into the given folder: index.html and its assets, whose names contain a content hash. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { basename, join, resolve } from 'node:path'
 
 const root = resolve(import.meta.dirname, '..')
-const folder = join(root, 'dist', 'web')
+const folder = resolve(process.argv[2] ?? join(root, 'dist', 'web'))
 const require = createRequire(import.meta.url)
 // Uses the esbuild that tsx depends on, so there is no second version to maintain.
 const esbuild = createRequire(require.resolve('tsx'))('esbuild')

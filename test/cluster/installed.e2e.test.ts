@@ -1,10 +1,12 @@
-/** Tests the package as users install it, from the registry or from a repository. */
+/** Tests the packages as users install them, from the files of a release or from a repository. */
 import assert from 'node:assert/strict'
-import { type ChildProcess, execFile, spawn } from 'node:child_process'
-import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { after, describe, it } from 'node:test'
+import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
+import * as entry from '../../src/client/entry.ts'
+import { rdbOf } from '../commands/redis/real-redis.ts'
 import { eventually } from '../lib/cluster-harness.ts'
 import { freePort, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
 import { isFull, scale } from '../lib/scale.ts'
@@ -31,34 +33,14 @@ const plainEnv = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !/^(npm_(?!config_)|NODE_|ROUNDHOUSE_|TEST_)/.test(name)),
 )
 
-interface Package {
-  readonly files: readonly string[]
-  readonly version: string
-  readonly [field: string]: unknown
-}
-
-/**
- * Builds the tarball that `npm publish` would upload. It compiles into a separate directory, so a dist in use is
- * unaffected.
- */
-async function pack(): Promise<{ readonly tarball: string; readonly own: Package }> {
-  const folder = join(directory, 'package')
-  const own = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Package
-  for (const name of ['package.json', 'README.md', ...own.files])
-    if (!/dist/.test(name)) cpSync(join(root, name), join(folder, name), { recursive: true })
-  const output = ['--outDir', join(folder, 'dist'), '--tsBuildInfoFile', join(directory, 'build')]
-  const compiler = join(root, 'node_modules/typescript/bin/tsc')
-  const how = ['-p', 'tsconfig.build.json', '--declaration', '--singleThreaded']
-  await run(root, process.execPath, compiler, ...how, ...output)
-  await run(folder, 'npm', 'pack', '--ignore-scripts', '--pack-destination', directory, '--loglevel', 'error')
-  return { tarball: join(directory, `roundhouse-${own.version}.tgz`), own }
-}
+const own = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Record<string, unknown>
+const tarballOf = (name: string) => join(directory, `${name}-${own.version}.tgz`)
 
 /**
  * Installs into an application locked to this repository's versions. They are in npm's cache, so no registry is needed.
  */
 async function installPacked(app: string): Promise<void> {
-  const { tarball, own } = await pack()
+  const tarball = tarballOf('roundhouse')
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')) as {
     packages: Record<string, { dev?: boolean }>
   }
@@ -87,9 +69,9 @@ await client.close()
 
 /**
  * Starts a node, sets and gets a key through the CLI and the client, and stops the node by the PID that a script would
- * have.
+ * have. `more` runs while the node is up.
  */
-async function tryIt(app: string): Promise<void> {
+async function tryIt(app: string, more?: (address: string) => Promise<void>): Promise<void> {
   const port = await freePort()
   const address = `127.0.0.1:${port}`
   const flags = ['--node-id', 'n1', '--host', '127.0.0.1', '--port', String(port), '--shard-count', '4']
@@ -117,6 +99,7 @@ async function tryIt(app: string): Promise<void> {
   assert.equal(await run(app, 'env', `ROUNDHOUSE_NODE=${address}`, 'sh', '-c', piped), 'two\n')
   writeFileSync(join(app, 'program.mjs'), program)
   assert.equal(await run(app, process.execPath, 'program.mjs', address), 'one two\n')
+  await more?.(address)
 
   node.kill('SIGTERM')
   // The node holds these pipes as long as it runs.
@@ -124,19 +107,84 @@ async function tryIt(app: string): Promise<void> {
   assert.match(output, /"msg":"stopped"/)
 }
 
-describe('the installed package', () => {
+/** Uses the parts of the client that depend on a bundled library: gRPC, xxHash, and the CSV and JSON parsers. */
+const clientProgram = `const client = await all.connect(process.argv[2])
+const name = process.argv[3]
+await client.streams.create(name, { partitions: 2 })
+await client.produce(name, [{ key: 'k', value: 'v' }])
+const csv = await client.geo.import(name, 'id,lat,lon\\na,1,2\\n')
+const json = await client.geo.import(name, '[{"id":"b","lat":1,"lon":2}]')
+const error = await client.incr('by shell').catch(error => error)
+console.log(await client.get('by shell'), csv.objects, json.objects, error instanceof all.CallError)
+console.log(Object.keys(all).filter(key => !/^(default|module.exports)$/.test(key)).sort().join())
+await client.close()`
+
+const typedProgram = `import { type Client, connect } from 'roundhouse-client'
+export async function main(): Promise<string | null> {
+  const client: Client = await connect()
+  // @ts-expect-error
+  await client.get()
+  return await client.get('k')
+}`
+
+async function tryClientPackage(app: string, address: string): Promise<void> {
+  writeFileSync(join(app, 'package.json'), '{"private": true}')
+  await run(app, 'npm', 'install', ...quiet, '--offline', tarballOf('roundhouse-client'))
+  const { packages } = JSON.parse(readFileSync(join(app, 'package-lock.json'), 'utf8'))
+  assert.deepEqual(Object.keys(packages), ['', 'node_modules/roundhouse-client'])
+  assert.equal(packages['node_modules/roundhouse-client'].hasInstallScript, undefined)
+  const files = readdirSync(join(app, 'node_modules'), { recursive: true, encoding: 'utf8' })
+  assert.equal(files.filter(name => name.endsWith('.node')).length, 0)
+  assert.ok(files.reduce((sum, name) => sum + statSync(join(app, 'node_modules', name)).size, 0) < 3e6)
+
+  writeFileSync(join(app, 'main.mjs'), `import * as all from 'roundhouse-client'\n${clientProgram}`)
+  writeFileSync(
+    join(app, 'main.cjs'),
+    `const all = require('roundhouse-client');\n(async () => {${clientProgram}})()`,
+  )
+  for (const kind of ['mjs', 'cjs']) {
+    const printed = await run(app, process.execPath, `main.${kind}`, address, kind)
+    assert.equal(printed, `two 1 1 true\n${Object.keys(entry).sort().join()}\n`)
+  }
+
+  const sources = ['typed.mts', 'typed.cts']
+  for (const name of sources) writeFileSync(join(app, name), typedProgram)
+  const types = ['--types', 'node', '--typeRoots', join(root, 'node_modules/@types'), '--lib', 'es2023']
+  const flags = ['--noEmit', '--strict', '--module', 'node16', '--singleThreaded', ...types]
+  await run(app, join(root, 'node_modules/.bin/tsc'), ...flags, ...sources).catch(({ stdout }) =>
+    assert.fail(stdout),
+  )
+}
+
+describe('the installed packages', () => {
+  before(() => run(root, process.execPath, 'scripts/release.mjs', 'packages', '--out', directory))
+
   const appOf = (name: string) => {
     mkdirSync(join(directory, name))
     return join(directory, name)
   }
 
-  it('runs a node, serves the CLI and the client, and exits with npx', async () => {
+  it('run a node, serve the CLI, both clients and the web UI, import an RDB file, and exit with npx', async t => {
     const app = appOf('packed')
     await installPacked(app)
-    await tryIt(app)
+    await tryIt(app, async address => {
+      const shell = (...args: string[]) =>
+        run(app, 'node_modules/.bin/roundhouse', ...args, '--node', address)
+      assert.match(await shell('status'), new RegExp(`^n1 .* ${own.version}$`, 'm'))
+      const page = await (await fetch(`http://${address}/`, { headers: { accept: 'text/html' } })).text()
+      assert.match(page, /\/page\/files\/main-\w+\.js/)
+      await tryClientPackage(appOf('client'), address)
+
+      if (spawnSync('redis-server', ['--version']).status !== 0)
+        return t.skip('redis-server is not installed')
+      writeFileSync(join(app, 'dump.rdb'), await rdbOf([['SET', 'from redis', 'three']]))
+      assert.equal(await shell('import', 'dump.rdb'), 'imported: 1 key\n')
+    })
+    const upgrading = readFileSync(join(app, 'node_modules/roundhouse/docs/operations/upgrading.md'), 'utf8')
+    assert.ok(upgrading.includes(`\n| ${own.version} |`))
   })
 
-  it('also works when installed from a repository', { skip: !isFull && 'npm run test:full' }, async () => {
+  it('also work when installed from a repository', { skip: !isFull && 'npm run test:full' }, async () => {
     const app = appOf('from-git')
     await installFromGit(app)
     await tryIt(app)
