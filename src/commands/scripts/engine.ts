@@ -70,7 +70,11 @@ export function setEngineMemory(wanted: EngineMemory): void {
 function loaded(variant: Variant): Sandbox {
   let sandbox = sandboxes[variant]
   if (sandbox !== undefined) return sandbox
-  const additions = { libraries: { redis: redisLibrary }, setup: redisSetup, functions: [describeError] }
+  const additions = {
+    libraries: { redis: redisLibrary },
+    setup: redisSetup(variant),
+    functions: [describeError],
+  }
   sandbox = createSandbox(additions, variant)
   sandbox.lua.onGarbage = memory.onGarbage
   sandboxes[variant] = sandbox

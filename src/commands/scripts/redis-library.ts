@@ -5,6 +5,7 @@ import { sha1Hex } from '../../lib/digest.ts'
 import { costs, LimitExceeded } from '../../lua/budget.ts'
 import { luaTypes } from '../../lua/c-api.ts'
 import { type Library, type Lua, LuaError } from '../../lua/lua.ts'
+import type { Variant } from '../../lua/vm.ts'
 import type { RedisValue } from '../redis/value.ts'
 import { argumentAt, pushReply, pushTagged, type ScriptProtocol } from './conversions.ts'
 
@@ -143,11 +144,16 @@ export const redisLibrary: Library = {
   },
 }
 
-/** Scripts can read the version, so it belongs to the feature level and does not follow what INFO reports. */
-export const redisSetup = `
+/** Entries of feature level 4 must replay with the version that their scripts saw. The other one is what INFO reports. */
+const versions: Readonly<Record<Variant, string>> = {
+  replayed: "'7.2.4', 0x070204",
+  supervised: "'7.4.0', 0x070400",
+}
+
+export const redisSetup = (variant: Variant): string => `
 redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 2, 3
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
-redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = '7.2.4', 0x070204
+redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = ${versions[variant]}
 function redis.replicate_commands() return true end
 function redis.breakpoint() return false end
 function redis.debug() end

@@ -6,6 +6,7 @@ import type { ScriptHost } from '../../../src/commands/scripts/redis-library.ts'
 import { Outlasted, SupervisedRows, shortRun } from '../../../src/commands/scripts/supervision.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Supervisor } from '../../../src/lua/budget.ts'
+import { redisVersion } from '../../../src/wire/resp/values.ts'
 
 const host = { seed: () => 1 } as ScriptHost
 
@@ -36,6 +37,13 @@ describe('a supervised script', () => {
     assert.equal(run(script, counter), 70)
     assert.ok(counter.steps > scriptStepsMax && counter.bytes > 70e6)
     assert.throws(() => run(script, null), { code: 'SCRIPT_LIMIT' })
+  })
+
+  it('sees the Redis version that INFO reports, while a replayed one sees that of its release', () => {
+    const [major, minor, patch] = redisVersion.split('.').map(Number) as [number, number, number]
+    const script = `return redis.REDIS_VERSION == '${redisVersion}' and redis.REDIS_VERSION_NUM`
+    assert.equal(run(script, new Counter()), (major << 16) | (minor << 8) | patch)
+    assert.equal(run('return redis.REDIS_VERSION_NUM', null), 0x070204)
   })
 
   const endless = {
