@@ -3,6 +3,7 @@ import { describe, it, type TestContext } from 'node:test'
 import type { StatusResponse } from '../../src/gen/roundhouse/v1/admin.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { Load } from '../lib/cluster-load.ts'
+import { assertBalanced, replicasMoved } from '../lib/cluster-placement.ts'
 import { scale } from '../lib/scale.ts'
 
 const shardCount = scale(16, 64)
@@ -12,40 +13,12 @@ const balanceMs = scale(90_000, 900_000)
 /** A join moves at most this multiple of the minimum number of replicas. */
 const moveFactorMax = 1.15
 
-/** Asserts that no node has more than max(⌈mean⌉, ⌊1.10 × mean⌋) replicas or leaders. */
-function assertWithinBounds({ nodes, shards }: StatusResponse): void {
-  const bound = (total: number) => {
-    const mean = total / nodes.length
-    return Math.max(Math.ceil(mean), Math.floor(1.1 * mean))
-  }
-  const count = nodes.map(({ nodeId }) => ({
-    replicas: shards.filter(({ voters, learners }) => [...voters, ...learners].includes(nodeId)).length,
-    leaders: shards.filter(({ leader }) => leader === nodeId).length,
-  }))
-  assert.equal(
-    count.reduce((sum, each) => sum + each.replicas, 0),
-    replicas,
-  )
-  for (const each of count) {
-    assert.ok(each.replicas <= bound(replicas), `${each.replicas} replicas on a node`)
-    assert.ok(each.leaders <= bound(shardCount), `${each.leaders} leaders on a node`)
-  }
-}
-
-/** Counts the replicas on nodes that did not have that shard before. */
-function moved(before: StatusResponse, after: StatusResponse): number {
-  return after.shards.reduce((sum, { voters, learners }, shard) => {
-    const old = before.shards[shard]!
-    return sum + [...voters, ...learners].filter(id => ![...old.voters, ...old.learners].includes(id)).length
-  }, 0)
-}
-
 /** Waits until replicas and leaders are balanced, and returns the status. */
 async function balanced(cluster: Cluster): Promise<StatusResponse> {
   await cluster.settled(balanceMs)
   return await eventually('leaders are within their bound', 30_000, async () => {
     const status = await cluster.settled(10_000)
-    assertWithinBounds(status)
+    assertBalanced(status)
     return status
   })
 }
@@ -74,7 +47,7 @@ describe('a cluster under load', () => {
       const joiner = (await cluster.add()).start()
       const joinedMs = Date.now()
       const four = await balanced(cluster)
-      const took = moved(three, four)
+      const took = replicasMoved(three, four)
       const min = Math.floor(replicas / 4)
       t.diagnostic(`joined in ${Date.now() - joinedMs} ms: ${took} replicas moved, ${min} would be the least`)
       assert.ok(took >= min * 0.9, `${took} replicas moved`)
@@ -90,10 +63,12 @@ describe('a cluster under load', () => {
       )
       assert.deepEqual(exit, { code: 0, signal: null })
       const after = await balanced(cluster)
-      t.diagnostic(`left in ${Date.now() - leftMs} ms: ${moved(four, after)} replicas moved, it held ${held}`)
+      t.diagnostic(
+        `left in ${Date.now() - leftMs} ms: ${replicasMoved(four, after)} replicas moved, it held ${held}`,
+      )
       assert.ok(
-        moved(four, after) <= held * moveFactorMax,
-        `${moved(four, after)} replicas moved, ${held} would have done`,
+        replicasMoved(four, after) <= held * moveFactorMax,
+        `${replicasMoved(four, after)} replicas moved, ${held} would have done`,
       )
       assert.deepEqual(after.nodes.map(node => node.nodeId).sort(), ['node1', 'node3', 'node4'])
       await load.writesMore(200)

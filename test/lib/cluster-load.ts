@@ -12,7 +12,7 @@ import type { Client, Session } from './cluster-client.ts'
 import { scale } from './scale.ts'
 
 /** The pause between two calls of a client, which leaves CPU for the tests that run concurrently. */
-const thinkMs = scale(60, 0)
+const defaultThinkMs = scale(60, 0)
 /** A client's timeout, which is far longer than any failure may last. */
 const timeoutMs = 60_000
 /** The maximum number of violations that are reported. */
@@ -28,6 +28,8 @@ export interface LoadOptions {
   readonly incrementers?: number
   /** The size of a value. */
   readonly valueBytes?: number
+  /** The pause between two calls of a client. */
+  readonly thinkMs?: number
   /** Returns the address for each attempt. */
   readonly pick: () => string
 }
@@ -73,7 +75,7 @@ export class Load {
 
   /** Writes, reads and increments until `stop`. */
   start(): void {
-    const { writers, readers, incrementers = 0 } = this.options
+    const { writers, readers, incrementers = 0, thinkMs = defaultThinkMs } = this.options
     const forever = async (work: () => Promise<void>) => {
       try {
         while (!this.isStopping && this.failure === null) {
