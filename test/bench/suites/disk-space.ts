@@ -2,8 +2,9 @@
  * Estimates the peak disk space that a suite needs in TMPDIR, so that it is rejected before it starts instead of
  * failing halfway.
  */
-import { statfsSync } from 'node:fs'
+import { readdirSync, statfsSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import type { SuiteOptions } from './suite.ts'
 
 /** Size of an empty node: a journal at its budget, the unapplied tail and the reserve. */
@@ -39,4 +40,12 @@ export function shortage(needed: number, free = freeBytes()): string | null {
     `it may need ${gib(needed)} GiB of disk in ${tmpdir()}, where ${gib(Math.max(0, free - sparedBytes))} GiB can be ` +
     `had; TMPDIR names another place, smaller sizes need less`
   )
+}
+
+/** The allocated size of a file or directory, as `du` reports it. */
+export function diskBytes(path: string): number {
+  const stats = statSync(path, { throwIfNoEntry: false })
+  if (stats === undefined) return 0
+  const names = stats.isDirectory() ? readdirSync(path) : []
+  return names.reduce((sum, name) => sum + diskBytes(join(path, name)), stats.blocks * 512)
 }

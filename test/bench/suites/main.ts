@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- [SUITE…]` runs named benchmark suites, each on its own cluster built from the current sources. It
- * writes the results to figures.json, to figures.md (a section for docs/reference/benchmarks.md) and to plots. It exits
+ * writes the results to figures.json, to figures.md and to plots. It exits
  * with status 0 if every measurement succeeded.
  */
 
@@ -12,6 +12,7 @@ import { parseDuration, parseSize } from '../../../src/lib/units.ts'
 import { programPath } from '../../lib/cluster-program.ts'
 import { areas } from './areas.ts'
 import { backup } from './backups.ts'
+import { disk } from './disk.ts'
 import { freeBytes, shortage, sparedBytes } from './disk-space.ts'
 import { etcd, failover } from './etcd.ts'
 import { expiry } from './expiry.ts'
@@ -22,6 +23,8 @@ import { idle, move } from './idle-and-move.ts'
 import { kafka } from './kafka.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
+import { nats } from './nats.ts'
+import { pageFlags, sections, writeSections } from './page.ts'
 import { svgOf } from './plot.ts'
 import { queueParts, queues } from './queues.ts'
 import { quick, streams } from './quick.ts'
@@ -37,6 +40,7 @@ const suites: readonly Suite[] = [
     quick,
     streams,
     kafka,
+    nats,
     transactions,
     queues,
     etcd,
@@ -50,6 +54,7 @@ const suites: readonly Suite[] = [
     restart,
     expiry,
     memoryLimit,
+    disk,
     shrink,
     move,
     redis,
@@ -60,6 +65,7 @@ const suites: readonly Suite[] = [
 ]
 const groups: Readonly<Record<string, readonly Suite[]>> = {
   growth: [nodes, shards, values, keys, simulated],
+  page: suites.filter(({ name }) => sections.some(({ suite }) => suite === name)),
   all: suites,
 }
 
@@ -68,7 +74,9 @@ const usage = `usage: npm run bench -- [SUITE…] [options]
 Suites (name one or more; the default is quick):
 ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n')}
   growth       ${groups.growth!.map(each => each.name).join(', ')}
-  all          all suites; about 20 minutes on two cores
+  all          all suites
+  page         the suites of docs/reference/benchmarks.md, with its settings. It rewrites the tables there and in the
+               README. "page SUITE…" measures only these again
 
   --duration 3s                 duration of each case, after --warm-up 1s
   --in-flight 1,64,256          concurrent requests in the quick and etcd suites
@@ -83,6 +91,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --restart-keys 1000000        keys for restarts of three nodes and of one; --restart-streams 1GiB on one node; 0 skips
   --expiry-keys 1000000         keys that expire at the same moment; --expiry-nodes 1,3
   --memory-limits 256MiB,none   values of --memory; --memory-keys 1000000, --memory-nodes 3
+  --disk 32MiB                  data for each data type and value size in the disk suite
   --shrink 1GiB                 data to write before deleting 90% of it; --shrink-values 1KiB,16KiB
   --move 100MiB                 data moved to a joining node, at --move-rate 500 writes per second; --move-quiet 10s before and after
   --queue-parts rate,rate-sharded,failover,failover-redis
@@ -94,10 +103,15 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
 The areas, queues, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
 The etcd, failover and backup
 suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
+The nats suite needs nats-server 2.10 or later.
 Run benchmarks on an otherwise idle machine.
 `
 
+const args = process.argv.slice(2)
+const isForPage = args[0] === 'page'
 const { values: flags, positionals } = parseArgs({
+  // The last value of an option counts.
+  args: isForPage ? [...pageFlags, ...args] : args,
   allowPositionals: true,
   options: {
     ...{ duration: { type: 'string', default: '3s' }, 'warm-up': { type: 'string', default: '1s' } },
@@ -116,6 +130,7 @@ const { values: flags, positionals } = parseArgs({
     'memory-limits': { type: 'string', default: '256MiB,none' },
     'memory-keys': { type: 'string', default: '1000000' },
     'memory-nodes': { type: 'string', default: '3' },
+    disk: { type: 'string', default: '32MiB' },
     shrink: { type: 'string', default: '1GiB' },
     'shrink-values': { type: 'string', default: '1KiB,16KiB' },
     'queue-parts': { type: 'string', default: 'rate,rate-sharded,failover,failover-redis' },
@@ -158,6 +173,7 @@ function optionsOf(): SuiteOptions {
     memoryLimits: flags['memory-limits'].split(','),
     memoryKeys: one('memory-keys'),
     memoryNodes: one('memory-nodes'),
+    diskBytes: one('disk', size),
     shrinkBytes: one('shrink', size),
     shrinkValues: list('shrink-values', size),
     restartKeys: one('restart-keys', integer, 0),
@@ -181,7 +197,8 @@ async function main(): Promise<number> {
   for (const part of options.queueParts.filter(part => !queueParts.includes(part)))
     violations.push(`--queue-parts: expected ${queueParts.join(', ')}, got ${JSON.stringify(part)}`)
   const limitMs = one('limit', parseDuration)
-  const named = positionals.length === 0 ? ['quick'] : positionals
+  const given = isForPage && positionals.length > 1 ? positionals.slice(1) : positionals
+  const named = given.length === 0 ? ['quick'] : given
   const chosen = suites.filter(suite =>
     named.some(name => name === suite.name || groups[name]?.includes(suite) === true),
   )
@@ -201,7 +218,7 @@ async function main(): Promise<number> {
   }
   const root = resolve(import.meta.dirname, '../../..')
   const out = resolve(flags.out)
-  const facts = factsNow(root, process.argv.slice(2))
+  const facts = factsNow(root, args)
   const startedMs = performance.now()
   const seconds = () => Math.round((performance.now() - startedMs) / 1_000)
   const controller = new AbortController()
@@ -228,6 +245,8 @@ async function main(): Promise<number> {
     let error: string | null = null
     try {
       result = await guarded(suite, { options, program, print, signal: controller.signal }, limitMs)
+      if (isForPage && (result.missing ?? []).length === 0)
+        writeSections(root, facts, name, result.tables[0]!)
     } catch (thrown) {
       const text = thrown instanceof Error ? thrown.message : String(thrown)
       print(`not measured: ${text}`)
@@ -250,7 +269,9 @@ async function main(): Promise<number> {
   process.stderr.write(
     `\n${seconds()} s; ${relative('.', join(out, 'figures.md'))} has this, beside figures.json\n`,
   )
-  const failed = parts.filter(({ result }) => result === null || (result.missing ?? []).length > 0)
+  const failed = parts.filter(
+    ({ result, error }) => error !== null || result === null || (result.missing ?? []).length > 0,
+  )
   const left = chosen.slice(parts.length)
   if (failed.length > 0) process.stderr.write(`not all of: ${failed.map(({ name }) => name).join(', ')}\n`)
   if (left.length > 0) process.stderr.write(`not begun: ${left.map(({ name }) => name).join(', ')}\n`)

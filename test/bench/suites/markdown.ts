@@ -1,5 +1,5 @@
 /**
- * Renders results as a section of docs/reference/benchmarks.md: the environment, tables, plots and the knees of curves.
+ * Renders results as Markdown: the environment, tables, plots and the knees of curves.
  */
 import type { Facts } from './facts.ts'
 import type { Point } from './plot.ts'

@@ -1,10 +1,9 @@
 /** How far and how soon a node's data directory shrinks after most of its keys are deleted. */
-import { readdirSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
-import { spaceNeeded } from './disk-space.ts'
+import { diskBytes, spaceNeeded } from './disk-space.ts'
 import { pause } from './pause.ts'
 import { type Cell, type Context, eachOf, type Suite, sizeText } from './suite.ts'
 
@@ -120,11 +119,4 @@ async function measure(
   } finally {
     connection.close()
   }
-}
-
-function diskBytes(path: string): number {
-  const stats = statSync(path, { throwIfNoEntry: false })
-  if (stats === undefined) return 0
-  const names = stats.isDirectory() ? readdirSync(path) : []
-  return names.reduce((sum, name) => sum + diskBytes(join(path, name)), stats.blocks * 512)
 }

@@ -40,6 +40,8 @@ export interface SuiteOptions {
   readonly memoryNodes: number
   readonly expiryKeys: number
   readonly expiryNodes: readonly number[]
+  /** The approximate space that each case of the disk suite fills. */
+  readonly diskBytes: number
   /** Total size of the values that are loaded before 90% are deleted. */
   readonly shrinkBytes: number
   readonly shrinkValues: readonly number[]

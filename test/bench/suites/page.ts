@@ -1,0 +1,164 @@
+/**
+ * `npm run bench -- page` measures every table of docs/reference/benchmarks.md and the one in the README. Each table stands
+ * between markers, with a line that says where it was measured, so a run of only some suites leaves the other labels true.
+ */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { withTable } from '../../docs/tables.ts'
+import type { Facts } from './facts.ts'
+import { cellText, tableText } from './markdown.ts'
+import type { Cell, Table } from './suite.ts'
+
+/** The defaults of a run for the page. The first value size only warms up the new cluster. */
+export const pageFlags: readonly string[] = [
+  ...['--rounds', '3', '--duration', '2s', '--values', '128,1KiB,16KiB,128KiB,1MiB'],
+  ...[
+    '--things',
+    '100000',
+    '--area-shards',
+    '64',
+    '--queue-parts',
+    'rate,rate-sharded',
+    '--queue-duration',
+    '3s',
+  ],
+  ...['--out', join(tmpdir(), 'roundhouse-figures')],
+]
+
+const page = 'docs/reference/benchmarks.md'
+
+type Row = Readonly<Record<string, Cell>>
+
+interface Section {
+  readonly suite: string
+  readonly page: string
+  /** By heading on the page: the heading in the suite's first table. */
+  readonly columns: Readonly<Record<string, string>>
+  readonly keeps?: (row: Row) => boolean
+  /** What the label adds to the machine and the release. */
+  readonly detail?: (table: Table, rows: readonly Row[]) => string
+}
+
+const etcdColumns = {
+  Operation: 'call',
+  'In flight': 'in flight',
+  'Roundhouse ops/s': 'ours/s',
+  'etcd ops/s': 'etcd/s',
+  Ratio: 'ratio',
+}
+const etcdVersion = ({ caption }: Table) => `Compared with ${/etcd \S+$/.exec(caption)![0]}.`
+const same = (...heads: string[]) => Object.fromEntries(heads.map(head => [head, head]))
+
+export const sections: readonly Section[] = [
+  {
+    ...{ suite: 'etcd', page, detail: etcdVersion },
+    columns: {
+      ...etcdColumns,
+      'Roundhouse CPU µs/op': 'our nodes’ CPU µs/op',
+      'etcd CPU µs/op': 'etcd’s',
+      Failed: 'failed',
+    },
+    keeps: row => row.by === 'own client',
+  },
+  {
+    ...{ suite: 'etcd', page: 'README.md', detail: etcdVersion, columns: etcdColumns },
+    keeps: row => row.by === 'own client' && row['in flight'] !== 1,
+  },
+  {
+    ...{ suite: 'redis', page },
+    columns: {
+      ...{
+        Operation: '',
+        Pipeline: '-P',
+        'Roundhouse, main port': 'all at one node',
+        'Roundhouse, cluster port': '--cluster',
+      },
+      ...{ 'Redis Cluster': 'Redis Cluster', Ratio: 'ratio of the last two' },
+    },
+  },
+  {
+    ...{ suite: 'nats', page, detail: ({ caption }) => `Compared with ${caption.split(';')[0]}.` },
+    columns: same(
+      'Partitions',
+      'In flight',
+      'Roundhouse records/s',
+      'NATS records/s',
+      'Ratio',
+      'Roundhouse CPU µs/record',
+      'NATS CPU µs/record',
+    ),
+  },
+  {
+    ...{ suite: 'kafka', page },
+    columns: {
+      ...{ Workload: 'workload', Client: 'client', 'Records/s': 'records/s' },
+      ...{
+        'Nodes’ CPU µs/record': 'nodes’ CPU µs/record',
+        'Client’s': 'client’s',
+        'p50 ms': 'p50 ms',
+        'p99 ms': 'p99',
+      },
+    },
+  },
+  {
+    ...{ suite: 'transactions', page },
+    columns: {
+      Operation: 'operation',
+      Clients: 'clients',
+      'Ops/s': 'ops/s',
+      'p50 ms': 'p50 ms',
+      'p99 ms': 'p99',
+    },
+    // The page has the rate of SET once, in the comparison with etcd.
+    keeps: row => !String(row.operation).startsWith('SET'),
+    detail: (_, [set, transfer]) =>
+      `With ${set!.clients} clients, transfers reach ${cellText(Number(transfer!['ops/s']) / Number(set!['ops/s']))} times the rate of SET.`,
+  },
+  {
+    suite: 'queues',
+    page,
+    columns: { Store: 'store', 'Jobs/s': 'jobs/s', 'Ratio to Redis': 'ratio to Redis' },
+  },
+  {
+    ...{ suite: 'areas', page, detail: ({ caption }) => `There are ${caption.split(' ')[0]} objects.` },
+    columns: {
+      ...{ System: '', Shards: 'shards', 'Saves/s': 'saved/s', 'Get by ID': 'one by id p50' },
+      ...{
+        '10 results': '10 hits p50',
+        '1,000 results': '1,000 hits p50',
+        '10,000 results': '10,000 hits p50',
+      },
+    },
+  },
+  {
+    ...{ suite: 'values', page },
+    columns: { Value: 'value', Operation: 'workload', 'Ops/s': 'ops/s', 'MB/s': 'MB/s' },
+    keeps: row => row.value !== '128 B',
+  },
+]
+
+/** Replaces the tables that come from this suite. Throws if the suite's table lacks a column. */
+export function writeSections(root: string, facts: Facts, suite: string, table: Table): void {
+  const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string }
+  const { cores, cpu, node, date, isClean } = facts
+  const label = `Measured on ${date} with Roundhouse ${version}${isClean ? '' : ' (modified)'} and Node.js ${node}, on ${cores} cores of ${cpu}.`
+  // Of several columns with one heading, the first counts.
+  const rows = table.rows.map(
+    (cells): Row => Object.fromEntries(table.head.map((head, i) => [head, cells[i]!] as const).reverse()),
+  )
+  for (const { page, columns, keeps = () => true, detail } of sections.filter(each => each.suite === suite)) {
+    const missing = Object.values(columns).filter(head => !table.head.includes(head))
+    if (missing.length > 0) throw new Error(`the table of ${suite} has no column ${missing.join(', ')}`)
+    const shown = rows.filter(keeps).map(row => Object.values(columns).map(head => nameOf(row[head]!)))
+    const text = `${tableText({ caption: '', head: Object.keys(columns), rows: shown })}\n\n${label}${detail === undefined ? '' : `\n${detail(table, rows)}`}`
+    const path = join(root, page)
+    writeFileSync(path, withTable(readFileSync(path, 'utf8'), `bench ${suite}`, text))
+  }
+}
+
+/** Writes `set` as SET, and starts other names with a capital, except for those of products. */
+function nameOf(cell: Cell): Cell {
+  if (typeof cell !== 'string' || /^(gRPC|librdkafka)/.test(cell)) return cell
+  return /^[gs]et$/.test(cell) ? cell.toUpperCase() : cell.charAt(0).toUpperCase() + cell.slice(1)
+}
