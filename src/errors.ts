@@ -25,7 +25,8 @@ const scriptLimits = {
   steps: 'it used up its budget of steps; do less work per call',
   memory: 'it needs too much memory; handle less data per call',
   stack: 'its calls or patterns are nested too deeply',
-  reply: 'its reply or its messages are too large; return less data per call',
+  reply:
+    'its reply or its messages are too large (the limits are 65 MiB and 8 MiB); return less data per call',
   rights: 'it uses too many keys that it does not declare; pass them in KEYS',
 } as const
 

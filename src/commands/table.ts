@@ -1,5 +1,5 @@
 import { LimitError, RoundhouseError } from '../errors.ts'
-import { largeLimits, limits } from '../keyspace/limits.ts'
+import { commandLimits, largeLimits, limits } from '../keyspace/limits.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { nearest } from '../lib/nearest.ts'
 import { bitmapCommands } from './bitmaps/bitmaps.ts'
@@ -73,6 +73,7 @@ export function parseSpanningCall(
   table: CommandTable = commands,
   isChecked = false,
   database = 0,
+  mayBeLarge = true,
 ): ResolvedCall {
   const command = table.get(name) ?? table.get(name.toUpperCase())
   if (command === undefined || (command.isInternal === true && command.isRouted !== true))
@@ -85,11 +86,13 @@ export function parseSpanningCall(
       usage: `${command.name} ${usage}`.trim(),
     })
   }
-  if (args.length > limits.argumentsMax)
-    throw new LimitError('INVALID_ARGUMENT', {
-      what: `number of arguments ${args.length}`,
-      accepted: `at most ${limits.argumentsMax}`,
-    })
+  const isTransaction = command.operations !== undefined
+  const max =
+    mayBeLarge &&
+    (command.redis !== undefined || isTransaction || keys === 'script' || command.isRouted === true)
+      ? commandLimits
+      : limits
+  if (!isTransaction) checkCount('arguments', args.length, max.argumentsMax)
   const keyArgs = keysOf(command, args)
   for (const key of keyArgs) {
     if (key.length === 0) throw new RoundhouseError('EMPTY_KEY', { command: command.name })
@@ -100,10 +103,13 @@ export function parseSpanningCall(
     if (command.isPacked !== true) checkSize('value', length, largeLimits.valueBytesMax)
     bytes += length
   }
-  checkSize('command', bytes, limits.argumentBytesMax)
+  checkSize(isTransaction ? 'transaction' : 'command', bytes, max.argumentBytesMax)
   if (!isChecked) command.check?.(args, database)
   if (command.operations === undefined) return new ResolvedCall(command, args, keyArgs)
-  const operations = parseOperations(command.operations(args), table, database)
+  const given = command.operations(args)
+  checkCount('commands', given.length, max.operationsMax)
+  checkCount('arguments', args.length - 1 - 2 * given.length, max.argumentsMax)
+  const operations = parseOperations(given, table, database)
   const call = new ResolvedCall(command, args, keyArgs, operations)
   if (database === 0 && !operations.every(each => maySpanShards(each.command))) checkSlots(call)
   return call
@@ -125,11 +131,6 @@ function parseOperations(
   table: CommandTable,
   database: number,
 ): ResolvedCall[] {
-  if (operations.length > limits.operationsMax)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `${operations.length} commands`,
-      accepted: `at most ${limits.operationsMax}`,
-    })
   return operations.map(({ command: name, args }) => {
     const call = parseSpanningCall(name, args, table, false, database)
     const { command, keys } = call
@@ -150,10 +151,22 @@ function parseOperations(
 /** Throws what `parseCall` throws. */
 function checkInScript(command: Command, args: readonly Bytes[], database: number): void {
   command.redis?.check?.(args)
-  parseSpanningCall(command.name, args, commands, false, database)
+  // Scripts in entries of feature level 4 must get the same errors whenever they are replayed.
+  parseSpanningCall(command.name, args, commands, false, database, false)
 }
 
-function checkSize(what: string, bytes: number, max: number): void {
+export function checkCount(what: 'arguments' | 'commands', count: number, max: number): void {
+  if (count > max) throw tooMany(what, count, max)
+}
+
+export function tooMany(what: 'arguments' | 'commands', count: number, max: number): Error {
+  return new LimitError('INVALID_ARGUMENT', {
+    what: `number of ${what} ${count}`,
+    accepted: `at most ${max}`,
+  })
+}
+
+export function checkSize(what: string, bytes: number, max: number): void {
   if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what, bytes, max })
 }
 

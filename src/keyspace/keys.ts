@@ -3,15 +3,7 @@ import { Arena } from '../lib/arena.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { Absences } from './absences.ts'
-import {
-  type ApplyLimits,
-  firstLimits,
-  largeLimits,
-  largeLimitsLevel,
-  limits,
-  readLevel,
-  readLimits,
-} from './limits.ts'
+import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
 import { getReplaced, type RowStore } from './rows/row-store.ts'
 import {
   decodeHeader,
@@ -99,7 +91,7 @@ export class Keys {
     this.births = this.smallDeletions = 0
     this.isEntry = true
     this.level = level
-    this.limits = level >= largeLimitsLevel ? largeLimits : firstLimits
+    this.limits = limitsOf(level)
     this.entryRandom = null
   }
 
@@ -304,7 +296,7 @@ export class Keys {
   checkReplySize(elements: number, description: string, hint: string): void {
     if (elements > this.limits.rowsVisitedMax)
       throw new RoundhouseError('REPLY_TOO_LARGE', {
-        max: limits.replyBytesMax,
+        max: this.limits.replyBytesMax,
         hint: `${description} has more than ${this.limits.rowsVisitedMax} elements, ${hint}`,
       })
   }

@@ -12,8 +12,11 @@ export const limits = {
   namespaceBytesMax: 512,
   /** Applies below feature level 3. See `largeLimits` for later levels. */
   valueBytesMax: 1024 * 1024,
+  /** The reply of a write command, and of any command below feature level 5. */
   replyBytesMax: 8 * 1024 * 1024,
-  /** A sorted set command of this size blocks a busy node for half an election timeout. */
+  /** The elements of a reply. Each is an object, which costs far more than the 8 bytes that are counted for it. */
+  replyElementsMax: 1024 * 1024,
+  /** In one entry. A sorted set command of this size blocks a busy node for half an election timeout. */
   argumentsMax: 65_536,
   /** The argument limit below feature level 3, and for one STREAM.BATCH: 10,000 pairs. */
   firstArgumentsMax: 20_001,
@@ -56,6 +59,8 @@ export const limits = {
   receiptAheadMs: 5_000,
   sessionSequencesMax: 1_024,
   sessionReplyBytesMax: 4 * 1024,
+  /** The same for a write that removes data or runs a script. It holds `replyBytesMax` of reply and of published messages. */
+  takenReplyBytesMax: 20 * 1024 * 1024,
   sessionIdleMs: 3_600_000,
   /**
    * How far a session's creation time may be ahead of the log clock. The hour in which a shard accepts a new session is
@@ -93,6 +98,19 @@ export const limits = {
   kafkaUnusedGroupMs: 600_000,
 } as const
 
+/** The feature level that introduced `commandLimits` and `largestLimits`. */
+export const largestLimitsLevel = 5
+
+/** The limits of a Redis command, or of a transaction as a whole. Beyond `limits`, it is a large write (large-writes.ts). */
+export const commandLimits = {
+  argumentsMax: 1024 * 1024,
+  /** 64 MiB of values with their keys and options. */
+  argumentBytesMax: 65 * 1024 * 1024,
+  operationsMax: 100_000,
+  /** A transaction is passed as one call, with a key and two more arguments per command (server/atomic.ts). */
+  framedArgumentsMax: 1024 * 1024 + 200_001,
+} as const
+
 /**
  * Limits that depend on stored data, so they can be enforced only while an entry is applied. All replicas must use the
  * same values, and a release at feature level 2 knows only `firstLimits`, so each entry records which set applies
@@ -101,6 +119,8 @@ export const limits = {
 export interface ApplyLimits {
   readonly valueBytesMax: number
   readonly rowsVisitedMax: number
+  /** The reply of a read command, and all replies of a transaction together. */
+  readonly replyBytesMax: number
   /**
    * Redis stores collections up to this size as flat lists, and clients rely on the effects: a lexicographic range over
    * mixed scores follows the sorted set's order and, below feature level 5, a scan returns the whole collection.
@@ -116,9 +136,17 @@ export const firstLimits: ApplyLimits = { ...limits, listedMax: 0 }
 export const largeLimits: ApplyLimits = {
   valueBytesMax: 8 * 1024 * 1024,
   rowsVisitedMax: 100_000,
+  replyBytesMax: limits.replyBytesMax,
   listedMax: 128,
 }
+/** A reply can have 64 MiB of values in up to 131,072 elements. */
+export const largestLimits: ApplyLimits = { ...largeLimits, replyBytesMax: 65 * 1024 * 1024 }
+
+export function limitsOf(level: number): ApplyLimits {
+  return level >= largestLimitsLevel ? largestLimits : level >= largeLimitsLevel ? largeLimits : firstLimits
+}
+
 /** Reads may visit more rows, because a read blocks only one replica. */
-export const readLimits: ApplyLimits = { ...largeLimits, rowsVisitedMax: 1_000_000 }
+export const readLimits: ApplyLimits = { ...largestLimits, rowsVisitedMax: 1_000_000 }
 /** Reads are not replicated, so they always behave as at the newest feature level. */
 export const readLevel = 255

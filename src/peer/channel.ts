@@ -8,6 +8,7 @@
  */
 import { type ChannelCredentials, Client, connectivityState, type ServiceError, status } from '@grpc/grpc-js'
 import { peerHeader } from '../auth/peer-proof.ts'
+import { packedBytesMax } from '../commands/machine/packed-calls.ts'
 import { type RemoteError, RoundhouseError } from '../errors.ts'
 import { headerInterceptor } from '../net/grpc/call-header.ts'
 import { remoteErrorOf } from '../net/grpc/status.ts'
@@ -28,7 +29,7 @@ export const channelOptions = {
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5_000,
   'grpc.keepalive_permit_without_calls': 1,
-  'grpc.max_receive_message_length': 20 * 1024 * 1024,
+  'grpc.max_receive_message_length': packedBytesMax,
   // The default window of 64 KiB would limit throughput to 3 MB/s at a round-trip time of 20 ms.
   'grpc-node.flow_control_window': 2 * 1024 * 1024,
 } as const

@@ -3,6 +3,7 @@
  * snapshot chunks are sent by address. Connections are opened on first use and closed when no longer needed.
  */
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
+import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import { isError, RemoteError, RoundhouseError } from '../errors.ts'
 import {
   CommandRequest,
@@ -154,6 +155,9 @@ export class GrpcPeers implements Peers {
   }
 
   private executeAlone(address: string, call: Call, graceMs: number): Promise<CallResult> {
+    // RunCommand has lower limits. The router sends the call again, and by then the stream is open.
+    if (isLargeWrite([call]))
+      return Promise.reject(new RoundhouseError('NOT_READY', { why: `it is still connecting to ${address}` }))
     const request = encodeMessage(CommandRequest, writeRequest(call))
     return this.channels
       .to(address)

@@ -2,6 +2,7 @@
 import type { CommandTable } from '../commands/command.ts'
 import type { ComputedWrite, ComputedWrites } from '../commands/effects/entry.ts'
 import { type Effects, effectsLevel } from '../commands/effects/job.ts'
+import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import { storedBytesMax } from '../commands/machine/operations.ts'
 import { runsScript } from '../commands/scripts/run.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../commands/shared/entry-result.ts'
@@ -14,7 +15,7 @@ export function runsAtLeader({ level = 1, operations }: Write, table: CommandTab
   if (level < effectsLevel) return false
   for (const operation of operations)
     if (runsScript(operation) || table.get(operation.command)?.mayBeLarge === true) return true
-  return false
+  return isLargeWrite(operations)
 }
 
 /** Whether the write may be one of several in a batch: it has only scripts, guards and Redis commands on keys. */

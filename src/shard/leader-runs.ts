@@ -15,6 +15,7 @@ import { entriesOf, piecesMax } from '../commands/effects/entry.ts'
 import { type Effects, effectsLevel, type Job } from '../commands/effects/job.ts'
 import { JobRunner } from '../commands/effects/runner.ts'
 import type { Envelope } from '../commands/machine/envelope.ts'
+import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import type { StateMachine } from '../commands/machine/machine.ts'
 import { unloadEngine } from '../commands/scripts/engine.ts'
 import { Outlasted, shortRun } from '../commands/scripts/supervision.ts'
@@ -24,14 +25,7 @@ import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { ComputedBatch, mayShareBatch, onlyResult, rejectionOf, runsAtLeader } from './computed-batch.ts'
 import type { LongRunner } from './ports.ts'
-import {
-  nodeOverloaded,
-  type Settled,
-  settledOf,
-  type UncommittedBudget,
-  type Write,
-  withdraw,
-} from './proposal.ts'
+import { type Settled, settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 
 export const leaderRunLimits = {
@@ -62,6 +56,8 @@ export interface WriteQueue {
   readonly isOutOfSpace: () => boolean
   readonly onProposed: (index: number, batch: ComputedBatch) => void
   readonly rejectQueued: (error: RoundhouseError) => void
+  /** The node has too much uncommitted data. */
+  readonly waitForSpace: () => void
 }
 
 interface Sending {
@@ -164,7 +160,8 @@ export class LeaderRuns {
       const job = this.jobOf(write, batch, isOutOfSpace)
       if (job === null) continue
       const effects =
-        this.resultInSession(write, job) ?? (write === this.long ? null : this.runShort(runner, job))
+        this.resultInSession(write, job) ??
+        (write === this.long || isLargeWrite(job.operations) ? null : this.runShort(runner, job))
       if (
         effects === null ||
         (effects.isFinal && effects.changes.length + effects.result.length > bytesMax)
@@ -300,8 +297,12 @@ export class LeaderRuns {
     while (this.maySend) {
       const phase = this.phase as Sending
       const { value, done: isLast } = phase.next
-      if (budget.bytesLeft <= 0 || raft.propose(value) !== 'ok') {
-        this.queue.rejectQueued(budget.bytesLeft <= 0 ? nodeOverloaded() : this.replica.notLeader())
+      if (budget.bytesLeft <= 0) {
+        this.queue.waitForSpace()
+        return
+      }
+      if (raft.propose(value) !== 'ok') {
+        this.queue.rejectQueued(this.replica.notLeader())
         return
       }
       budget.bytesLeft -= value.length

@@ -59,9 +59,3 @@ export const nodeUncommittedBytesMax = 256 * 1024 * 1024
 export interface UncommittedBudget {
   bytesLeft: number
 }
-
-export function overloaded(where: string, max: number): RoundhouseError {
-  return new RoundhouseError('OVERLOADED', { what: `bytes not yet committed at ${where}`, max })
-}
-
-export const nodeOverloaded = (): RoundhouseError => overloaded('this node', nodeUncommittedBytesMax)

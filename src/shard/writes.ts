@@ -18,14 +18,7 @@ import type { Entry } from '../raft/types.ts'
 import { mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { EntryWriter } from './entry-writer.ts'
 import { LeaderRuns, type LeaderRunsOptions } from './leader-runs.ts'
-import {
-  nodeOverloaded,
-  overloaded,
-  settledOf,
-  type UncommittedBudget,
-  type Write,
-  withdraw,
-} from './proposal.ts'
+import { settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 
 /** The private parts of a replica that its writes need. */
@@ -63,6 +56,8 @@ export class Writes {
   private readonly runs: LeaderRuns
   /** The queue starts with a batch, which waits until the log is applied. */
   private isBatchNext = false
+  /** Too much is uncommitted. The writes try again when an entry has been applied, or at the next tick. */
+  isWaitingForSpace = false
   /** When the last batch started, on the monotonic clock. */
   batchStartedMs = 0
 
@@ -75,6 +70,9 @@ export class Writes {
       isOutOfSpace: () => !this.hasSpaceAtQuorum(),
       onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
       rejectQueued: error => this.rejectQueued(error),
+      waitForSpace: () => {
+        this.isWaitingForSpace = true
+      },
     })
   }
 
@@ -90,6 +88,7 @@ export class Writes {
   /** Whether the next turn can propose or run something. */
   get isReady(): boolean {
     const { runs } = this
+    if (this.isWaitingForSpace) return false
     if (!runs.isIdle) return runs.maySend
     return this.queued.length > 0 && (!this.isBatchNext || runs.mayStart)
   }
@@ -112,7 +111,7 @@ export class Writes {
     this.queued.push(write)
   }
 
-  /** Proposes the queued writes that fit, and rejects the others. Their bytes are subtracted from `budget`. */
+  /** Proposes the queued writes that fit. Their bytes are subtracted from `budget`. */
   propose(budget: UncommittedBudget): void {
     if (!this.isReady) return
     if (!this.runs.isIdle) {
@@ -177,18 +176,23 @@ export class Writes {
     const wallMs = this.options.stampMs()
     const context = wallMs === null ? null : { wallMs, random: this.options.random }
     let bytes = 0
-    for (const write of writes) {
+    for (let i = 0; i < writes.length; i++) {
+      const write = writes[i]!
       if (withdraw(write)) continue
       try {
         if (isOutOfSpace && !this.frees(write))
           throw new RoundhouseError('DISK_FULL', { shard: replica.group })
-        if (bytes >= nodeBytesLeft) throw nodeOverloaded()
         if (context === null) throw replica.clockUnknown()
         const envelope = this.envelopeOf(write, context)
         const bytesMax = envelopeBytes(envelope)
         // Raft accepts a first proposal of any size, to ensure progress. Allow that only for a single write.
-        if (uncommittedBytes + bytes > 0 && uncommittedBytes + bytes + bytesMax > max)
-          throw overloaded(`shard ${replica.group}`, max)
+        const isFull = uncommittedBytes + bytes > 0 && uncommittedBytes + bytes + bytesMax > max
+        if (isFull || bytes >= nodeBytesLeft) {
+          this.queued = writes.slice(i).concat(this.queued)
+          this.isBatchNext = false
+          this.isWaitingForSpace = true
+          break
+        }
         bytes += entries.add(envelope, write, bytesMax)
       } catch (error) {
         if (!isError(error)) throw error
@@ -244,6 +248,10 @@ export class Writes {
 
   /** Settles the writes that were proposed at the index of an applied entry. `results` has one item per write of it. */
   applied(entry: Entry, results: readonly Applied[]): void {
+    if (this.isWaitingForSpace) {
+      this.isWaitingForSpace = false
+      this.replica.noteBusy()
+    }
     const waiting = this.proposed.size === 0 ? undefined : this.proposed.get(entry.index)
     if (waiting === undefined) return
     this.proposed.delete(entry.index)
@@ -282,7 +290,7 @@ export class Writes {
   rejectQueued(error: RoundhouseError): void {
     const writes = [...this.runs.abort(), ...this.queued]
     this.queued = []
-    this.isBatchNext = false
+    this.isBatchNext = this.isWaitingForSpace = false
     reject(writes, error)
   }
 
@@ -297,6 +305,10 @@ export class Writes {
 
   /** Fails the writes whose deadline has passed. Those that were proposed may still be applied. */
   expire(nowMs: number): void {
+    if (this.isWaitingForSpace) {
+      this.isWaitingForSpace = false
+      this.options.touch()
+    }
     const late = this.queued.filter(({ deadline }) => deadline <= nowMs)
     if (late.length > 0) {
       this.queued = this.queued.filter(({ deadline }) => deadline > nowMs)

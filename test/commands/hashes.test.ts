@@ -95,9 +95,9 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     assert.equal(shard.call('DEL', 'h'), 1)
   })
 
-  it('HGETALL rejects a reply over 8 MiB', () => {
+  it('HGETALL rejects a reply over 65 MiB', () => {
     const shard = new Shard()
-    for (let i = 0; i < 9; i++) shard.call('HSET', 'h', `f${i}`, new Uint8Array(1024 * 1024))
+    for (let i = 0; i < 65; i++) shard.call('HSET', 'h', `f${i}`, new Uint8Array(1024 * 1024))
     assert.throws(() => shard.call('HGETALL', 'h'), rejection('REPLY_TOO_LARGE'))
   })
 })
@@ -220,7 +220,7 @@ describe('HMGET, HVALS, HEXISTS, HSETNX and HINCRBY', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'b', '2', 'a', '1')
     assert.deepEqual([shard.call('HVALS', 'h'), shard.call('HVALS', 'none')], [['1', '2'], []])
-    for (let i = 0; i < 9; i++) shard.call('HSET', 'wide', `f${i}`, new Uint8Array(1024 * 1024))
+    for (let i = 0; i < 65; i++) shard.call('HSET', 'wide', `f${i}`, new Uint8Array(1024 * 1024))
     assert.throws(() => shard.call('HVALS', 'wide'), rejection('REPLY_TOO_LARGE'))
   })
 

@@ -116,10 +116,10 @@ describe('LRANGE, LINDEX and LTRIM', () => {
     assert.equal(shard.call('LTRIM', 'x', '0', '1'), true)
   })
 
-  it('LRANGE returns at most 8 MiB, in any number of elements', () => {
+  it('LRANGE returns at most 65 MiB, in any number of elements', () => {
     const shard = filled(10_001)
     assert.equal((shard.call('LRANGE', 'l', '0', '-1') as unknown[]).length, 10_001)
-    for (let i = 0; i < 9; i++) shard.call('RPUSH', 'wide', mebibyte)
+    for (let i = 0; i < 65; i++) shard.call('RPUSH', 'wide', mebibyte)
     assert.throws(() => shard.call('LRANGE', 'wide', '0', '-1'), rejection('REPLY_TOO_LARGE'))
   })
 

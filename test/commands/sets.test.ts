@@ -52,7 +52,7 @@ describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
     assert.equal(names(shard.call('SMEMBERS', 's')).length, 10_000)
     shard.call('SADD', 's', 'one more')
     assert.equal(names(shard.call('SMEMBERS', 's')).length, 10_001)
-    for (let i = 0; i < 9; i++) shard.call('SADD', 'wide', `${i}`.repeat(2 ** 20))
+    for (let i = 0; i < 65; i++) shard.call('SADD', 'wide', `${i}`.padEnd(2 ** 20))
     assert.throws(() => shard.call('SMEMBERS', 'wide'), /reply too large.*SSCAN/)
     shard.call('DEL', 'wide')
     assert.deepEqual([shard.call('SCARD', 's'), shard.call('SISMEMBER', 's', 'm9999')], [10_001, 1])

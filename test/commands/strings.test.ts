@@ -159,13 +159,12 @@ describe('MSET and MGET', () => {
   it('MSET rejects a key without a value', () =>
     assert.throws(() => new Shard().call('MSET', 'a', '1', 'b'), rejection('WRONG_ARITY')))
 
-  it('MGET rejects a reply over 8 MiB', () => {
+  it('MGET returns 64 MiB and no more', () => {
     const shard = new Shard()
     shard.call('SET', 'k', new Uint8Array(1024 * 1024))
     const keys = (count: number) => new Array<string>(count).fill('k')
-    const seven = shard.read('MGET', keys(7), null)
-    assert.equal(seven.kind, 'reply')
-    assert.throws(() => shard.call('MGET', ...keys(8)), rejection('REPLY_TOO_LARGE'))
+    assert.equal(shard.read('MGET', keys(64), null).kind, 'reply')
+    assert.throws(() => shard.call('MGET', ...keys(65)), rejection('REPLY_TOO_LARGE'))
   })
 })
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { argsOfPart, keysOf } from '../../src/commands/shared/scatter.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'
-import { limits } from '../../src/keyspace/limits.ts'
+import { commandLimits } from '../../src/keyspace/limits.ts'
 import { toUtf8 } from '../../src/lib/bytes.ts'
 import { assertShown } from '../docs/tables.ts'
 import { plain, rejection, Shard, toBytes } from './shard.ts'
@@ -45,8 +45,8 @@ describe('the call parser', () => {
     assert.throws(() => parse('GET'), /ERR wrong number of arguments for 'get' command: usage GET key/)
     assert.throws(() => parse('GET', 'a', 'b'), rejection('WRONG_ARITY'))
     assert.throws(() => parse('MSET', 'a', 'b', 'c'), rejection('WRONG_ARITY'))
-    const many = new Array<string>(limits.argumentsMax + 1).fill('k')
-    assert.throws(() => parse('DEL', ...many), rejection('INVALID_ARGUMENT'))
+    const many = new Array<Uint8Array>(commandLimits.argumentsMax + 1).fill(Uint8Array.of(107))
+    assert.throws(() => parseCall('DEL', many), /number of arguments 1048577: expected at most 1048576/)
   })
 
   it('rejects an empty key in any position, but no other empty argument', () => {
@@ -58,14 +58,15 @@ describe('the call parser', () => {
     assert.equal(parse('HSET', 'h', '', '').command.name, 'HSET')
   })
 
-  it('rejects keys over 1,024 bytes, values over 8 MiB, and calls larger than one with such a value', () => {
+  it('rejects keys over 1,024 bytes, values over 8 MiB, and calls over 65 MiB', () => {
     const sized = (bytes: number) => new Uint8Array(bytes)
     const tooLarge = rejection('TOO_LARGE')
     assert.equal(parse('SET', sized(1024), sized(8 * 1024 * 1024), 'PX', '1000').args.length, 4)
     assert.throws(() => parse('SET', sized(1025), 'v'), tooLarge)
     assert.throws(() => parse('MSET', 'a', 'v', sized(1025), 'v'), tooLarge)
     assert.throws(() => parse('SET', 'k', sized(8 * 1024 * 1024 + 1)), tooLarge)
-    const mebibytes = Array.from({ length: 9 }, (_, i) => [`k${i}`, sized(1024 * 1024)]).flat()
+    const mebibytes = Array.from({ length: 65 }, (_, i) => [`k${i}`, sized(1024 * 1024)]).flat()
+    assert.equal(parse('MSET', ...mebibytes.slice(2)).keys.length, 64)
     assert.throws(() => parse('MSET', ...mebibytes), tooLarge)
   })
 })

@@ -48,7 +48,7 @@ const respCommands: Family = {
       const bytes = Buffer.from(text, 'latin1')
       let taken = 0
       const parser = new RespParser((found: Words) => {
-        if (found !== null && !isRejectedCleanly(found)) taken++
+        if (!(found instanceof Error) && !isRejectedCleanly(found)) taken++
       })
       const splitAt = random.below(bytes.length)
       try {

@@ -480,21 +480,28 @@ describe('a host', () => {
 })
 
 describe('a node', () => {
-  it('bounds the uncommitted data of all groups together, and accepts more once it commits', async () => {
+  it('bounds the uncommitted data of all groups together, and makes further writes wait', async () => {
     const host = new SingleHost()
     host.uncommittedBytesMax = 1_000
     host.start()
     await host.found(3, 7)
     await host.found(4, 8)
     const value = 'v'.repeat(600)
-    const reported = await Promise.all([
-      host.put(7, 'a', value),
-      host.put(7, 'b', value),
-      host.put(8, 'c', value),
-    ])
-    const codes = reported.map(settled => (settled.ok ? 'done' : (settled.error as { code?: string }).code))
-    assert.deepEqual(codes, ['done', 'done', 'OVERLOADED'])
-    assert.equal((await host.put(8, 'c', value)).ok, true)
+    host.disk.stall()
+    const reported = [7, 7, 7, 8].map((replica, i) => host.propose(replica, 'SET', 'k', value + i))
+    await host.run(200)
+    assert.deepEqual(
+      [7, 8].map(id => host.host.replica(id)!.writes.queuedCount),
+      [1, 1],
+    )
+    assert.ok(host.host.counters.turns < 100, 'the loop rests meanwhile')
+    host.disk.unstall()
+    await host.run(200)
+    assert.deepEqual(
+      reported.map(([settled]) => settled?.ok),
+      [true, true, true, true],
+    )
+    assert.equal(host.get(7, 'k'), `${value}2`)
   })
 })
 

@@ -328,7 +328,6 @@ export class Client {
           this.lastFailure = error.message
           if (read === 'stale' && error.code === 'NOT_READY') coverage.see('staleRejected')
           if (error.code === 'UNKNOWN_COMMAND') coverage.see('commandUnknown')
-          if (error.code === 'OVERLOADED') coverage.see('uncommittedFull')
           if (error.kind === 'outcome_unknown') mayBeApplied = true
           else if (!isTransient(error)) {
             const isSettled = this.trustsRejections && isFromStateMachine(error)

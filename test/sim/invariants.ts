@@ -154,6 +154,11 @@ export class Invariants extends Ledgers {
     this.responses.watch(node, replica)
     this.bounds.watch(replica)
     watchSessions(sessionsOf(replica), wrong => this.violated(`${node}: ${wrong}`))
+    const propose = replica.writes.propose.bind(replica.writes)
+    replica.writes.propose = budget => {
+      propose(budget)
+      if (replica.writes.isWaitingForSpace) this.coverage.see('uncommittedFull')
+    }
     const apply = replica.applyCommitted.bind(replica)
     // The code that delays the apply also schedules the replica again.
     replica.applyCommitted = (untilMs, budget) => {

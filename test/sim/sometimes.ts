@@ -24,7 +24,7 @@ export const sometimes = {
   clocksStayedOff: 'all clocks stepped at once and stayed offset until the cluster accepted the new time',
   windowFull: 'the window of a follower was full',
   queueFull: 'a queue of the network was full',
-  uncommittedFull: 'a leader rejected a write because too much data was uncommitted',
+  uncommittedFull: 'a write waited because too much data was uncommitted',
   writesShareEntry: 'several writes were proposed in one entry',
   checkpoint: 'a replica was checkpointed',
   replayed: 'a restart replayed entries after a checkpoint',

@@ -32,8 +32,8 @@ export type StreamMethod<Request, Response> = (request: Request) => ClientReadab
 
 /** A node that accepts no connection within this time counts as stopped or partitioned, and another one is tried. */
 const connectMsMax = 1_500
-/** A reply or a command is at most 8 MiB, and its encoding adds overhead. */
-const messageBytesMax = 32 * 2 ** 20
+/** A reply is at most 65 MiB, and its encoding adds overhead. */
+const messageBytesMax = 80 * 2 ** 20
 /** HTTP/2's default window would cost a round trip per 64 KiB, which is too slow for a stream of records. */
 const receiveWindowBytes = 2 * 2 ** 20
 

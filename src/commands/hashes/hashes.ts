@@ -42,6 +42,7 @@ const hget = read({
       keyspace.hashes.get(key!, fields),
       (value, i) => (value === undefined ? { key: fields[i]! } : { key: fields[i]!, value }),
       'ask for fewer fields at once',
+      keyspace.keys.limits,
     )
   },
 })
@@ -54,7 +55,7 @@ const hmget = read({
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'array' },
   names: args => args.slice(1),
   run: (keyspace, [key, ...fields]) =>
-    valueList(keyspace.hashes.get(key!, fields), 'ask for fewer fields at once'),
+    valueList(keyspace.hashes.get(key!, fields), 'ask for fewer fields at once', keyspace.keys.limits),
 })
 
 const hdel = write({
@@ -89,6 +90,7 @@ const hgetall = read({
       keyspace.hashes.all(key!),
       ([key, value]) => ({ key, value }),
       'ask for the fields you need with HGET',
+      keyspace.keys.limits,
     ),
 })
 
@@ -98,7 +100,7 @@ const hkeys = read({
   usage: 'key',
   redis: { since: '2.0.0', group: 'hash', reply: 'array' },
   run: (keyspace, [key]) =>
-    listOf(keyspace.hashes.all(key!), ([key]) => ({ key }), 'ask for pages with HSCAN'),
+    listOf(keyspace.hashes.all(key!), ([key]) => ({ key }), 'ask for pages with HSCAN', keyspace.keys.limits),
 })
 
 const hvals = read({
@@ -107,7 +109,12 @@ const hvals = read({
   usage: 'key',
   redis: { since: '2.0.0', group: 'hash', reply: 'array' },
   run: (keyspace, [key]) =>
-    listOf(keyspace.hashes.all(key!), ([, value]) => ({ value }), 'ask for the fields you need with HMGET'),
+    listOf(
+      keyspace.hashes.all(key!),
+      ([, value]) => ({ value }),
+      'ask for the fields you need with HMGET',
+      keyspace.keys.limits,
+    ),
 })
 
 const hlen = read({
@@ -215,6 +222,7 @@ const hrandfield = read({
       chosen,
       ([key, value]) => (option === undefined ? { key } : { key, value }),
       'ask for fewer',
+      keyspace.keys.limits,
     )
   },
 })

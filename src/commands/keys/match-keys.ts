@@ -1,4 +1,4 @@
-import { limits } from '../../keyspace/limits.ts'
+import { limits, readLimits } from '../../keyspace/limits.ts'
 import { scanKeys } from '../../keyspace/scan.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
@@ -30,7 +30,7 @@ export const keys = read({
     if (cursor !== undefined) readElementCursor(cursor)
   },
   plan([pattern], shardCount) {
-    const budget = new ReplyBudget('ask for pages with SCAN')
+    const budget = new ReplyBudget('ask for pages with SCAN', readLimits)
     const found: ListItem[] = []
     let nextShard = 0
     const planFor = (open: readonly { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => ({

@@ -39,7 +39,11 @@ const lrange = read({
     parseIndex(args[2]!)
   },
   run: (keyspace, [key, start, stop]) =>
-    valueList(keyspace.lists.range(key!, parseIndex(start!), parseIndex(stop!)), 'ask for a shorter range'),
+    valueList(
+      keyspace.lists.range(key!, parseIndex(start!), parseIndex(stop!)),
+      'ask for a shorter range',
+      keyspace.keys.limits,
+    ),
 })
 
 const lindex = read({

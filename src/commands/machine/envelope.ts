@@ -1,6 +1,6 @@
 import { isDatabase } from '../../api/databases.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { commandLimits } from '../../keyspace/limits.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import { assert } from '../../lib/assert.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
@@ -99,7 +99,7 @@ export function encodeEnvelope(envelope: Envelope): Bytes {
 
 export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   const { session, operations, level = 1, isIndependent = false, database = 0 } = envelope
-  assert(operations.length <= limits.operationsMax, 'too many operations for one entry')
+  assert(operations.length <= commandLimits.operationsMax, 'too many operations for one entry')
   writer.byte(version)
   const levelFlags =
     (level >= 3 ? flagLevel3 : 0) | (level >= 4 ? flagLevel4 : 0) | (level >= 5 ? flagLevel5 : 0)

@@ -1,7 +1,7 @@
 /** Runs the operations of one write: while its entry is applied, or at the leader before there is one (effects/runner.ts). */
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { largeLimitsLevel, largestLimitsLevel, limits } from '../../keyspace/limits.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
@@ -12,6 +12,7 @@ import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
 import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import type { EntryResult } from '../shared/entry-result.ts'
+import { checkReplyElements, elementsOf } from '../shared/replies.ts'
 import type { Participant } from '../transactions/participant.ts'
 import { isContention, isRejection } from '../transactions/piece.ts'
 import type { Operation } from './envelope.ts'
@@ -66,6 +67,7 @@ export class OperationRunner {
     let done = 0
     try {
       let bytes = 0
+      let elements = 0
       for (let i = 0; i < commands.length; i++) {
         const command = commands[i]!
         if (command.mayBeAtomic === false && (commands.length > 1 || command.access === 'read'))
@@ -86,11 +88,11 @@ export class OperationRunner {
         // Each command limits its own reply. This limits their total.
         if (commands.length === 1) continue
         bytes += bytesOf(reply)
-        if (bytes > limits.replyBytesMax)
-          throw new RoundhouseError('REPLY_TOO_LARGE', {
-            max: limits.replyBytesMax,
-            hint: 'read outside of it',
-          })
+        elements += elementsOf(reply)
+        const max = keyspace.keys.limits.replyBytesMax
+        const hint = 'read outside of it'
+        if (bytes > max) throw new RoundhouseError('REPLY_TOO_LARGE', { max, hint })
+        if (keyspace.level >= largestLimitsLevel) checkReplyElements(elements, max, hint)
       }
     } catch (error) {
       this.rows.discard()
@@ -134,15 +136,14 @@ export function isFinal(applied: Applied): boolean {
   return applied.isWithdrawn !== true && !(applied.kind === 'rejected' && isContention(applied.error))
 }
 
-/** A reply with removed data is its only copy, so a session stores it in full. It is no larger than it was in the keyspace. */
+/** A reply with removed data is its only copy, so a session stores it in full, unless large reads came with it. */
 export function storedBytesMax(operations: readonly Operation[], table: CommandTable, level: number): number {
   const isTaking = ({ command: name, args }: Operation) => {
     const command = table.get(name)
     return command?.takes === true || command?.takesOf?.(args) === true
   }
-  return level >= largeLimitsLevel && operations.some(isTaking)
-    ? Number.POSITIVE_INFINITY
-    : limits.sessionReplyBytesMax
+  if (level < largeLimitsLevel || !operations.some(isTaking)) return limits.sessionReplyBytesMax
+  return level < largestLimitsLevel ? Number.POSITIVE_INFINITY : limits.takenReplyBytesMax
 }
 
 /** A transaction's piece has an unknown command. Other replicas apply it, so this one must stop instead of rejecting it. */

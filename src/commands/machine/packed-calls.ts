@@ -11,6 +11,7 @@
  * ```
  */
 import { hasCode, isError, isErrorCode, RemoteError, RoundhouseError } from '../../errors.ts'
+import { commandLimits } from '../../keyspace/limits.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
@@ -30,12 +31,13 @@ export interface PackedCall {
 
 export type Outcome = { readonly reply: Reply; readonly revision: number; readonly lagMs: number } | Error
 
+/** The largest call or reply, with its encoding. */
+export const packedBytesMax = 80 * 1024 * 1024
+
 const flagSession = 1
 const flagShard = 2
 const flagStale = 4
 const flagDatabase = 8
-/** The same limit as for a gRPC call. */
-const argumentsMax = 100_000
 
 export function writeCall(writer: ByteWriter, call: PackedCall): void {
   const { command, args, session, read, shard, database = 0 } = call
@@ -73,7 +75,7 @@ export function readCall(
   const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
   const command = reader.name()
   const count = reader.varint()
-  if (count > argumentsMax) throw new Malformed(`${count} arguments`)
+  if (count > commandLimits.framedArgumentsMax) throw new Malformed(`${count} arguments`)
   const args: Bytes[] = []
   while (args.length < count) args.push(reader.sized())
   const read = (flags & flagStale) === 0 ? 'linearizable' : 'stale'

@@ -1,8 +1,9 @@
-import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { largeLimitsLevel, largestLimitsLevel, limits } from '../../keyspace/limits.ts'
 import { shortNameBytesMax } from '../../keyspace/rows/element-names.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { CommandTable } from '../command.ts'
 import { commands } from '../table.ts'
+import { isLargeWrite } from './large-writes.ts'
 
 /**
  * Feature levels. Log entries are permanent, and a replica stops at an entry that it does not understand (machine.ts), so
@@ -23,7 +24,7 @@ import { commands } from '../table.ts'
  * | 2 | STREAM.BATCH |
  * | 3 | the remaining Redis commands, larger limits, partition slots in the stream catalog |
  * | 4 | the level recorded in each entry, and whatever depends on level 4 in one of the ways above |
- * | 5 | the level recorded in each piece of a transaction, a limit rejects a whole MULTI or script, sweeps that skip locked keys, GROUP.START, GROUP.KAFKA.*, partitioners, record extensions, STREAM.PRODUCE, stream group counters, COUNT of scans, long keys in scripts, redis.REDIS_VERSION 7.4.0 |
+ * | 5 | the level recorded in each piece of a transaction, a limit rejects a whole MULTI or script, sweeps that skip locked keys, GROUP.START, GROUP.KAFKA.*, partitioners, record extensions, STREAM.PRODUCE, stream group counters, COUNT of scans, long keys in scripts, redis.REDIS_VERSION 7.4.0, larger commands, transactions and replies |
  */
 export const supportedLevel = 5
 
@@ -40,7 +41,11 @@ export function levelOf(
   operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],
   table: CommandTable,
 ): number {
-  let level = operations.length > limits.firstOperationsMax ? 4 : 1
+  let level = isLargeWrite(operations)
+    ? largestLimitsLevel
+    : operations.length > limits.firstOperationsMax
+      ? 4
+      : 1
   for (const { command: name, args = [] } of operations) {
     const command = table.get(name)
     level = Math.max(level, command?.since ?? 1, command?.sinceOf?.(args) ?? 1)

@@ -56,7 +56,7 @@ function rangeCommand(name: string, isReversed: boolean): Command {
       let [from, to] = [stream.countBefore(start), stream.countThrough(end)]
       if (isReversed) from = Math.max(from, to - max)
       else to = Math.min(to, from + max)
-      const space = ReplySpace.ofWhole(keys)
+      const space = ReplySpace.ofRead(keys)
       return nested(array(Array.from(stream.entries(from, to, isReversed), entry => space.entry(entry))))
     },
   })

@@ -28,9 +28,12 @@ export function entryValue({ id, fields }: StreamEntry): RedisValue {
 /** The remaining capacity of a reply, in items and in bytes. Any one entry fits into an empty reply. */
 export class ReplySpace {
   private items: number
-  private bytes: number = limits.replyBytesMax
+  private bytes: number
+  private parts: number = limits.replyElementsMax
+  private readonly bytesMax: number
 
-  constructor(itemsMax: number) {
+  constructor(itemsMax: number, bytesMax: number = limits.replyBytesMax) {
+    this.bytes = this.bytesMax = bytesMax
     this.items = itemsMax
   }
 
@@ -43,10 +46,16 @@ export class ReplySpace {
     return new ReplySpace(keys.limits.rowsVisitedMax)
   }
 
+  /** Like `ofWhole`, for a command that only reads. */
+  static ofRead({ limits }: Keys): ReplySpace {
+    return new ReplySpace(limits.rowsVisitedMax, limits.replyBytesMax)
+  }
+
   /** Reserves space for one item with these byte strings. Returns false if it does not fit. */
   take(parts: readonly Bytes[], extraBytes = 0): boolean {
     const bytes = entryBytes(parts) + extraBytes
-    if (this.items === 0 || bytes > this.bytes) return false
+    if (this.items === 0 || bytes > this.bytes || parts.length > this.parts) return false
+    this.parts -= parts.length
     this.items--
     this.bytes -= bytes
     return true
@@ -56,7 +65,7 @@ export class ReplySpace {
   require(parts: readonly Bytes[], extraBytes = 0): void {
     if (!this.take(parts, extraBytes))
       throw new RoundhouseError('REPLY_TOO_LARGE', {
-        max: limits.replyBytesMax,
+        max: this.bytesMax,
         hint: 'request fewer items at once',
       })
   }

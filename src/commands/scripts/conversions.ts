@@ -1,5 +1,5 @@
 /** Converts between Redis replies and Lua values (https://redis.io/docs/latest/develop/programmability/lua-api/). */
-import { limits } from '../../keyspace/limits.ts'
+import { largestLimits, limits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { costs, LimitExceeded } from '../../lua/budget.ts'
 import { luaTypes } from '../../lua/c-api.ts'
@@ -93,6 +93,7 @@ export class ReplyReader {
   private readonly lua: Lua
   private readonly protocol: ScriptProtocol
   private bytes = 0
+  private values = 0
 
   constructor(lua: Lua, protocol: ScriptProtocol) {
     this.lua = lua
@@ -108,7 +109,9 @@ export class ReplyReader {
     this.bytes += 8
     if ('text' in value) this.bytes += value.text.length
     else if ('value' in value && typeof value.value === 'object') this.bytes += value.value.length
-    if (this.bytes > limits.replyBytesMax + 8) throw new LimitExceeded('reply')
+    const { replyBytesMax } = this.lua.isSupervised ? largestLimits : limits
+    if (this.bytes > replyBytesMax + 8 || ++this.values > limits.replyElementsMax + 1)
+      throw new LimitExceeded('reply')
     return value
   }
 

@@ -1,4 +1,5 @@
 /** The replies of SCRIPT.RUN. The caller's node interprets them; clients never see them. */
+import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
@@ -58,6 +59,10 @@ export function finishedReply({ value, isNew, caller, messages, denied }: Finish
 }
 
 export function finishedIn(reply: Reply): Finished {
+  if (reply.kind === 'success')
+    throw new RoundhouseError('OUTCOME_UNKNOWN', {
+      why: 'the script has run, but its reply was too large to keep for a retry',
+    })
   assert(reply.kind === 'nested' && reply.value.kind === 'array', 'a script has an outcome')
   const { items } = reply.value
   const messages: Message[] = []

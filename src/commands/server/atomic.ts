@@ -28,8 +28,19 @@ export const atomic = write({
   },
 })
 
+/** Several layers ask for the operations of a call, so those of a long one are kept. */
+const knownOperations = new WeakMap<readonly Bytes[], readonly Operation[]>()
+const keptArgumentsMin = 1_000
+
 /** Throws SYNTAX. */
-export function operationsOf(args: readonly Bytes[]): Operation[] {
+export function operationsOf(args: readonly Bytes[]): readonly Operation[] {
+  if (args.length < keptArgumentsMin) return splitOperations(args)
+  const operations = knownOperations.get(args) ?? splitOperations(args)
+  knownOperations.set(args, operations)
+  return operations
+}
+
+function splitOperations(args: readonly Bytes[]): Operation[] {
   const operations: Operation[] = []
   for (let at = 1; at < args.length; ) {
     const command = toLatin1(args[at]!).toUpperCase()
@@ -48,8 +59,12 @@ export function operationsOf(args: readonly Bytes[]): Operation[] {
 /** Builds the arguments of an ATOMIC call. `key` is any key of the operations. */
 export function atomicArgs(key: Bytes, operations: readonly Operation[]): Bytes[] {
   const all = [key]
+  let last = { command: '', count: 0, name: key, countText: key }
   for (const { command, args } of operations) {
-    all.push(fromLatin1(command), integerBytes(args.length))
+    // A long transaction usually repeats one command.
+    if (command !== last.command || args.length !== last.count || all.length === 1)
+      last = { command, count: args.length, name: fromLatin1(command), countText: integerBytes(args.length) }
+    all.push(last.name, last.countText)
     for (const arg of args) all.push(arg)
   }
   return all

@@ -39,7 +39,8 @@ const smembers = read({
   summary: 'Returns all members of a set in order',
   usage: 'key',
   redis: { since: '1.0.0', group: 'set', reply: 'set' },
-  run: (keyspace, [key]) => nameList(keyspace.sets.all(key!), 'ask for pages with SSCAN'),
+  run: (keyspace, [key]) =>
+    nameList(keyspace.sets.all(key!), 'ask for pages with SSCAN', keyspace.keys.limits),
 })
 
 const sismember = read({
@@ -135,7 +136,7 @@ const srandmember = read({
   check: ([, count]) => void (count === undefined || readChoice(count)),
   run(keyspace, [key, count]) {
     if (count === undefined) return valueOrNil(keyspace.sets.choose(key!, { count: 1, mayRepeat: false })[0])
-    return nameList(keyspace.sets.choose(key!, readChoice(count)), 'ask for fewer')
+    return nameList(keyspace.sets.choose(key!, readChoice(count)), 'ask for fewer', keyspace.keys.limits)
   },
 })
 

@@ -1,5 +1,5 @@
 import { type FactsOf, isErrorCode, RoundhouseError } from '../../errors.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { commandLimits, limits } from '../../keyspace/limits.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
@@ -77,7 +77,7 @@ function readResult(reader: ByteReader): EntryResult {
     return { kind: 'rejected', revision, operation, error: new RoundhouseError(code, facts) }
   }
   const count = reader.varint()
-  if (count > limits.operationsMax) throw new Malformed(`${count} replies`)
+  if (count > commandLimits.operationsMax) throw new Malformed(`${count} replies`)
   const replies = Array.from(
     { length: count },
     (): Reply => (kind === 2 ? { kind: 'success', success: true } : readReply(reader)),

@@ -92,7 +92,7 @@ export function rangeCommand(
     check: args => void parse(args),
     run(keyspace, args) {
       const query = parse(args)
-      return memberList(readRange(keyspace, args[0]!, query), query.withScores)
+      return memberList(readRange(keyspace, args[0]!, query), query.withScores, keyspace.keys.limits)
     },
   })
 }

@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { type ApplyLimits, limits } from '../../keyspace/limits.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import type { ListItem, Reply } from '../command.ts'
@@ -23,13 +23,17 @@ export function valueOrNil(value: Bytes | undefined): Reply {
   return value === undefined ? nil : { kind: 'value', value }
 }
 
+/** A read passes the limits of its keyspace. The default is the limit of a write, whose session may have to store the reply. */
+type ReplyLimit = Pick<ApplyLimits, 'replyBytesMax'>
+
 /** Builds a list reply. If it is too long, `hint` tells the client what to request instead. Throws REPLY_TOO_LARGE. */
 export function listOf<Value>(
   values: Iterable<Value>,
   itemOf: (value: Value, index: number) => ListItem,
   hint: string,
+  limit?: ReplyLimit,
 ): Reply {
-  const budget = new ReplyBudget(hint)
+  const budget = new ReplyBudget(hint, limit)
   const items: ListItem[] = []
   for (const value of values) {
     const item = itemOf(value, items.length)
@@ -40,31 +44,34 @@ export function listOf<Value>(
 }
 
 /** A list of fields or members without values. Throws REPLY_TOO_LARGE. */
-export function nameList(names: Iterable<Bytes>, hint: string): Reply {
-  return listOf(names, key => ({ key }), hint)
+export function nameList(names: Iterable<Bytes>, hint: string, limit?: ReplyLimit): Reply {
+  return listOf(names, key => ({ key }), hint, limit)
 }
 
 /** A list of values, with an empty item for each missing one. Throws REPLY_TOO_LARGE. */
-export function valueList(values: Iterable<Bytes | undefined>, hint: string): Reply {
-  return listOf(values, value => (value === undefined ? {} : { value }), hint)
+export function valueList(values: Iterable<Bytes | undefined>, hint: string, limit?: ReplyLimit): Reply {
+  return listOf(values, value => (value === undefined ? {} : { value }), hint, limit)
 }
 
 /** Members of a sorted set, with or without their scores. Throws REPLY_TOO_LARGE. */
-export function memberList(entries: readonly Entry[], withScores: boolean): Reply {
+export function memberList(entries: readonly Entry[], withScores: boolean, limit?: ReplyLimit): Reply {
   const itemOf = ({ score, member }: Entry): ListItem => ({
     key: fromLatin1(member),
     ...(withScores ? { value: scoreBytes(score) } : {}),
   })
-  return listOf(entries, itemOf, 'ask for a shorter range')
+  return listOf(entries, itemOf, 'ask for a shorter range', limit)
 }
 
 /** Counts the bytes of a list as it grows, and rejects a reply that exceeds the limit. */
 export class ReplyBudget {
   private bytes = 0
+  private elements = 0
   private readonly hint: string
+  private readonly bytesMax: number
 
   /** `hint` tells the client what to request instead. Sessions store it, so rewording it needs a feature level. */
-  constructor(hint: string) {
+  constructor(hint: string, { replyBytesMax }: ReplyLimit = limits) {
+    this.bytesMax = replyBytesMax
     this.hint = hint
   }
 
@@ -72,7 +79,26 @@ export class ReplyBudget {
   spend(first?: Bytes, second?: Bytes): void {
     // The approximate encoding overhead of an item.
     this.bytes += 8 + (first?.length ?? 0) + (second?.length ?? 0)
-    if (this.bytes > limits.replyBytesMax)
-      throw new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint: this.hint })
+    const { bytesMax: max, hint } = this
+    if (this.bytes > max) throw new RoundhouseError('REPLY_TOO_LARGE', { max, hint })
+    // Below feature level 5, the limit of bytes is always reached first.
+    checkReplyElements(++this.elements, max, hint)
   }
+}
+
+export function elementsOf(reply: Reply): number {
+  return reply.kind === 'list' ? reply.items.length : reply.kind === 'nested' ? leavesOf(reply.value) : 0
+}
+
+function leavesOf(value: RedisValue): number {
+  return 'items' in value ? value.items.reduce((sum, item) => sum + leavesOf(item), 0) : 1
+}
+
+/** `max` is the limit of bytes, which the error also names. Throws REPLY_TOO_LARGE. */
+export function checkReplyElements(elements: number, max: number, hint: string): void {
+  if (elements > limits.replyElementsMax)
+    throw new RoundhouseError('REPLY_TOO_LARGE', {
+      max,
+      hint: `it has more than ${limits.replyElementsMax} elements, ${hint}`,
+    })
 }

@@ -1,5 +1,6 @@
 import { keysAmong } from '../../api/command-facts.ts'
 import { type ReadArguments, splitRead } from '../../api/redis-streams/read-arguments.ts'
+import { readLimits } from '../../keyspace/limits.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, GatherPart, ListItem, Reply } from '../command.ts'
@@ -41,7 +42,7 @@ export function sumCounts(parts: readonly GatherPart[]): Reply {
 
 /** Puts each part's items at its keys' positions. Throws REPLY_TOO_LARGE. */
 export function mergeItems(parts: readonly GatherPart[]): Reply {
-  const budget = new ReplyBudget('ask for fewer keys at once')
+  const budget = new ReplyBudget('ask for fewer keys at once', readLimits)
   const items: ListItem[] = new Array(parts.reduce((sum, part) => sum + part.positions.length, 0))
   for (const { positions, reply } of parts) {
     assert(reply.kind === 'list' && reply.items.length === positions.length, 'an item for each key')

@@ -43,7 +43,8 @@ export function setAlgebra(name: string, { operation, description }: About): Com
     redis: { since: '1.0.0', group: 'set', reply: 'set' },
     since: 3,
     across: 'read',
-    run: (keyspace, keys) => nameList(operation(keyspace, keys), 'store it, and ask for pages with SSCAN'),
+    run: (keyspace, keys) =>
+      nameList(operation(keyspace, keys), 'store it, and ask for pages with SSCAN', keyspace.keys.limits),
   })
 }
 

@@ -140,7 +140,7 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
     check: args => void parseArgs(args),
     run(keyspace, args) {
       const query = parseArgs(args)
-      return memberList(combined(keyspace, query, operation), query.withScores)
+      return memberList(combined(keyspace, query, operation), query.withScores, keyspace.keys.limits)
     },
   })
 }

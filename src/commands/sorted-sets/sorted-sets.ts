@@ -57,7 +57,7 @@ const zrange = read({
   check: args => void parseZrange(args),
   run(keyspace, args) {
     const query = parseZrange(args)
-    return memberList(readRange(keyspace, args[0]!, query), query.withScores)
+    return memberList(readRange(keyspace, args[0]!, query), query.withScores, keyspace.keys.limits)
   },
 })
 
@@ -255,7 +255,7 @@ const zrandmember = read({
     const chosen = mayRepeat ? ranks.map(() => random.below(members)) : shuffled(ranks, count, random)
     const entries =
       chosen.length < members / 8 ? chosen.flatMap(at) : entriesAt(sortedSets.slice(key!, 0, members), chosen)
-    return memberList(entries, option !== undefined)
+    return memberList(entries, option !== undefined, keyspace.keys.limits)
   },
 })
 

@@ -86,6 +86,7 @@ const mget = read({
     valueList(
       keys.map(key => keyspace.getIfString(key)),
       'ask for fewer keys at once',
+      keyspace.keys.limits,
     ),
 })
 

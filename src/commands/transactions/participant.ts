@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { readLimits } from '../../keyspace/limits.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import { prefixes, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
 import { ExpiryWindow } from '../../keyspace/transactions/expiry-window.ts'
@@ -211,7 +212,7 @@ export class Participant {
     try {
       const replies = isLastOnly
         ? encodeReplies(piece.operations.map(operation => runner.run(piece, operation)).slice(-1))
-        : runner.runAll(piece)
+        : runner.runAll(piece, readLimits.replyBytesMax)
       const isChanged = [...runner.locks.keys()].some(
         key =>
           this.removals.lastChange(rows, key) > sinceRevision || expiresWithin(rows, key, sinceMs, nowMs),

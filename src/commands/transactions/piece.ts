@@ -1,6 +1,6 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { largestLimitsLevel, limits, limitsOf } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
@@ -17,6 +17,7 @@ import type { KeyEvents } from '../machine/key-events.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { rejectedReply } from '../server/exec.ts'
 import { checkNoLimitError, errorReply, limitsRejectAllLevel } from '../server/limit-errors.ts'
+import { checkReplyElements, elementsOf } from '../shared/replies.ts'
 import type { ResolvedCall } from '../shared/resolved-call.ts'
 import { keysOf } from '../shared/scatter.ts'
 import { partitionOf } from '../shared/stream-arguments.ts'
@@ -190,18 +191,21 @@ export class PieceRunner {
   }
 
   /** Returns the encoded replies. Throws the rejection that fails the piece, and what `onLock` throws. */
-  runAll(piece: Piece): Bytes {
+  runAll(piece: Piece, max: number = limits.replyBytesMax): Bytes {
     const writer = new ByteWriter()
+    let elements = 0
     for (const operation of piece.operations) {
       const reply = this.run(piece, operation)
       if (piece.level >= limitsRejectAllLevel && piece.isTried !== true) checkNoLimitError(reply)
       writeReply(writer, reply)
       // The margin covers the framing of a reply that a single command may return.
-      if (writer.written > limits.replyBytesMax + 512 * 1024)
+      if (writer.written > max + 512 * 1024)
         throw new RoundhouseError('REPLY_TOO_LARGE', {
-          max: limits.replyBytesMax,
+          max,
           hint: 'read less in one transaction',
         })
+      elements += elementsOf(reply)
+      if (piece.level >= largestLimitsLevel) checkReplyElements(elements, max, 'read less in one transaction')
     }
     return writer.finish()
   }
@@ -211,11 +215,12 @@ export class PieceRunner {
     if (command === undefined)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `command ${operation.command}` })
     const { keys } = this.keyspace
-    const { logNowMs, level, onAccess } = keys
+    const { logNowMs, level, onAccess, limits: entryLimits } = keys
     const isExclusive = isWriting(command)
     // The timestamps of a partition's records must never decrease, and they are in no reply.
     if (command.name !== 'STREAM.APPEND') keys.logNowMs = piece.timeMs
     keys.level = piece.level
+    keys.limits = limitsOf(piece.level)
     keys.expiryObserver = this.expiryObserver
     // Each operation has its own seed, so that omitting the reads does not change the writes.
     const random = new Prng(piece.seed + operation.position)
@@ -238,6 +243,7 @@ export class PieceRunner {
       this.rows.meter = null
       keys.logNowMs = logNowMs
       keys.level = level
+      keys.limits = entryLimits
       keys.expiryObserver = null
       keys.onAccess = onAccess
     }

@@ -30,5 +30,7 @@ export type Respond = (error: GrpcStatus | null, message?: Buffer) => void
 export interface ServerMethod<Request> {
   readonly path: string
   readonly requestStream: boolean
+  /** Overrides the server's limit for one request. */
+  readonly messageBytesMax?: number
   readonly requestDeserialize: (bytes: Buffer) => Request
 }

@@ -10,12 +10,13 @@ import { unwrapCommitted } from '../../commands/transactions/messages.ts'
 import { keysByShard, Split } from '../../commands/transactions/split.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
+import { largestLimitsLevel, limits } from '../../keyspace/limits.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
-import { rejectEarlyDatabase } from '../../metadata/feature-level.ts'
+import { rejectEarlyDatabase, requireLevel } from '../../metadata/feature-level.ts'
 import type { Call, CallReceiver, CallResult } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
@@ -151,6 +152,9 @@ export class Router {
     checkSession(call)
     let bytes = 0
     for (const { length } of call.args) bytes += length
+    // A node of an earlier release would close the stream that forwards such a call.
+    if (call.args.length > limits.argumentsMax || bytes > limits.argumentBytesMax)
+      requireLevel(this.options.metadata(), `a ${command.name} of this size`, largestLimitsLevel)
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)

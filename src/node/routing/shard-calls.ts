@@ -85,7 +85,7 @@ export class ShardCalls {
   readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
   readonly forwarded: ForwardedCalls
   readonly gate: LockGate
-  private readonly busy: BusyShards
+  readonly busy: BusyShards
 
   constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
     this.options = options
@@ -172,7 +172,7 @@ export class ShardCalls {
           ? await this.runWithRetries(located, turn)
           : await readInOrder([turn], () => this.runWithRetries(located, turn), revisionOf)
       // The calls that have waited behind this one are moving, although the leader sees no backlog.
-      if (turn?.next?.waiting != null && outcome.status === 'applied') this.busy.note(located.shard)
+      if (turn?.next?.previous != null && outcome.status === 'applied') this.busy.note(located.shard)
       return outcome
     } catch (error) {
       // Only a bug gets here.
@@ -205,7 +205,10 @@ export class ShardCalls {
       if (this.isPartitioned(shard))
         return isWithoutLeader(failure) ? notSent(new RoundhouseError('NO_LEADER', { shard })) : failure
       const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
-      if (this.isOver(located, pauseMs)) return outOfTime(located, failure)
+      // A write that timed out in the leader's queue gets no new deadline, because its successors may still be there. A
+      // change of leader rejects them too.
+      const isExpired = !isWithoutLeader(last) && clock.now() + pauseMs >= located.deadline
+      if (isExpired || this.isOver(located, pauseMs)) return outOfTime(located, failure)
       this.counters.retried++
       const before = turn?.retry() ?? null
       await sleep(clock, pauseMs)

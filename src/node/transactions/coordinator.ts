@@ -17,7 +17,7 @@ import {
 } from '../../commands/transactions/piece.ts'
 import { Split } from '../../commands/transactions/split.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { limits, readLimits } from '../../keyspace/limits.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -104,7 +104,7 @@ export class Coordinator {
         this.counters.lockingReads++
         return null
       }
-      checkTotal(replies)
+      checkTotal(replies, readLimits.replyBytesMax)
       const { revisions } = state
       return applied({
         replies: combine(split, replies),
@@ -296,6 +296,12 @@ export class Coordinator {
     start: (shards: Iterable<number>) => Attempt,
     isLocked: boolean,
   ): Promise<CallResult | null> {
+    const note = retried === null ? emptyBytes : noteOf(result)
+    // The note must fit in the entry of COMMIT.
+    if (note.length > transactionLimits.pieceBytesMax) {
+      const hint = 'read less in a transaction across shards'
+      throw new Rejected(new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint }))
+    }
     const isDry = result instanceof Error
     const tried = [...trial.pieces].map(([shard, each]) => ({ shard, piece: each.pieceOf(each.operations) }))
     const pieces = tried.sort(byShard)
@@ -332,7 +338,7 @@ export class Coordinator {
       frees,
       takes: true,
       expected: own?.expected ?? emptyBytes,
-      note: retried === null ? emptyBytes : noteOf(result),
+      note,
     }
     const shards = others.map(({ shard }) => shard)
     const stored = await attempt.commit(request, shards, retried?.session ?? null)
@@ -435,11 +441,11 @@ function noteOf(result: Reply | RoundhouseError): Bytes {
 }
 
 /** Throws REPLY_TOO_LARGE. The margin covers the framing of a reply that is within the limit. */
-function checkTotal(replies: ReadonlyMap<number, Bytes>): void {
+function checkTotal(replies: ReadonlyMap<number, Bytes>, max: number = limits.replyBytesMax): void {
   const bytes = [...replies.values()].reduce((sum, { length }) => sum + length, 0)
-  if (bytes > limits.replyBytesMax + 512 * 1024)
+  if (bytes > max + 512 * 1024)
     throw new RoundhouseError('REPLY_TOO_LARGE', {
-      max: limits.replyBytesMax,
+      max,
       hint: 'ask for fewer keys at once',
     })
 }

@@ -5,10 +5,11 @@ import { rejectionIn } from '../../commands/server/exec.ts'
 import { checkNoLimitError } from '../../commands/server/limit-errors.ts'
 import { done } from '../../commands/shared/replies.ts'
 import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
+import { checkSize } from '../../commands/table.ts'
 import { addLocksOfCall, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
 import { Split, type Step } from '../../commands/transactions/split.ts'
-import { RoundhouseError } from '../../errors.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { LimitError, RoundhouseError } from '../../errors.ts'
+import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
@@ -39,6 +40,9 @@ export interface Interaction {
 const operationsPerProcedure = 16
 /** A key counts as contended for one to two seconds after a conflict. */
 const reviewsPerContention = 10
+/** A call with many arguments gets this much more time for each, within the lifetime of an attempt. */
+const msPerArgument = 0.05
+const addedMsMax = 20_000
 
 /** The entry point for transactions whose keys are in several shards. */
 export class Transactions {
@@ -92,7 +96,8 @@ export class Transactions {
   ): Promise<CallResult> {
     // A leader checks the level of a step, but not that of the commands in its piece.
     rejectAbove(this.options.metadata(), operationsOf(split.steps), this.options.commands)
-    const deadline = this.deadlineOf(call)
+    checkPieces(split)
+    let deadline = this.deadlineOf(call)
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
     const isRead = !isStored && !split.steps.some(({ command }) => isWriting(command))
@@ -101,9 +106,16 @@ export class Transactions {
     // The call takes its position among the calls of its connection on all its shards at once.
     const shards = [...split.pieces.keys()]
     const turns = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))
+    const moved = (result: CallResult) => {
+      for (const [i, { next }] of turns.entries()) if (next !== null) this.shards.busy.note(shards[i]!)
+      return result
+    }
     try {
       for (const { previous } of turns) if (previous !== null) await previous
-      if (split.hasDataFlow) return await this.runInteractively(parsed, split, call, deadline, isRead)
+      // As in one shard, the time behind earlier calls that make progress does not count.
+      if (turns.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
+        deadline = this.deadlineOf(call)
+      if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
       const run = () => {
         for (const turn of turns) turn.startAttempt()
         return isStored && isScatteredWrite(parsed.command)
@@ -113,7 +125,7 @@ export class Transactions {
       const outcome = await (isRead
         ? readInOrder(turns, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
         : run())
-      return resultOf(parsed.command, split, unwrap(outcome), !isRead && call.session !== null)
+      return moved(resultOf(parsed.command, split, unwrap(outcome), !isRead && call.session !== null))
     } finally {
       for (const turn of turns) turn.leave()
     }
@@ -131,8 +143,9 @@ export class Transactions {
     )
   }
 
-  private deadlineOf({ timeoutMs }: Call): number {
-    return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax)
+  private deadlineOf({ timeoutMs, args }: Call): number {
+    const addedMs = Math.min(addedMsMax, Math.floor(args.length * msPerArgument))
+    return this.options.clock.now() + Math.min(timeoutMs, this.options.timeoutMsMax) + addedMs
   }
 
   private async runOrScatter(
@@ -267,6 +280,28 @@ export async function runSteps<Each extends Operation>(
     replies.push(reply)
   }
   return transaction === null ? replies[0]! : atomicReply(replies)
+}
+
+/** Each piece must fit in one entry. */
+function checkPieces({ pieces, hasDataFlow }: Split): void {
+  // A trial builds its own pieces, and checks them.
+  if (hasDataFlow) return
+  const { pieceArgumentsMax, pieceBytesMax } = transactionLimits
+  for (const [shard, operations] of pieces) {
+    let count = 0
+    let bytes = 0
+    for (const { args } of operations) {
+      count += args.length
+      for (const { length } of args) bytes += length
+    }
+    const what = `part of the transaction in shard ${shard}`
+    checkSize(what, bytes, pieceBytesMax)
+    if (count > pieceArgumentsMax)
+      throw new LimitError('INVALID_ARGUMENT', {
+        what,
+        accepted: `at most ${pieceArgumentsMax} arguments, not ${count}`,
+      })
+  }
 }
 
 function resultOf(

@@ -7,7 +7,7 @@ import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { AtomicRequest, Append as ProtoAppend } from '../../gen/clusterpb/cluster.ts'
 import { AtomicResponse } from '../../gen/clusterpb/cluster.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { commandLimits } from '../../keyspace/limits.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import type { CallResult, Service, Session } from '../../node/ports.ts'
 import { readRequest, readSession, writeResponse } from '../../peer/call-codec.ts'
@@ -33,10 +33,10 @@ export async function readAtomic(
   isKeyed: (command: string) => boolean,
 ): Promise<RequestedAtomic> {
   const { length } = request.operations
-  if (length === 0 || length > limits.operationsMax)
+  if (length === 0 || length > commandLimits.operationsMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${length} operations`,
-      accepted: `1 to ${limits.operationsMax}`,
+      accepted: `1 to ${commandLimits.operationsMax}`,
     })
   const { database = 0 } = request
   const operations: Operation[] = []

@@ -87,7 +87,11 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.stream = options.stream
     this.principal = options.principal
     this.encoding = options.encoding
-    this.reader = new GrpcReader(grpcLimits.messageBytesMax, unreadable, this.encoding !== 'identity')
+    this.reader = new GrpcReader(
+      options.method.messageBytesMax ?? grpcLimits.messageBytesMax,
+      unreadable,
+      this.encoding !== 'identity',
+    )
     this.memory = options.memory
     this.connection = options.connection
     this.deadlineMs = options.deadlineMs

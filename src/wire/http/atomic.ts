@@ -9,7 +9,7 @@ import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { commandLimits } from '../../keyspace/limits.ts'
 import { toUtf8 } from '../../lib/bytes.ts'
 import type { StreamService } from '../../node/ports.ts'
 import { encodeResponse } from '../../peer/call-codec.ts'
@@ -53,7 +53,7 @@ export function atomicRoute(run: Run): Route {
 }
 
 function parse(body: Buffer): readonly unknown[] {
-  const accepted = `{"operations": […]} with 1 to ${limits.operationsMax} commands and appends, and no other field`
+  const accepted = `{"operations": […]} with 1 to ${commandLimits.operationsMax} commands and appends, and no other field`
   let given: { readonly operations?: unknown } | null
   try {
     given = JSON.parse(body.toString())
@@ -62,7 +62,7 @@ function parse(body: Buffer): readonly unknown[] {
   }
   const { operations, ...others } = given ?? {}
   const count = Array.isArray(operations) ? operations.length : 0
-  if (count === 0 || count > limits.operationsMax || Object.keys(others).length > 0)
+  if (count === 0 || count > commandLimits.operationsMax || Object.keys(others).length > 0)
     throw invalid('body', accepted)
   return operations as readonly unknown[]
 }

@@ -26,12 +26,12 @@ import type {
   TransactionPort,
 } from './ports.ts'
 import { Subscriptions } from './subscriptions.ts'
-import { RespError } from './values.ts'
+import type { RespError } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
 
 type Request =
   | RedisRequest
-  | { readonly kind: 'too-large' }
+  | { readonly kind: 'too-large'; readonly error: Error }
   | { readonly kind: 'malformed'; readonly reason: string }
 
 const noResponse = Buffer.alloc(0)
@@ -236,8 +236,8 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   private parsed(words: Words): void {
-    if (words === null) {
-      this.pipeline.enqueue({ kind: 'too-large' }, 0)
+    if (words instanceof Error) {
+      this.pipeline.enqueue({ kind: 'too-large', error: words }, 0)
       return
     }
     const written = toName(words[0]!)
@@ -255,9 +255,7 @@ export class RespClient implements PipelineProtocol<Request> {
     try {
       if (request.kind === 'command') return this.dispatcher.run(this, request)
       this.transaction?.abort()
-      return new RespError(
-        `ERR an argument is too large: at most ${respLimits.bulkBytesMax} bytes are accepted`,
-      )
+      return request.error
     } catch (error) {
       return error as Error
     } finally {
@@ -295,7 +293,7 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   private countQueued(bytes: number): void {
-    if (this.transaction === null) {
+    if (this.transaction === null || this.transaction.isAborted) {
       this.queued?.close()
       this.queued = null
       return

@@ -1,6 +1,10 @@
 /** Parses Redis commands from a byte stream: arrays of bulk strings, or inline commands. */
+import { tooMany } from '../../commands/table.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { commandLimits } from '../../keyspace/limits.ts'
 import { PieceReader } from '../../lib/piece-reader.ts'
 import { splitLine } from './inline.ts'
+import { RespError } from './values.ts'
 
 export const respLimits = {
   /** The longest line: an array or string header, or an inline command. */
@@ -9,7 +13,8 @@ export const respLimits = {
   bulkBytesMax: 8 * 1024 * 1024,
   /** Redis's proto-max-bulk-len. A longer argument is a protocol error and is not skipped. */
   skippedBytesMax: 512 * 1024 * 1024,
-  argumentsMax: 1024 * 1024,
+  /** As in Redis, a longer array is a protocol error. A shorter one that exceeds `commandLimits` is skipped. */
+  skippedWordsMax: 2 ** 31 - 1,
   /** The memory that an argument holds besides its bytes. */
   argumentOverheadBytes: 96,
 } as const
@@ -19,21 +24,22 @@ export class ProtocolError extends Error {
   override readonly name = 'ProtocolError'
 }
 
-/** Null for a command with an oversized argument. */
-export type Words = readonly Buffer[] | null
-
-const noBytes = Buffer.alloc(0)
+/** An error stands for a command that was skipped because it exceeds a limit. */
+export type Words = readonly Buffer[] | Error
 
 /** `push` throws ProtocolError. */
 export class RespParser extends PieceReader {
   private readonly onCommand: (words: Words) => void
-  /** Bytes left to skip of an oversized argument, including its CRLF. */
+  /** Bytes left to skip of an argument, including its CRLF. */
   private skippedBytes = 0
   private words: Buffer[] = []
   /** Arguments still expected for the current command. */
   private missing = 0
   private wordsBytes = 0
-  private isTooLarge = false
+  /** The total length of the current command's words, including the skipped ones. */
+  private commandBytes = 0
+  /** Why the rest of the current command is skipped. */
+  private excess: Error | 'bytes' | null = null
 
   constructor(onCommand: (words: Words) => void) {
     super()
@@ -61,9 +67,12 @@ export class RespParser extends PieceReader {
       return end + 1
     }
     const count = numberOf(bytes, at + 1, lineEnd)
-    if (count === null || count > respLimits.argumentsMax) throw new ProtocolError('invalid multibulk length')
+    if (count === null || count > respLimits.skippedWordsMax)
+      throw new ProtocolError('invalid multibulk length')
     this.missing = Math.max(0, count)
-    this.isTooLarge = false
+    const { argumentsMax } = commandLimits
+    this.excess = count - 1 > argumentsMax ? tooMany('arguments', count - 1, argumentsMax) : null
+    this.commandBytes = 0
     return end + 1
   }
 
@@ -72,8 +81,14 @@ export class RespParser extends PieceReader {
     const length = numberOf(bytes, at + 1, lineEnd)
     if (length === null || length < 0 || length > respLimits.skippedBytesMax)
       throw new ProtocolError('invalid bulk length')
-    if (length > respLimits.bulkBytesMax) {
-      this.isTooLarge = true
+    if (length > respLimits.bulkBytesMax)
+      this.excess = new RespError(
+        `ERR an argument is too large: at most ${respLimits.bulkBytesMax} bytes are accepted`,
+      )
+    else if (this.commandBytes + length > commandLimits.argumentBytesMax) this.excess ??= 'bytes'
+    if (this.excess !== null) {
+      this.words.length = this.wordsBytes = 0
+      this.commandBytes += length
       this.skippedBytes = length + 2
       return from
     }
@@ -81,25 +96,34 @@ export class RespParser extends PieceReader {
       this.needs(from - at + length + 2)
       return at
     }
-    this.add(bytes.subarray(from, from + length))
+    this.words.push(bytes.subarray(from, from + length))
+    this.wordsBytes += length + respLimits.argumentOverheadBytes
+    this.commandBytes += length
+    this.endWord()
     return from + length + 2
   }
 
   private skip(bytes: Buffer, at: number): number {
     const available = Math.min(this.skippedBytes, bytes.length - at)
     this.skippedBytes -= available
-    if (this.skippedBytes === 0) this.add(noBytes)
+    if (this.skippedBytes === 0) this.endWord()
     return at + available
   }
 
-  private add(word: Buffer): void {
-    this.words.push(word)
-    this.wordsBytes += word.length + respLimits.argumentOverheadBytes
+  private endWord(): void {
     if (--this.missing > 0) return
-    const { words } = this
+    const { words, excess } = this
     this.words = []
     this.wordsBytes = 0
-    this.onCommand(this.isTooLarge ? null : words)
+    if (excess !== 'bytes') this.onCommand(excess ?? words)
+    else
+      this.onCommand(
+        new RoundhouseError('TOO_LARGE', {
+          what: 'command',
+          bytes: this.commandBytes,
+          max: commandLimits.argumentBytesMax,
+        }),
+      )
   }
 }
 

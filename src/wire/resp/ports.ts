@@ -90,6 +90,7 @@ export interface TransactionPort<Client> {
   readonly isOneEntry: boolean
   readonly length: number
   queue(name: string, args: readonly Buffer[], own: LocalCommand<Client> | undefined): RedisValue
+  readonly isAborted: boolean
   abort(): void
   checked(check: () => void): void
   exec(watched: ReadonlyMap<string, number>): Promise<RedisValue>

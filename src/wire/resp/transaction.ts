@@ -4,6 +4,7 @@
  * after the call, except for a leading FLUSHALL, which runs before it.
  */
 
+import { setImmediate } from 'node:timers/promises'
 import type { Command } from '../../commands/command.ts'
 import { redisValue } from '../../commands/redis/reply.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
@@ -13,8 +14,9 @@ import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { isLimitError } from '../../commands/server/limit-errors.ts'
 import { withoutLongKeys } from '../../commands/shared/long-keys.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
-import { parseSpanningCall, commands as table } from '../../commands/table.ts'
+import { checkCount, checkSize, parseSpanningCall, commands as table } from '../../commands/table.ts'
 import { hasCode } from '../../errors.ts'
+import { commandLimits } from '../../keyspace/limits.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { RespClient } from './client.ts'
@@ -43,11 +45,20 @@ type Queued = (Keyed | Single) & { readonly database: number }
 
 const queued: RedisValue = { kind: 'status', text: 'QUEUED' }
 const changed: RedisValue = { kind: 'null-array' }
+/** A longer transaction is checked and answered in steps of this many commands, so that the node keeps serving. */
+const stepCommandsMax = 4_096
+const endsStep = (i: number) => i > 0 && i % stepCommandsMax === 0
+const unchanged = (value: RedisValue) => value
 
 export class Transaction {
   private readonly client: RespClient
   private readonly commands: Queued[] = []
-  private isBroken = false
+  /** An aborted transaction keeps no commands. */
+  isAborted = false
+  /** The number of queued commands. */
+  length = 0
+  private argumentCount = 0
+  private argumentBytes = 0
   /** The database that the queued commands leave selected. */
   private database: number
 
@@ -58,7 +69,13 @@ export class Transaction {
 
   /** Throws if the command is invalid, which also makes EXEC fail. */
   queue(name: string, args: readonly Buffer[], own: OwnCommand | undefined): RedisValue {
-    this.checked(() => this.commands.push({ ...this.queuedOf(name, args, own), database: this.database }))
+    this.checked(() => {
+      const command = this.queuedOf(name, args, own)
+      this.length++
+      if (this.isAborted) return
+      this.checkLimits(args)
+      this.commands.push(Object.assign(command, { database: this.database }))
+    })
     try {
       if (name === 'SELECT') this.database = selectable(this.client, args[0]!)
     } catch {
@@ -67,15 +84,20 @@ export class Transaction {
     return queued
   }
 
-  /** The number of queued commands. */
-  get length(): number {
-    return this.commands.length
+  /** Rejects the first command beyond a limit, so that the following ones take no memory. */
+  private checkLimits(args: readonly Bytes[]): void {
+    this.argumentCount += args.length
+    for (const { length } of args) this.argumentBytes += length
+    checkCount('commands', this.length, commandLimits.operationsMax)
+    checkCount('arguments', this.argumentCount, commandLimits.argumentsMax)
+    checkSize('transaction', this.argumentBytes, commandLimits.argumentBytesMax)
   }
 
   /** Whether EXEC consists of one call, which it submits at once: no cursor has to be resolved first. */
   get isOneEntry(): boolean {
     return (
       this.commands.length > 0 &&
+      this.commands.length <= stepCommandsMax &&
       this.commands.every(
         each => each.kind === 'keyed' && !isScan(each.name) && !each.name.startsWith('EVAL'),
       )
@@ -84,7 +106,8 @@ export class Transaction {
 
   /** Makes EXEC fail. Any error while commands are being queued does this. */
   abort(): void {
-    this.isBroken = true
+    this.isAborted = true
+    this.commands.length = 0
   }
 
   /** Aborts the transaction if `check` throws. */
@@ -114,15 +137,14 @@ export class Transaction {
     const command = dispatcher.find(name, args)
     const keys = keysOf(command, args)
     dispatcher.checkRedirect(client, keys)
-    if (keys.length > 0 || command.keys === 'script')
-      return { kind: 'keyed', name, args, toReply: value => value }
+    if (keys.length > 0 || command.keys === 'script') return { kind: 'keyed', name, args, toReply: unchanged }
     const isFlush = name === 'FLUSHALL' || name === 'FLUSHDB'
     return { kind: 'single', isFlush, run: () => dispatcher.execute(client, name, args) }
   }
 
   /** `watched` is a result of `revisionsOf`. */
   async exec(watched: ReadonlyMap<string, number>): Promise<RedisValue> {
-    if (this.isBroken) throw new RespError('EXECABORT Transaction discarded because of previous errors.')
+    if (this.isAborted) throw new RespError('EXECABORT Transaction discarded because of previous errors.')
     const { client } = this
     const selected = client.database
     const [database = selected, other] = new Set([
@@ -174,7 +196,8 @@ export class Transaction {
     if (flushes.length > 0 && !(await this.areUnchanged(watched))) return changed
     for (const command of flushes) await run(command)
     if (!(await this.runKeyed(flushes.length > 0 ? new Map() : watched, responses))) return changed
-    for (const command of commands.filter((each, i) => !isAhead(each, i))) await run(command)
+    for (const [i, command] of commands.entries())
+      if (command.kind === 'single' && !isAhead(command, i)) await run(command)
     return { kind: 'array', items: commands.map(command => responses.get(command)!) }
   }
 
@@ -187,7 +210,8 @@ export class Transaction {
     const { dispatcher } = client
     const sound: (Keyed & Queued)[] = []
     const scans = new Map<Keyed, Keyed>()
-    for (const command of this.commands) {
+    for (const [i, command] of this.commands.entries()) {
+      if (endsStep(i)) await setImmediate()
       if (command.kind !== 'keyed') continue
       try {
         const { name, args } = command
@@ -208,10 +232,10 @@ export class Transaction {
     }
     const guards = [...watched].map(([key, token]) => ({ command: guard.name, args: guardArgs(key, token) }))
     if (sound.length === 0) return this.areUnchanged(watched)
-    const found = sound.map(each => ({
-      ...(scans.get(each) ?? each),
-      command: dispatcher.find(each.name, each.args),
-    }))
+    const found = sound.map(each => {
+      const { args, toReply } = scans.get(each) ?? each
+      return { command: table.get(each.name)!, args, toReply }
+    })
     const operations = found.map(({ command, args }) => ({ command: command.name, args }))
     // The node chooses the shard itself if there is a script, which may have no keys.
     const [key = emptyBytes] = keysOf(found[0]!.command, found[0]!.args)
@@ -219,6 +243,7 @@ export class Transaction {
       const reply = await dispatcher.call(client, exec, atomicArgs(key, [...guards, ...operations]))
       const replies = repliesOf(reply).slice(guards.length)
       for (const [i, { command, args, toReply }] of found.entries()) {
+        if (endsStep(i)) await setImmediate()
         const rejection = rejectionIn(replies[i]!)
         const value: RedisValue =
           rejection === undefined

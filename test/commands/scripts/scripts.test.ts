@@ -239,7 +239,7 @@ describe('a script in a transaction', () => {
       const replies = await node.transaction(
         'KEY.EXEC',
         write(''),
-        write("return ('x'):rep(9 * 2^20)"),
+        write("local s, all = ('x'):rep(2^20), {} for i = 1, 66 do all[i] = s end return all"),
         write(''),
       )
       assert.match(String(replies), /ERR script stopped/)

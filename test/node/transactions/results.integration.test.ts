@@ -28,7 +28,10 @@ async function multi(...lines: Line[]): Promise<unknown[]> {
 // The tags {a} and {b} are in different shards.
 describe('a limit', () => {
   const overLimit: readonly (readonly [Line, RegExp])[] = [
-    [['EVAL', "return ('x'):rep(9 * 2^20)", 1, '{a}k'], /script stopped/],
+    [
+      ['EVAL', "local s, all = ('x'):rep(2^20), {} for i = 1, 66 do all[i] = s end return all", 1, '{a}k'],
+      /script stopped/,
+    ],
     [['EVAL', "redis.call('setrange', KEYS[1], 9e6, 'x')", 1, '{a}k'], /exceeds maximum/],
     [['SETRANGE', '{a}k', 9e6, 'x'], /exceeds maximum/],
     [['SETBIT', '{a}k', 1e9, 1], /out of range/],
@@ -62,14 +65,13 @@ describe('a limit', () => {
         await redis.select(0)
       })
 
-  it('rejects all of a transaction whose MGET is too large only as a whole', async () => {
+  it('rejects all of a transaction that writes if its MGET is too large only as a whole', async () => {
     const large = ['{a}large', '{b}large'] as const
     for (const key of large) await redis.setrange(key, 5e6, 'x')
     const mget = ['MGET', ...large] as const
     for (const first of [
       ['INCR', '{a}n'],
       ['INCR', '{b}n'],
-      ['GET', '{a}n'],
     ] as const) {
       await assert.rejects(client.atomic([first, mget]), { code: 'REPLY_TOO_LARGE', outcome: 'refused' })
       await assert.rejects(multi(first, mget), /reply too large/)

@@ -10,7 +10,7 @@ import { runSubcommand } from '../../../src/cli/keys/run.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { connect } from '../../../src/client/entry.ts'
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
-import { limits } from '../../../src/keyspace/limits.ts'
+import { commandLimits } from '../../../src/keyspace/limits.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { outcomesIn } from '../../../src/keyspace/transactions/rows.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
@@ -276,11 +276,14 @@ describe('transactions across shards', () => {
     const stages: Stage[] = []
     await send(`SET ${c} ${'x'.repeat(1_000)}`)
     coordinator.onStage = stage => void stages.push(stage)
-    const large = 'x'.repeat(limits.argumentBytesMax / 2)
-    const pairs = `${a} 1 ${b} 1 `.repeat(limits.argumentsMax / 4)
-    await assert.rejects(atomic(0, `${`INCR ${a}; `.repeat(limits.operationsMax)}INCR ${b}`), /at most 10000/)
-    await assert.rejects(atomic(0, `SET ${a} ${large}; SET ${b} ${large}`), { code: 'TOO_LARGE' })
-    await assert.rejects(atomic(0, `MSET ${pairs}${a} 1`), /at most 65536/)
+    const large = 'x'.repeat(transactionLimits.pieceBytesMax / 2)
+    const pairs = `${a} 1 `.repeat(transactionLimits.pieceArgumentsMax / 2 + 1)
+    await assert.rejects(
+      atomic(0, `${`INCR ${a}; `.repeat(commandLimits.operationsMax)}INCR ${b}`),
+      /at most 100000/,
+    )
+    await assert.rejects(atomic(0, `SET ${a} ${large}; SET ${a} ${large}; SET ${b} 1`), { code: 'TOO_LARGE' })
+    await assert.rejects(atomic(0, `MSET ${pairs}${b} 1`), /in shard \d+: expected at most 200000 arguments/)
     assert.deepEqual(stages, [])
     // The size of a transaction that carries data is known only once it has been tried.
     transactionLimits.pieceBytesMax = 900

@@ -1,12 +1,15 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { commandLimits } from '../../../src/keyspace/limits.ts'
 import { ProtocolError, RespParser, respLimits } from '../../../src/wire/resp/parser.ts'
 
 /** Parses the commands in `bytes`, fed in chunks that end at `splitPoints`. */
-function parse(bytes: Buffer, splitPoints: readonly number[] = []): (string[] | null)[] {
-  const commands: (string[] | null)[] = []
-  const parser = new RespParser(words => commands.push(words?.map(word => word.toString('latin1')) ?? null))
+function parse(bytes: Buffer, splitPoints: readonly number[] = []): (string[] | string)[] {
+  const commands: (string[] | string)[] = []
+  const parser = new RespParser(words =>
+    commands.push(words instanceof Error ? words.message : words.map(word => word.toString('latin1'))),
+  )
   let from = 0
   for (const splitAt of [...splitPoints.map(each => each % (bytes.length + 1)), bytes.length].sort(
     (a, b) => a - b,
@@ -47,7 +50,28 @@ describe('commands of a Redis client', () => {
   it('discard an oversized argument, and parsing continues after it', () => {
     const large = Buffer.alloc(respLimits.bulkBytesMax + 1, 120)
     const bytes = Buffer.concat([encode([Buffer.from('SET'), large]), encode([Buffer.from('PING')])])
-    assert.deepEqual(parse(bytes, [100_000, 5_000_000]), [null, ['PING']])
+    assert.deepEqual(parse(bytes, [100_000, 5_000_000]), [
+      'ERR an argument is too large: at most 8388608 bytes are accepted',
+      ['PING'],
+    ])
+  })
+
+  it('discard a command with too many arguments or bytes as it arrives, and name the limit', () => {
+    const count = commandLimits.argumentsMax + 2
+    const value = encode([Buffer.alloc(respLimits.bulkBytesMax)]).subarray('*1\r\n'.length)
+    const results: unknown[] = []
+    const parser = new RespParser(words =>
+      results.push(words instanceof Error ? words.message : words.length),
+    )
+    parser.push(Buffer.from(`*${count}\r\n${'$0\r\n\r\n'.repeat(count)}*10\r\n`))
+    for (let i = 0; i < 9; i++) parser.push(value)
+    assert.equal(parser.incompleteBytes, 0)
+    parser.push(Buffer.from('$0\r\n\r\nPING\r\n'))
+    assert.deepEqual(results, [
+      'ERR invalid number of arguments 1048577: expected at most 1048576',
+      'ERR command too large: 75497472 bytes, the limit is 68157440',
+      1,
+    ])
   })
 
   it('end at input that is not RESP', () => {

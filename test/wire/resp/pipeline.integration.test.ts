@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
+import { commandLimits } from '../../../src/keyspace/limits.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import { endpoints } from '../conformance/endpoints.ts'
 import { resultOf, startNode, type TestNode } from '../conformance/node.ts'
@@ -139,6 +140,18 @@ describe('a pipeline', () => {
 })
 
 describe('MULTI', () => {
+  it('is aborted by the first command beyond its limit, which the error names', async t => {
+    const { socket, received, commands } = await open(t)
+    socket.write(`MULTI\r\n${'GET k\r\n'.repeat(commandLimits.operationsMax + 2)}EXEC\r\n`)
+    await until('EXEC has failed', () => received().endsWith('previous errors.\r\n'), 60_000)
+    assert.deepEqual(received().split('\r\n').slice(-5, -2), [
+      '+QUEUED',
+      '-ERR invalid number of commands 100001: expected at most 100000',
+      '+QUEUED',
+    ])
+    assert.deepEqual(commands(), [])
+  })
+
   const errors = {
     'an oversized argument': `*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$${9 * mebibyte}\r\n${'x'.repeat(9 * mebibyte)}`,
     'an unknown command': 'NONSENSE',

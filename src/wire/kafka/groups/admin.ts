@@ -28,7 +28,13 @@ export const describeGroups = defineApi(describeGroupsSchema, {
       try {
         budget.check()
         const group = await describe(groupId, context)
-        for (const { memberId, groupInstanceId, clientId, memberMetadata, memberAssignment } of group.members ?? [])
+        for (const {
+          memberId,
+          groupInstanceId,
+          clientId,
+          memberMetadata,
+          memberAssignment,
+        } of group.members ?? [])
           budget.spend(memberId, groupInstanceId, clientId, memberMetadata, memberAssignment)
         groups.push({ ...group, ...operations })
       } catch (error) {

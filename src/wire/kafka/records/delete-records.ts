@@ -33,11 +33,11 @@ export const deleteRecords = defineApi(deleteRecordsSchema, {
   resource: 'topic',
   handle: async ({ topics }, context) => ({
     topics: await respondToPartitions(topics, (topic, { partition, offset }) =>
-        truncate(context, topic, partition, offset).then(
-          lowWatermark => ({ partition, lowWatermark }),
-          error => ({ partition, errorCode: context.failureOf(error).errorCode }),
-        ),
+      truncate(context, topic, partition, offset).then(
+        lowWatermark => ({ partition, lowWatermark }),
+        error => ({ partition, errorCode: context.failureOf(error).errorCode }),
       ),
+    ),
   }),
   reject: ({ topics }, { errorCode }) => ({
     topics: mapPartitions(topics, (_, { partition }) => ({ partition, errorCode })),

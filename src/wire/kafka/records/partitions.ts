@@ -39,7 +39,11 @@ export async function respondToPartitions<Partition, Response>(
   topics: readonly Topic<Partition>[],
   respond: (topic: string, partition: Partition) => Promise<Response>,
 ): Promise<Topic<Response>[]> {
-  const slots = mapPartitions(topics, (topic, partition) => ({ topic, partition, response: null as Response }))
+  const slots = mapPartitions(topics, (topic, partition) => ({
+    topic,
+    partition,
+    response: null as Response,
+  }))
   await forEachPartition(
     slots.flatMap(({ partitions }) => partitions),
     async slot => {
