@@ -361,7 +361,12 @@ export class Node implements Service, PeerService {
     const { options, controller, membership, intervals } = this
     this.host.recover(options.recovered)
     if (options.clusterId !== null) void membership.checkSeeds()
-    intervals.every(options.tickMs, () => this.host.tick())
+    let tickedMs = options.clock.now()
+    intervals.every(options.tickMs, () => {
+      const nowMs = options.clock.now()
+      this.host.tick(Math.floor((nowMs - tickedMs) / options.tickMs) - 1)
+      tickedMs = nowMs
+    })
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
     intervals.every(pollIntervalMs, () => controller.tick())
     intervals.every(pollIntervalMs, () => this.router.shards.forwarded.review())

@@ -60,6 +60,8 @@ export class Host implements Loop {
   private inbox: { readonly from: string; readonly message: Message }[] = []
   private completions: (() => void)[] = []
   private isTickDue = false
+  /** The next tick sends heartbeats. Otherwise a few long turns in a row, with one tick each, would cause elections. */
+  private isAfterStall = false
   private isScheduled = false
   private isAnnouncementDue = false
   /** Replicas with requests that wait for `release`. */
@@ -251,7 +253,10 @@ export class Host implements Loop {
   }
 
   /** Schedules a tick. Ticks missed during a stall are dropped, because a burst would trigger elections. */
-  tick(): void {
+  tick(missedTicks = 0): void {
+    const { heartbeatTicks, electionTicks } = this.options.raft
+    // After a longer stall, the followers have not waited.
+    this.isAfterStall ||= 2 * missedTicks >= heartbeatTicks && missedTicks < 2 * electionTicks
     this.isTickDue = true
     this.wake()
   }
@@ -369,7 +374,11 @@ export class Host implements Loop {
     for (const work of completions) work()
     this.elections.replaceDeadLeaders()
     const isTick = this.isTickDue
+    const { isAfterStall } = this
+    this.isAfterStall = false
+    if (isAfterStall) this.alignHeartbeats(this.options.raft.heartbeatTicks - 1)
     if (isTick) this.tickAll()
+    if (isAfterStall) this.alignHeartbeats(this.ticks % this.options.raft.heartbeatTicks)
     this.sweeps.propose(this.applier.isBehind)
     const dirty = this.dirty.take(this.replicas)
     if (dirty.some(replica => replica.hasQueuedWrites)) this.countUncommitted()
@@ -392,7 +401,7 @@ export class Host implements Loop {
       this.noticeLeadership(replica)
     }
     const isHeartbeat = isTick && this.ticks % this.options.raft.heartbeatTicks === 0
-    this.ready.sendFrames(isHeartbeat)
+    this.ready.sendFrames(isHeartbeat || isAfterStall)
     this.journal.write()
     this.applier.run(dirty, replica => isTick && this.isTickOf(replica), this.checkpointer.holdsUpApply)
     this.sweeps.collect()
@@ -499,6 +508,10 @@ export class Host implements Loop {
     const hasRequests = !this.isIdle(replica) && replica.hasPendingRequests
     // A leader that loses its quorum steps down without producing a Ready.
     if (hasRequests || replica.isRoleNew || replica.unwritten !== null) this.dirty.add(replica)
+  }
+
+  private alignHeartbeats(elapsedTicks: number): void {
+    for (const replica of this.all()) if (replica.isLeader) replica.raft.alignHeartbeat(elapsedTicks)
   }
 
   private noticeLeadership(replica: Replica): void {

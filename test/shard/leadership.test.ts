@@ -256,6 +256,21 @@ describe('a responsive follower', () => {
   })
 })
 
+describe('a leader whose turns are long', () => {
+  it('stays the leader, because it sends heartbeats after each', async () => {
+    const cluster = await three(9)
+    const leader = leaderOf(cluster)!
+    const { term } = replicaOf(leader).raft
+    for (let i = 0; i < 15; i++) {
+      leader.clock.isPaused = true
+      await run(cluster, 600)
+      leader.clock.resume()
+      await run(cluster, 10)
+    }
+    assert.deepEqual([leaderOf(cluster)?.nodeId, replicaOf(leader).raft.term], [leader.nodeId, term])
+  })
+})
+
 describe('an idle cluster', () => {
   it('sends one frame per peer and heartbeat interval, and keeps its leaders', async () => {
     const cluster = new SimCluster(5, { shardCount: 4 })
