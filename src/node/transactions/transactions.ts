@@ -11,6 +11,7 @@ import { Split, type Step } from '../../commands/transactions/split.ts'
 import { LimitError, RoundhouseError } from '../../errors.ts'
 import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
 import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
@@ -43,6 +44,8 @@ const reviewsPerContention = 10
 /** A call with many arguments gets this much more time for each, within the lifetime of an attempt. */
 const msPerArgument = 0.05
 const addedMsMax = 20_000
+/** A call with more arguments pauses between the steps that visit all its keys, so that the node can send heartbeats. */
+const unpausedArgumentsMax = 50_000
 
 /** The entry point for transactions whose keys are in several shards. */
 export class Transactions {
@@ -115,6 +118,7 @@ export class Transactions {
       // As in one shard, the time behind earlier calls that make progress does not count.
       if (turns.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
         deadline = this.deadlineOf(call)
+      if (call.args.length > unpausedArgumentsMax) await sleep(this.options.clock, 1)
       if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
       const run = () => {
         for (const turn of turns) turn.startAttempt()
@@ -196,20 +200,21 @@ export class Transactions {
       steps.some(step => step.command.isGuard === true) || (!isIndependent && command.operations)
     const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
     const { operations, bytes } = sizeOf(steps, call)
-    return (
-      (isRead ? await this.coordinator.readSplit(run) : null) ??
-      (await new Promise<CallOutcome<SplitResult>>(settle =>
-        this.scheduler.add({
-          operations,
-          bytes,
-          kind: 'split',
-          run,
-          locks: this.locksOf(steps),
-          batchKind: mayFail ? null : batchKind,
-          call,
-          settle,
-        }),
-      ))
+    const read = isRead ? await this.coordinator.readSplit(run) : null
+    if (read !== null) return read
+    const locks = this.locksOf(steps)
+    if (call.args.length > unpausedArgumentsMax) await sleep(this.options.clock, 1)
+    return await new Promise<CallOutcome<SplitResult>>(settle =>
+      this.scheduler.add({
+        operations,
+        bytes,
+        kind: 'split',
+        run,
+        locks,
+        batchKind: mayFail ? null : batchKind,
+        call,
+        settle,
+      }),
     )
   }
 
