@@ -66,7 +66,10 @@ export function parseCall(
   return parsed
 }
 
-/** Like `parseCall`, but accepts keys in different slots if a transaction across shards can run the call. */
+/**
+ * Like `parseCall`, but accepts keys in different slots if a transaction across shards can run the call.
+ * Without `mayBeLarge`, a Redis command has the limits of one entry.
+ */
 export function parseSpanningCall(
   name: string,
   args: readonly Bytes[],

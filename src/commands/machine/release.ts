@@ -41,11 +41,10 @@ export function levelOf(
   operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],
   table: CommandTable,
 ): number {
-  let level = isLargeWrite(operations)
-    ? largestLimitsLevel
-    : operations.length > limits.firstOperationsMax
-      ? 4
-      : 1
+  // The call that wraps a transaction may be listed in front of its commands.
+  const isWrapped = operations.length > 1 && table.get(operations[0]!.command)?.operations !== undefined
+  let level = operations.length > limits.firstOperationsMax ? 4 : 1
+  if (isLargeWrite(isWrapped ? operations.slice(1) : operations)) level = largestLimitsLevel
   for (const { command: name, args = [] } of operations) {
     const command = table.get(name)
     level = Math.max(level, command?.since ?? 1, command?.sinceOf?.(args) ?? 1)
