@@ -1036,7 +1036,8 @@ export const mutations: readonly Mutation[] = [
       'Addresses in the cluster metadata override those that nodes announce: after all addresses change, no quorum can form to update the metadata.',
     file: 'src/node/cluster/node-table.ts',
     find: 'return this.detector.view.member(node)?.peerAddress ?? this.addresses.get(node)?.peer ?? null',
-    replace: 'return this.addresses.get(node)?.peer ?? this.detector.view.member(node)?.peerAddress ?? null',
+    replace:
+      'return this.metadata()?.nodes.find(each => each.nodeId === node)?.peerAddress ?? this.addresses.get(node)?.peer ?? null',
   },
 
   // --- Network partitions ---------------------------------------------------------------------------------------------

@@ -579,7 +579,9 @@ export class SimCluster {
 
   /** Entries that a snapshot's receiver will need are retained outside the journal's budget. */
   private notePins(machine: SimMachine, { host }: Node): void {
-    if ([...host.all()].some(each => host.snapshotter.pinnedIndex(each) !== null))
+    // After a full disk, checkpoints pause, and the journal is the only copy meanwhile.
+    const isPaused = (host.checkpointer as unknown as { readonly nextMs: number }).nextMs > 0
+    if (isPaused || [...host.all()].some(each => host.snapshotter.pinnedIndex(each) !== null))
       machine.pinnedAtMs = this.world.nowMs
     if (!machine.isJournalPinned) machine.unpinnedAtMs = this.world.nowMs
   }

@@ -235,6 +235,8 @@ export class Streams {
         next = read.next
         end = read.end
       }
+      // By now a partition is as long as it gets, so it may have several files.
+      for (let i = 0; i < 3; i++) await this.seek(client, partition)
     }
     const info = await client.read('STREAM.INFO', locationOf(this.guarded))
     const count = await client.read('GET', [`{${this.guarded.name}}n`])
