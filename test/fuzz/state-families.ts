@@ -1,12 +1,16 @@
 /** Fuzzes the contents of the log, the sessions and the cluster metadata, and the metadata requests of peers. */
 
 import type { Reply } from '../../src/commands/command.ts'
+import { ChangeReader, encodeChanges } from '../../src/commands/effects/changes.ts'
+import { entriesOf, readHead, readWrites } from '../../src/commands/effects/entry.ts'
 import { decodeEntry, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { supportedLevel } from '../../src/commands/machine/release.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/entry-result.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
+import { Overlay } from '../../src/keyspace/rows/overlay.ts'
+import { Malformed } from '../../src/lib/byte-reader.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { MetadataReader, metaCommands } from '../../src/metadata/commands.ts'
@@ -44,6 +48,36 @@ const envelopes: Family = {
     return {
       run: each => decodes(['CORRUPT', 'UNSUPPORTED_ENTRY'], () => decodeEntry(mutator.next(each))),
     }
+  },
+}
+
+const effects: Family = {
+  name: 'effects',
+  rejects: 'CORRUPT',
+  share: 1,
+  open: async random => {
+    const rows = new Overlay(new MemoryRows())
+    rows.put('f-field', random.bytes(20))
+    rows.delete('l-element')
+    const changes = encodeChanges(rows, { of: () => 'set' })
+    const writes = [{ session: null, result: new Uint8Array(0), changes }]
+    const origin = { index: 0, term: 0, isFreeing: false }
+    const computed = { timestampMs: 1_700_000_000_000, revision: 1, writes }
+    const mutator = new Mutator([null, 1].map(bytes => entriesOf(origin, computed, bytes).next().value))
+    const read = (entry: Uint8Array) => {
+      const head = readHead(entry)
+      const all = head.kind === 'writes' ? readWrites(head).writes.map(each => each.changes) : [head.body]
+      for (const each of all) new ChangeReader(each).take(Number.POSITIVE_INFINITY)
+    }
+    const decode = (entry: Uint8Array) => {
+      try {
+        read(entry)
+      } catch (error) {
+        if (!(error instanceof Malformed)) throw error
+        throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })
+      }
+    }
+    return { run: each => decodes(['CORRUPT'], () => decode(mutator.next(each))) }
   },
 }
 
@@ -276,6 +310,7 @@ const peerQueries: Family = {
 
 export const stateFamilies: readonly Family[] = [
   envelopes,
+  effects,
   responses,
   configurations,
   metaRequests,

@@ -1,3 +1,4 @@
+import { effectsMutations } from './effects-mutations.ts'
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
 import { producerMutations } from './producer-mutations.ts'
 import { rollbackMutations } from './rollback-mutations.ts'
@@ -21,6 +22,7 @@ export interface Mutation {
 export const mutations: readonly Mutation[] = [
   ...transactionMutations,
   ...rollbackMutations,
+  ...effectsMutations,
   ...kafkaGroupMutations,
   ...producerMutations,
   // --- Geo objects ------------------------------------------------------------------------------------------------------

@@ -7,6 +7,7 @@ import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 import { runAccident } from './accidents.ts'
 import { leaveBehind } from './behind.ts'
 import type { CallCounters } from './client.ts'
+import { checkEffects } from './effects/races.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { partitionLeader } from './partitioned-leader.ts'
@@ -297,7 +298,8 @@ async function run(
   }
   if (isWhole && violations.length === 0) {
     const race = swarm.transactions === null ? null : await checkRaces(cluster)
-    const wrong = race ?? (await checkRetries(cluster, new Prng(seed)))
+    const wrong =
+      race ?? (await checkEffects(cluster, new Prng(seed))) ?? (await checkRetries(cluster, new Prng(seed)))
     if (isBroken()) return finish()
     if (wrong !== null) violations.push(wrong)
     await settle('retries')

@@ -1,7 +1,7 @@
 /**
  * A connection that pipelines calls on one key, as Redis clients do. The node retries them under their session.
  * Acknowledged writes must be applied once and in order, and rejected ones never. A read must see every earlier write
- * and no later one.
+ * and no later one. Every third connection sends its calls as scripts.
  */
 import { hasCode } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
@@ -65,15 +65,25 @@ export class Pipelines {
     if (node === null || session === null) return []
     const pause = (ms: number) => new Promise<void>(resolve => world.at(ms, resolve))
     const order = new CallOrder()
+    const isScripted = this.count % 3 === 0
     const sent: Sent[] = []
     const responses: Promise<void>[] = []
     const count = 2 + random.below(callsMax - 1)
     for (let index = 0; index < count && machine.node === node && !machine.clock.isPaused; index++) {
       const each: Sent = { isRead: random.next() < 0.15, outcome: 'unknown', text: '' }
-      const use = each.isRead ? null : session.start()
+      const use = each.isRead && !isScripted ? null : session.start()
       const args = each.isRead ? [key] : [key, `${index}${random.next() < 0.1 ? padding : ''}`]
-      const call = plainCall(each.isRead ? 'GET' : 'APPEND', args.map(fromUtf8), timeoutMs)
-      const response = submit(node, { ...call, session: use, order }).then(
+      const words = [each.isRead ? 'GET' : 'APPEND', ...args]
+      const [name, ...rest] = isScripted
+        ? ['EVAL', 'return redis.call(unpack(ARGV))', '1', key, ...words]
+        : words
+      const call = plainCall(name!, rest.map(fromUtf8), timeoutMs)
+      const response = submit(node, {
+        ...call,
+        session: use,
+        order,
+        isSessionOwn: isScripted || undefined,
+      }).then(
         ({ reply }) => Object.assign(each, { outcome: 'done', text: textOf(reply) ?? '' }),
         (error: Error) => {
           if (!hasCode(error)) this.violated(`${key}: ${error.stack}`)
@@ -88,7 +98,7 @@ export class Pipelines {
     }
     // A process that dies never settles its promises.
     await Promise.race([Promise.all(responses), pause(timeoutMs + 50)])
-    if (sent.some(({ isRead, outcome }) => !isRead && outcome === 'unknown')) session.renew()
+    if (sent.some(({ isRead, outcome }) => (isScripted || !isRead) && outcome === 'unknown')) session.renew()
     // Copies the current state, because a later response says nothing about what is read before it.
     return sent.map(each => ({ ...each }))
   }

@@ -238,9 +238,18 @@ export class ResultChecks {
     const inside = replica.writes as unknown as WritesInside
     const note = inside.noteProposed.bind(inside)
     const owners = new Map<number, Write | string>()
-    const watched = (index: number, term: number, write: Write): Write => ({
+    // A write whose effects were outdated runs again, and its result then says nothing about that entry.
+    const outdated = new Set<string>()
+    const applied = replica.writes.applied.bind(replica.writes)
+    replica.writes.applied = (entry, results) => {
+      for (const [at, { effects }] of results.entries())
+        if (effects === 'outdated') outdated.add(`${entry.index} ${entry.term} ${at}`)
+      applied(entry, results)
+    }
+    const watched = (index: number, term: number, at: number, write: Write): Write => ({
       ...write,
       settle: result => {
+        if (outdated.has(`${index} ${term} ${at}`)) return write.settle(result)
         // An entry that the state machine rejects is committed but changes nothing.
         const isApplied = replica.appliedIndex === index && replica.appliedTerm === term
         if (!result.ok && result.isDefinite && !isApplied) {
@@ -265,7 +274,7 @@ export class ResultChecks {
       if (writes.length > 1) this.ledgers.coverage.see('writesShareEntry')
       note(
         index,
-        writes.map(write => watched(index, replica.raft.term, write)),
+        writes.map((write, at) => watched(index, replica.raft.term, at, write)),
         computed,
       )
     }

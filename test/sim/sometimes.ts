@@ -26,6 +26,7 @@ export const sometimes = {
   queueFull: 'a queue of the network was full',
   uncommittedFull: 'a write waited because too much data was uncommitted',
   writesShareEntry: 'several writes were proposed in one entry',
+  effectsPartlyApplied: 'the effects of a script were applied over several turns',
   checkpoint: 'a replica was checkpointed',
   replayed: 'a restart replayed entries after a checkpoint',
   tornTail: 'a torn tail was truncated',

@@ -279,7 +279,7 @@ export class Workload {
     output: readonly string[] = args,
   ): Promise<Value | undefined> {
     const call = { process: client.process, f, key, args: output, calledAt: this.history.start() }
-    const isScripted = f === 'incr' && client.random.next() < 0.2 && command !== nextCommand
+    const isScripted = (f === 'incr' || f === 'get') && client.random.next() < 0.2 && command !== nextCommand
     const outcome = isScripted
       ? await this.run(
           client,

@@ -1,0 +1,227 @@
+/** Effects must leave a replica exactly as running the commands on it would. */
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { entriesOf, headOf, piecesMax } from '../../../src/commands/effects/entry.ts'
+import type { Effects, Job } from '../../../src/commands/effects/job.ts'
+import { runJob } from '../../../src/commands/effects/runner.ts'
+import { encodeEnvelope, type Operation } from '../../../src/commands/machine/envelope.ts'
+import { StateMachine } from '../../../src/commands/machine/machine.ts'
+import { requestArgs } from '../../../src/commands/scripts/request.ts'
+import { decodeResult } from '../../../src/commands/shared/entry-result.ts'
+import { commands } from '../../../src/commands/table.ts'
+import { MovementRing } from '../../../src/keyspace/geo/movements.ts'
+import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
+import { prefixes, systemRows } from '../../../src/keyspace/rows/rows.ts'
+import type { SessionUse } from '../../../src/keyspace/sessions.ts'
+import { encodeRecord } from '../../../src/keyspace/streams/record.ts'
+import { ChangeRing, changeLimits } from '../../../src/keyspace/watch/changes.ts'
+import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
+import { plain, rejection, sessionId, toBytes } from '../shard.ts'
+
+const nowMs = 1_700_000_000_000
+const term = 3
+const unlimited = { check() {}, reserve() {} }
+const session: SessionUse = { id: sessionId(nowMs), sequence: 2, ackedBelow: 2 }
+
+const op = (command: string, ...args: (string | Bytes)[]): Operation => ({ command, args: args.map(toBytes) })
+
+function script(body: string): Operation {
+  const request = { routingKey: fromUtf8('k'), script: fromUtf8(body), keys: [], args: [], grants: null }
+  const options = {
+    form: 'body',
+    isReadOnly: false,
+    isAllOrNothing: false,
+    shardCount: 1,
+    caller: 1,
+  } as const
+  return { command: 'SCRIPT.RUN', args: requestArgs({ ...request, ...options }) }
+}
+
+class Replica {
+  readonly rows = new MemoryRows()
+  readonly rings = [new ChangeRing(), new MovementRing()] as const
+  machine = new StateMachine(this.rows, commands, ...this.rings)
+  index = 0
+
+  apply(entry: Bytes, entryTerm = term) {
+    return this.machine.apply(++this.index, entry, entryTerm)
+  }
+
+  run(operations: readonly Operation[], database = 0, use: SessionUse | null = null) {
+    const envelope = { timestampMs: nowMs, session: use, operations, level: 5, isIndependent: true, database }
+    return this.apply(encodeEnvelope(envelope))
+  }
+
+  compute(operations: readonly Operation[], more: Partial<Job> = {}): Effects {
+    const { logClockMs, revision } = this.machine
+    const job = { operations, isIndependent: true, database: 0, level: 5, term, nowMs, logClockMs }
+    return runJob(
+      this.rows,
+      commands,
+      { ...job, revision: revision + 1, isOutOfSpace: false, ...more },
+      unlimited,
+    )
+  }
+
+  /** With `pieceBytes`, the write is a long one. */
+  entriesOf(operations: readonly Operation[], database = 0, pieceBytes: number | null = null): Bytes[] {
+    const revision = this.machine.revision + 1 + (pieceBytes === null ? 0 : piecesMax)
+    const { changes, result, isFreeing } = this.compute(operations, { database, revision })
+    const computed = { timestampMs: nowMs, revision, writes: [{ session, result, changes }] }
+    const encoder = entriesOf({ index: this.index, term, isFreeing }, computed, pieceBytes)
+    const entries: Bytes[] = []
+    for (let next = encoder.next(); ; next = encoder.next()) {
+      entries.push(next.value)
+      if (next.done === true) return entries
+    }
+  }
+
+  get(key: string) {
+    const result = this.machine.read(commands.get('GET')!, [fromUtf8(key)], { wallNowMs: null })
+    return result.kind === 'reply' ? plain(result.reply) : result
+  }
+
+  state() {
+    const everything = { kind: 'prefix', prefix: '', database: 'all' } as const
+    const rows = [...this.rows.range('', '\xff')].map(([key, value]) => [
+      key,
+      Buffer.from(value).toString('hex'),
+    ])
+    const changes = this.rings.map(
+      ring => ring.read(ring.start, 0, everything, Number.POSITIVE_INFINITY).changes,
+    )
+    return { rows, changes, revision: this.machine.revision }
+  }
+}
+
+const record = encodeRecord({ value: fromUtf8('value'), key: null, headers: [], type: 0 })
+const fill = script("for i = 1, 40 do redis.call('set', 'k' .. i, i) end return string.rep('x', 500)")
+
+describe('effects', () => {
+  const earlier = [
+    op('SET', 'old', '1'),
+    op('SET', 'due', '1', 'PXAT', String(nowMs + 1)),
+    op('SADD', 's', 'a'),
+  ]
+  const cases: Record<string, readonly Operation[]> = {
+    'a script': [
+      script(`redis.call('del', 'old', 's') redis.call('hset', 'h', 'f', math.random()) redis.call('expire', 'h', 9)
+        redis.pcall('incr', 'h') redis.call('xadd', 'x', '*', 'f', 'v') redis.call('set', 'brief', 1)
+        redis.call('del', 'brief') redis.call('rename', 'due', 'moved') return redis.call('zadd', 'z', 1, 'm')`),
+    ],
+    'a script that fails after writing': [script("redis.call('incr', 'old') error('late')")],
+    'a MULTI with a command that fails': [op('LPUSH', 'old', 'a'), fill, op('APPEND', 'k1', 'more')],
+  }
+  const inDatabase0 = {
+    'records and geo objects': [
+      op('STREAM.APPEND', 'p', '7', '0', record, record),
+      op('STREAM.TRIM', 'p', '7', '0', '1'),
+      op('GEO.SAVE', 'cars', 'a', '1', '2'),
+      fill,
+    ],
+  }
+  for (const database of [0, 5])
+    for (const [name, operations] of Object.entries(database === 0 ? { ...cases, ...inDatabase0 } : cases))
+      it(`of ${name} in database ${database} equal those of the commands`, () => {
+        const [running, storing] = [new Replica(), new Replica()]
+        for (const each of [running, storing]) each.run(earlier, database)
+        const before = storing.state()
+        const [entry] = storing.entriesOf(operations, database)
+        assert.deepEqual(storing.state(), before)
+        assert.equal(running.run(operations, database, session).kind, 'replies')
+        assert.equal(storing.apply(entry!).effects, 'applied')
+        assert.deepEqual(storing.state(), running.state())
+      })
+
+  it('carry the records of a stream', () => {
+    const replica = new Replica()
+    for (const entry of replica.entriesOf(inDatabase0['records and geo objects'], 0, 50)) replica.apply(entry)
+    const args = ['p', '7', '0', '1', '1000'].map(fromUtf8)
+    const result = replica.machine.read(commands.get('STREAM.READ')!, args, { wallNowMs: null })
+    assert.match(JSON.stringify(result.kind === 'reply' && plain(result.reply)), /value/)
+  })
+
+  it('change nothing after another entry or in another term', () => {
+    for (const isLate of [true, false]) {
+      const replica = new Replica()
+      const [entry] = replica.entriesOf([fill])
+      if (isLate) replica.apply(new Uint8Array(0))
+      assert.equal(replica.apply(entry!, isLate ? term : term + 1).effects, 'outdated')
+      assert.equal(replica.get('k1'), null)
+    }
+  })
+
+  it('in pieces become visible with the last entry, also after a restart between them', () => {
+    const replica = new Replica()
+    const entries = replica.entriesOf([fill], 0, 100)
+    assert.deepEqual([...new Set(entries.map(each => headOf(each)!.kind))], ['changes', 'result', 'writes'])
+    for (const entry of entries.slice(0, -1)) {
+      replica.apply(entry)
+      replica.machine = new StateMachine(replica.rows, commands, ...replica.rings)
+      assert.equal(replica.get('k1'), null)
+    }
+    const seenRevision = replica.machine.revision
+    const last = entries.at(-1)!
+    replica.machine.applyInBatch(replica.index + 1, last, term)
+    assert.deepEqual([replica.machine.isPartial, replica.rings[0].size], [true, 0])
+    replica.apply(last)
+    assert.deepEqual([replica.get('k1'), replica.get('k40')], ['1', '40'])
+    const { changes, rows } = replica.state()
+    assert.equal(changes[0]!.filter(({ index }) => index > seenRevision).length, 40)
+    assert.ok(!rows.some(([key]) => key![0] === prefixes.piece || key === systemRows.pieces))
+    const retried = replica.run([fill], 0, session)
+    assert.ok(retried.isDuplicate && retried.kind === 'replies')
+    assert.deepEqual(plain(retried.replies[0]!), ['x'.repeat(500), 1, 1, ''])
+  })
+
+  it('in pieces are dropped if another entry comes between them', () => {
+    const [interrupted, other] = [new Replica(), new Replica()]
+    const entries = interrupted.entriesOf([fill], 0, 100)
+    for (const entry of [...entries.slice(0, 3), new Uint8Array(0), ...entries.slice(3)])
+      interrupted.apply(entry)
+    while (other.index < interrupted.index) other.apply(new Uint8Array(0))
+    assert.deepEqual(interrupted.state(), other.state())
+  })
+
+  it('on more keys than a watch retains make it start over', t => {
+    const { entryChangesMax } = changeLimits
+    Object.assign(changeLimits, { entryChangesMax: 10 })
+    t.after(() => Object.assign(changeLimits, { entryChangesMax }))
+    const replica = new Replica()
+    replica.apply(replica.entriesOf([fill])[0]!)
+    assert.deepEqual([replica.rings[0].start, replica.rings[0].size], [replica.machine.revision, 0])
+  })
+
+  it('that are damaged stop the replica', () => {
+    const [entry] = new Replica().entriesOf([fill])
+    assert.throws(() => new Replica().apply(entry!.subarray(0, -1)), rejection('CORRUPT'))
+  })
+
+  it('tell whether they add data, and store no script on a full disk', () => {
+    const replica = new Replica()
+    replica.run(earlier)
+    const isFreeing = (body: string, isOutOfSpace = true) =>
+      replica.compute([script(body)], { isOutOfSpace }).isFreeing
+    assert.equal(isFreeing("return redis.call('get', 'old')"), true)
+    assert.equal(isFreeing("return redis.call('del', 'old')"), true)
+    assert.equal(isFreeing("return redis.call('set', 'old', 2, 'nx')"), true)
+    assert.equal(isFreeing("redis.call('del', 'old') redis.call('set', 'new', 1)"), false)
+    assert.equal(isFreeing('return 1', false), false)
+    assert.equal(
+      replica.compute([script('return 1'), op('SET', 'a', '1')], { isOutOfSpace: true }).isFreeing,
+      false,
+    )
+  })
+
+  it('tell whether they depend on an expiry that is not in the log', () => {
+    const replica = new Replica()
+    replica.run(earlier)
+    const read = (key: string) => replica.compute([op('GET', key)], { nowMs: nowMs + 1 })
+    assert.deepEqual([read('old').needsClock, read('due').needsClock], [false, true])
+    assert.deepEqual(decodeResult(read('due').result), {
+      kind: 'replies',
+      revision: 2,
+      replies: [{ kind: 'nil' }],
+    })
+  })
+})

@@ -1,0 +1,101 @@
+/** Mutations of the code that runs scripts at the leader and replicates their effects. */
+import type { Mutation } from './mutations.ts'
+
+const applier = 'src/commands/effects/applier.ts'
+const batch = 'src/shard/computed-batch.ts'
+const runs = 'src/shard/leader-runs.ts'
+
+export const effectsMutations: readonly Mutation[] = [
+  {
+    name: 'outdated-effects-applied',
+    reason: 'Effects are applied although another entry has changed the rows from which they were computed.',
+    file: applier,
+    find: 'index === head.index + head.pieces + 1',
+    replace: 'index > head.index',
+  },
+  {
+    name: 'effects-ignore-session',
+    reason: 'Two copies of a script in one batch are both applied.',
+    file: applier,
+    find: "if (check.kind === 'new') return null",
+    replace: "if (check.kind !== 'rejected') return null",
+  },
+  {
+    name: 'effects-outlive-duplicate',
+    reason:
+      'The effects of a script are applied although they build on those of a duplicate, which were not.',
+    file: applier,
+    find: 'if (rejection !== null) break',
+    replace: 'if (rejection !== null) continue',
+  },
+  {
+    name: 'pieces-forgotten-on-reload',
+    reason: 'A replica that restarts between two pieces skips the write.',
+    file: applier,
+    find: 'this.pieces = readCount(this.options.base, systemRows.pieces)',
+    replace: 'this.pieces = 0',
+  },
+  {
+    name: 'batch-forgets-earlier-writes',
+    reason: 'A script does not see the writes of the scripts before it in its batch.',
+    file: runs,
+    find: 'runner.keep()',
+    replace: '',
+  },
+  {
+    name: 'batch-starts-early',
+    reason: 'A script that only reads overtakes a write that is already in the log.',
+    file: runs,
+    find: 'this.isIdle && this.replica.appliedIndex === this.replica.raft.lastIndex',
+    replace: 'this.isIdle',
+  },
+  {
+    name: 'unchanged-script-unconfirmed',
+    reason: 'A leader that has been replaced answers a script from its old rows.',
+    file: runs,
+    find: 'this.replica.enqueueRead({ command: confirmation, args: [], deadline, settle })',
+    replace: 'settle({ ok: true, replies: [], index: this.options.machine.revision })',
+  },
+  {
+    name: 'write-overtakes-batch',
+    reason: 'A plain write is proposed while an earlier script of its connection is still running.',
+    file: runs,
+    find: "return this.phase.kind === 'idle'",
+    replace: "return this.phase.kind === 'idle' || this.phase.kind === 'long'",
+  },
+  {
+    name: 'unchanged-script-not-stored',
+    reason: 'A retry of a script that changed nothing runs again, and writes.',
+    file: batch,
+    find: 'session !== null && caller.isOnlyCopy !== true',
+    replace: 'false',
+  },
+  {
+    name: 'retry-counts-as-only-copy',
+    reason: 'The retry of a script changes nothing and is not stored. Its delayed first copy then writes.',
+    file: 'src/node/routing/located-call.ts',
+    find: 'located.args = asFurtherCopy(located.args)',
+    replace: 'return',
+  },
+  {
+    name: 'script-reports-uncommitted-expiry',
+    reason: 'A script reports a key as expired, and a leader with a slower clock brings it back.',
+    file: batch,
+    find: ' || effects.needsClock',
+    replace: '',
+  },
+  {
+    name: 'read-sees-partial-effects',
+    reason: 'A read is served while a large write is only partly applied.',
+    file: 'src/shard/reads.ts',
+    find: 'if (this.replica.isPartial) return true',
+    replace: '',
+  },
+  {
+    name: 'checkpoint-of-partial-effects',
+    reason: 'A checkpoint holds a part of a large write, and has lost the pieces that were already moved.',
+    file: 'src/shard/checkpointer.ts',
+    find: ' || replica.isPartial',
+    replace: '',
+  },
+]

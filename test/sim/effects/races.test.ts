@@ -1,0 +1,44 @@
+import assert from 'node:assert/strict'
+import { before, describe, it } from 'node:test'
+import { Prng } from '../../../src/lib/prng.ts'
+import { CallOrder } from '../../../src/node/routing/call-order.ts'
+import { callOf } from '../scripted-calls.ts'
+import { SimCluster } from '../sim-cluster.ts'
+import { plays } from './races.ts'
+import { evalOf, sceneOn } from './scene.ts'
+
+describe('scripts that a leader runs', () => {
+  const cluster = new SimCluster(3, { isWatched: true, shardCount: 1 })
+  const sceneOf = (name: string) => sceneOn(cluster, new Prng(name.length), name)!
+  before(async () => assert.ok(await cluster.boot(3)))
+
+  for (const [name, play] of Object.entries(plays))
+    it(`survive the race ${name}`, async () => {
+      assert.equal(await play(sceneOf(name)), null)
+      await cluster.world.run(cluster.world.nowMs + 500)
+      assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+    })
+
+  it('have applied all of the large writes in steps', async () => {
+    const { run, key } = sceneOf('watchLargeWrite')
+    assert.equal((await run(callOf('GET', `${key}40`))).text, 'set')
+    assert.ok(cluster.coverage.counts.has('effectsPartlyApplied'))
+  })
+
+  it('need no entry if they change nothing and no copy of the call can arrive', async () => {
+    const { run, key, replica, newSession } = sceneOf('unchanged')
+    const call = evalOf("return redis.call('del', KEYS[1])", key)
+    await run(call)
+    const entriesOf = async (each: typeof call) => {
+      const { lastIndex } = replica.raft
+      assert.equal((await run(each)).text, '0')
+      return replica.raft.lastIndex - lastIndex
+    }
+    assert.equal(await entriesOf(call), 0)
+    assert.equal(
+      await entriesOf({ ...call, session: newSession(), isSessionOwn: true, order: new CallOrder() }),
+      0,
+    )
+    assert.equal(await entriesOf({ ...call, session: newSession() }), 1)
+  })
+})

@@ -1,0 +1,188 @@
+/**
+ * Races around the scripts that a leader runs by itself, which random faults rarely produce. Each returns what went wrong, or
+ * null. The clients of the workload may still be running, so a call that fails proves nothing and passes every check.
+ */
+import { runsScript } from '../../../src/commands/scripts/run.ts'
+import { RoundhouseError } from '../../../src/errors.ts'
+import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import type { Prng } from '../../../src/lib/prng.ts'
+import { CallOrder } from '../../../src/node/routing/call-order.ts'
+import type { Write } from '../../../src/shard/proposal.ts'
+import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
+import type { SimCluster } from '../sim-cluster.ts'
+import { reloadBetweenPieces, watchLargeWrite } from './pieces.ts'
+import { evalOf, type Scene, sceneOn, withLongRuns } from './scene.ts'
+
+const append = "return redis.call('append', KEYS[1], ARGV[1])"
+const get = "return redis.call('get', KEYS[1])"
+const appendIfPresent = "return redis.call('exists', KEYS[1]) == 1 and redis.call('append', KEYS[1], ARGV[1])"
+const expiryMs = 30
+const isolatedMs = 300
+
+export const plays = {
+  intrude,
+  repeatInBatch,
+  keepOrder,
+  readAtIsolatedLeader,
+  repeatWithoutWrite,
+  overtakeFirstCopy,
+  seeExpiry,
+  watchLargeWrite,
+  reloadBetweenPieces,
+} satisfies Record<string, (scene: Scene) => Promise<string | null>>
+
+/** Plays three of the scenarios. */
+export async function checkEffects(cluster: SimCluster, random: Prng): Promise<string | null> {
+  const all = Object.entries(plays)
+  const first = random.below(all.length)
+  for (let i = 0; i < 3; i++) {
+    const [name, play] = all[(first + i) % all.length]!
+    const scene = sceneOn(cluster, random, name)
+    const wrong = scene === null ? null : await play(scene)
+    if (wrong !== null) return wrong
+  }
+  return null
+}
+
+const areDone = (...sent: readonly Sent[]) => sent.every(({ outcome }) => outcome === 'done')
+const leadsSince = ({ replica }: Scene, term: number) => replica.isLeader && replica.raft.term === term
+
+/** A script's first call in a shard stores it, which is a write. */
+const store = ({ run, key }: Scene, script: string) => run(evalOf(script, `${key}-other`, ''))
+
+/** An entry changes the key between a script's run and its effects. */
+async function intrude(scene: Scene): Promise<string | null> {
+  const { replica, key, run } = scene
+  let isProposed = false
+  const propose = () => {
+    const operations = [{ command: 'APPEND', args: [key, 'a'].map(fromUtf8) }]
+    const envelope = { timestampMs: replica.logClockMs, session: null, operations }
+    isProposed ||= replica.writes.proposeOwn(envelope) !== null
+  }
+  const { term } = replica.raft
+  const sent = await withLongRuns(scene, propose, () => run(evalOf(append, key, 'b')))
+  const read = await run(callOf('GET', key))
+  const isCertain = isProposed && leadsSince(scene, term) && areDone(sent, read)
+  // The run that was interrupted may have been that of another client.
+  return isCertain && [...read.text].sort().join('') !== 'ab' ? `${key} has the writes ${read.text}` : null
+}
+
+/** Two copies of a call are in one batch, and another script follows them. */
+async function repeatInBatch(scene: Scene): Promise<string | null> {
+  const { cluster, leader, key, run, newSession } = scene
+  await store(scene, append)
+  const repeated = { ...evalOf(append, key, 'a'), session: newSession() }
+  const sent = [repeated, repeated, evalOf(append, key, 'b')].map(call => send(leader, call))
+  await settle(cluster, sent)
+  const read = await run(callOf('GET', key))
+  const isRight = [...read.text].sort().join('') === 'ab' && sent[0]!.text === sent[1]!.text
+  return areDone(...sent, read) && !isRight ? `${key} has the writes ${read.text} instead of a and b` : null
+}
+
+/** A pipeline has a write in flight, then a script that only reads, then a long script and a write that cannot join it. */
+async function keepOrder(scene: Scene): Promise<string | null> {
+  const { cluster, leader, replica, key, run, newSession } = scene
+  await store(scene, get)
+  await store(scene, append)
+  const write = send(leader, callOf('APPEND', key, 'a'))
+  const { lastIndex, term } = replica.raft
+  await cluster.world.run(cluster.world.nowMs + 100, () => !replica.hasQueuedWrites)
+  const isInLog = replica.raft.lastIndex > lastIndex && replica.writes.queuedCount === 0
+  const seen = await run(evalOf(get, key))
+  if (isInLog && leadsSince(scene, term) && areDone(write, seen) && seen.text !== 'a')
+    return `a script does not see the write of ${key} that was in the log before it`
+  const [order, session] = [new CallOrder(), newSession()]
+  const sent = await withLongRuns(
+    scene,
+    () => {},
+    async () => {
+      const calls = [evalOf(append, key, 'b'), callOf('APPEND', key, 'c')]
+      const sent = calls.map((call, i) =>
+        send(leader, { ...call, order, session: { ...session, sequence: i + 1 } }),
+      )
+      await settle(cluster, sent)
+      return sent
+    },
+  )
+  const read = await run(callOf('GET', key))
+  return areDone(...sent, read) && !read.text.replace('a', '').endsWith('bc')
+    ? `${key} has the writes ${read.text}`
+    : null
+}
+
+/** For all that an isolated leader knows, it has been replaced. */
+async function readAtIsolatedLeader(scene: Scene): Promise<string | null> {
+  const { cluster, leader, replica, key } = scene
+  const { world, network, machines } = cluster
+  await store(scene, get)
+  const { voters, votersOutgoing } = replica.configuration.confState
+  if (voters.length < 2 || votersOutgoing.length > 0) return null
+  for (const { address } of machines) network.clog(leader.address, address, isolatedMs)
+  const sent = send(leader, evalOf(get, key))
+  await world.run(world.nowMs + isolatedMs / 2)
+  const isEarly = sent.outcome === 'done'
+  await settle(cluster, [sent])
+  return isEarly ? `${leader.nodeId} answers a script on ${key} without a quorum` : null
+}
+
+/** A script changes nothing, the key changes, and then a copy of the call arrives. */
+async function repeatWithoutWrite(scene: Scene): Promise<string | null> {
+  const { key, run, newSession } = scene
+  await store(scene, appendIfPresent)
+  const call = { ...evalOf(appendIfPresent, key, 'b'), session: newSession() }
+  const first = await run(call)
+  await run(callOf('SET', key, 'a'))
+  await run(call)
+  return areDone(first) ? checkUnchanged(scene) : null
+}
+
+/** The same happens to a Redis client's script: its node retries it, and the first copy arrives last. */
+async function overtakeFirstCopy(scene: Scene): Promise<string | null> {
+  const { cluster, leader, replica, key, run, newSession } = scene
+  await store(scene, appendIfPresent)
+  const session = newSession()
+  const enqueue = replica.enqueueWrite.bind(replica)
+  const delayed: Write[] = []
+  replica.enqueueWrite = write => {
+    if (delayed.length > 0 || write.session !== session || !write.operations.some(runsScript))
+      return enqueue(write)
+    delayed.push(write)
+    const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'it is delayed' })
+    write.settle({ ok: false, error, isDefinite: false })
+  }
+  const retried = await run({ ...evalOf(appendIfPresent, key, 'b'), session, isSessionOwn: true })
+  replica.enqueueWrite = enqueue
+  await run(callOf('SET', key, 'a'))
+  let isSettled = delayed.length === 0
+  for (const write of delayed)
+    enqueue({
+      ...write,
+      deadline: leader.clock.now() + 1_000,
+      settle: () => {
+        isSettled = true
+      },
+    })
+  leader.node?.host.touch(replica)
+  await cluster.world.run(cluster.world.nowMs + 2_000, () => isSettled)
+  return areDone(retried) ? checkUnchanged(scene) : null
+}
+
+async function checkUnchanged({ run, key }: Scene): Promise<string | null> {
+  const { text } = await run(callOf('GET', key))
+  return text.includes('b') ? `a script that had reported no change has changed ${key} afterward` : null
+}
+
+/** Once a script has reported a key as expired, no later leader may find it, whatever its clock says. */
+async function seeExpiry(scene: Scene): Promise<string | null> {
+  const { cluster, replica, key, run } = scene
+  await store(scene, get)
+  const { term } = replica.raft
+  const set = await run(callOf('SET', key, 'soon gone', 'PX', String(expiryMs)))
+  const expiry = await run(callOf('PEXPIRETIME', key))
+  await cluster.world.run(cluster.world.nowMs + 2 * expiryMs)
+  const seen = await run(evalOf(get, key))
+  const isReported = areDone(set, expiry, seen) && seen.text === '' && leadsSince(scene, term)
+  return isReported && replica.logClockMs < Number(expiry.text)
+    ? `a script has reported the expiry of ${key} before the log has`
+    : null
+}

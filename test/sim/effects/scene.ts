@@ -1,0 +1,79 @@
+/** The setting of a scripted scenario about effects: a healed cluster, and the leader of one shard. */
+import { sessionId } from '../../../src/api/sessions.ts'
+import type { SessionUse } from '../../../src/keyspace/sessions.ts'
+import type { Prng } from '../../../src/lib/prng.ts'
+import type { Call } from '../../../src/node/ports.ts'
+import { leaderRunLimits } from '../../../src/shard/leader-runs.ts'
+import type { LongRunner } from '../../../src/shard/ports.ts'
+import type { Replica } from '../../../src/shard/replica.ts'
+import { keyIn } from '../fork.ts'
+import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
+import type { SimCluster, SimMachine } from '../sim-cluster.ts'
+
+export interface Scene {
+  readonly cluster: SimCluster
+  readonly leader: SimMachine
+  readonly replica: Replica
+  /** No other scenario uses this key, or one that starts with it. */
+  readonly key: string
+  readonly newSession: () => SessionUse
+  /** Sends the call to the leader and waits for its outcome. */
+  readonly run: (call: Call) => Promise<Sent>
+}
+
+/** Returns null if the shard has no leader. */
+export function sceneOn(cluster: SimCluster, random: Prng, name: string): Scene | null {
+  const { shardCount } = cluster.settings
+  const shard = random.below(shardCount)
+  const leader = cluster.machines.find(each => each.node?.host.group(shard)?.isLeader === true)
+  if (leader === undefined) return null
+  return {
+    cluster,
+    leader,
+    replica: leader.node!.host.group(shard)!,
+    key: `{${keyIn(shard, shardCount)}}effects-${name}`,
+    newSession: () => ({
+      id: sessionId(Math.floor(cluster.world.wallMs), random.bytes(10)),
+      sequence: 1,
+      ackedBelow: 1,
+    }),
+    async run(call) {
+      const sent = send(leader, call)
+      await settle(cluster, [sent])
+      return sent
+    },
+  }
+}
+
+export const evalOf = (script: string, key: string, ...args: readonly string[]): Call =>
+  callOf('EVAL', script, '1', key, ...args)
+
+/**
+ * Runs `play` while every script of the shard counts as long, and its effects travel one row at a time. `onRun` is called
+ * when such a run has computed its effects, which the replica learns a little later.
+ */
+export async function withLongRuns<Result>(
+  { replica, leader }: Scene,
+  onRun: () => void,
+  play: () => Promise<Result>,
+): Promise<Result> {
+  const { config } = replica.raft.raft
+  const { options } = replica.writes as unknown as { readonly options: { longRunner: LongRunner } }
+  const [{ maxSizePerMsg }, { longRunner }, { piecesBytesMax }] = [config, options, leaderRunLimits]
+  Object.assign(config, { maxSizePerMsg: 1 })
+  Object.assign(leaderRunLimits, { piecesBytesMax: 1 })
+  options.longRunner = {
+    start: (run, done) =>
+      longRunner.start(run, outcome => {
+        onRun()
+        leader.clock.soon(20, () => done(outcome))
+      }),
+  }
+  try {
+    return await play()
+  } finally {
+    Object.assign(config, { maxSizePerMsg })
+    Object.assign(leaderRunLimits, { piecesBytesMax })
+    options.longRunner = longRunner
+  }
+}
