@@ -7,8 +7,8 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { InnerRunner } from '../command.ts'
 import { type Command, type Reply, read, write } from '../command.ts'
 import { count, done, valueOrNil } from '../shared/replies.ts'
-import { ScriptCalls } from './calls.ts'
-import { Budget, compile, forgetPrograms, runScript, scriptError } from './engine.ts'
+import { Budget, compile, forgetPrograms, scriptError } from './engine.ts'
+import { evaluateOn } from './evaluate.ts'
 import { finishedReply } from './outcome.ts'
 import { readRequest, type ScriptRequest } from './request.ts'
 import { abortForRetry, type Commands, ShardBackend } from './shard-backend.ts'
@@ -96,11 +96,15 @@ function evaluate(
     inner!.hasAddedData = true
   }
   const backend = new ShardBackend(keyspace, inner!, commands, request)
-  const calls = new ScriptCalls(backend, !mayWrite || request.isReadOnly || program.isReadOnly)
-  const value = runScript(program, request, calls, budget)
-  calls.checkResult(value)
+  const { value, messages, denied } = evaluateOn(
+    backend,
+    program,
+    request,
+    !mayWrite || request.isReadOnly,
+    budget,
+  )
   if (value.kind === 'error' && request.isAllOrNothing) throw scriptError(value.text)
-  return finishedReply({ value, isNew, caller, messages: calls.messages, denied: calls.denied })
+  return finishedReply({ value, isNew, caller, messages, denied })
 }
 
 const put = write({

@@ -5,10 +5,10 @@
  * script starts again and receives the recorded replies. Given the same replies, time and seed, it repeats the same calls.
  */
 import type { Command, CommandTable, Reply } from '../../commands/command.ts'
-import { type Backend, ScriptCalls } from '../../commands/scripts/calls.ts'
+import type { Backend } from '../../commands/scripts/calls.ts'
 import { computationOf, rowMeterOf } from '../../commands/scripts/computation.ts'
-import { type Budget, type Program, runScript } from '../../commands/scripts/engine.ts'
-import type { Finished } from '../../commands/scripts/outcome.ts'
+import type { Budget, Program } from '../../commands/scripts/engine.ts'
+import { type Evaluated, evaluateOn } from '../../commands/scripts/evaluate.ts'
 import type { Meter } from '../../commands/scripts/redis-library.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import { rejectionIn } from '../../commands/server/exec.ts'
@@ -33,16 +33,13 @@ export async function runInTrial(
   program: Program,
   script: Evaluation,
   context: TrialContext,
-): Promise<Pick<Finished, 'value' | 'messages' | 'denied'>> {
+): Promise<Evaluated> {
   const { budget } = context
   const { steps } = budget
   const backend = new TrialBackend(context)
   for (;;) {
-    const calls = new ScriptCalls(backend, script.isReadOnly || program.isReadOnly)
     try {
-      const value = runScript(program, script, calls, budget)
-      calls.checkResult(value)
-      return { value, messages: calls.messages, denied: calls.denied }
+      return evaluateOn(backend, program, script, script.isReadOnly, budget)
     } catch (error) {
       if (!(error instanceof Suspension)) throw error
       await error.arrival
