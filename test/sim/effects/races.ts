@@ -50,14 +50,19 @@ const leadsSince = ({ replica }: Scene, term: number) => replica.isLeader && rep
 /** A script's first call in a shard stores it, which is a write. */
 const store = ({ run, key }: Scene, script: string) => run(evalOf(script, `${key}-other`, ''))
 
+/** Puts a write into the log, past the queue. Returns whether Raft has accepted it. */
+function proposeAppend({ leader, replica, key }: Scene): boolean {
+  const operations = [{ command: 'APPEND', args: [key, 'a'].map(fromUtf8) }]
+  leader.node?.host.touch(replica)
+  return replica.writes.proposeOwn({ timestampMs: replica.logClockMs, session: null, operations }) !== null
+}
+
 /** An entry changes the key between a script's run and its effects. */
 async function intrude(scene: Scene): Promise<string | null> {
   const { replica, key, run } = scene
   let isProposed = false
   const propose = () => {
-    const operations = [{ command: 'APPEND', args: [key, 'a'].map(fromUtf8) }]
-    const envelope = { timestampMs: replica.logClockMs, session: null, operations }
-    isProposed ||= replica.writes.proposeOwn(envelope) !== null
+    isProposed ||= proposeAppend(scene)
   }
   const { term } = replica.raft
   const sent = await withLongRuns(scene, propose, () => run(evalOf(append, key, 'b')))
@@ -84,12 +89,10 @@ async function keepOrder(scene: Scene): Promise<string | null> {
   const { cluster, leader, replica, key, run, newSession } = scene
   await store(scene, get)
   await store(scene, append)
-  const write = send(leader, callOf('APPEND', key, 'a'))
-  const { lastIndex, term } = replica.raft
-  await cluster.world.run(cluster.world.nowMs + 100, () => !replica.hasQueuedWrites)
-  const isInLog = replica.raft.lastIndex > lastIndex && replica.writes.queuedCount === 0
+  const { term } = replica.raft
+  const isInLog = proposeAppend(scene)
   const seen = await run(evalOf(get, key))
-  if (isInLog && leadsSince(scene, term) && areDone(write, seen) && seen.text !== 'a')
+  if (isInLog && leadsSince(scene, term) && areDone(seen) && seen.text !== 'a')
     return `a script does not see the write of ${key} that was in the log before it`
   const [order, session] = [new CallOrder(), newSession()]
   const sent = await withLongRuns(
