@@ -28,6 +28,8 @@ const scriptLimits = {
   reply:
     'its reply or its messages are too large (the limits are 65 MiB and 8 MiB); return less data per call',
   rights: 'it uses too many keys that it does not declare; pass them in KEYS',
+  time: 'it ran for longer than --script-timeout; do less work per call',
+  fault: 'it failed unexpectedly; see the log of the node that leads the shard',
 } as const
 
 /** Where Redis has the same error, the message starts with Redis's exact text, followed by ": " and the details. */
@@ -157,9 +159,14 @@ const definitions = {
   ),
   /** `text` is the whole error, as the script or its compiler produced it. */
   SCRIPT_ERROR: define<{ text: string }>('precondition', f => f.text),
-  SCRIPT_LIMIT: define<{ limit: keyof typeof scriptLimits }>(
+  SCRIPT_KILLED: define(
+    'precondition',
+    () => 'ERR Script killed by user with SCRIPT KILL: nothing was changed',
+  ),
+  /** `what` names a long call that has no script. */
+  SCRIPT_LIMIT: define<{ limit: keyof typeof scriptLimits; what?: string }>(
     'invalid',
-    f => `ERR script stopped, and nothing was changed: ${scriptLimits[f.limit]}`,
+    f => `ERR ${f.what ?? 'script'} stopped, and nothing was changed: ${scriptLimits[f.limit]}`,
   ),
   NOT_LEADER: define<{ shard: number; leader: string | null; address: string | null }>(
     'unavailable',

@@ -19,7 +19,11 @@ const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
 /** The directory of a killed run is removed at this age, which no run reaches. */
 const unusedMsMax = 6 * 3_600_000
 /** The program starts these by name, from its own directory. */
-const threads = ['src/storage/state/state-worker.ts', 'src/storage/state/state-scrub-child.ts']
+const threads = [
+  'src/storage/state/state-worker.ts',
+  'src/storage/state/state-scrub-child.ts',
+  'src/server/script-threads/script-worker.ts',
+]
 
 /** Programs that tests start, and modules that those programs import (lib/program.ts). */
 const programs = [

@@ -64,7 +64,7 @@ export interface Command {
   readonly isIdempotent?: true
   /** True if the command may access keys that it does not declare. It may then meet any lock in its shard. */
   readonly touchesAnyKey?: true
-  /** True for a write whose work grows with the stored data. From feature level 5, only the leader runs it. */
+  /** True if the work grows with the stored data. From feature level 5, one node runs it, off the main thread if it is long. */
   readonly mayBeLarge?: true
   /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean

@@ -230,6 +230,13 @@ export const table = {
     'How long a command may wait for a shard that makes no progress before it fails.',
     { isSafeByDefault: true },
   ),
+  scriptTimeoutMs: setting(
+    'script_timeout',
+    duration('100ms', '1h'),
+    30_000,
+    'How long a script or a long command may run. The writes of its shard wait meanwhile. The value of the shard’s leader applies.',
+    { isSafeByDefault: true },
+  ),
   slowlogThresholdMs: setting(
     'slowlog_threshold',
     duration('1ms', '1h', 'no slow log'),

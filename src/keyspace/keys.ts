@@ -315,10 +315,10 @@ export class Keys {
 
   /** Throws INVALID_ARGUMENT if this is more than one command may move. */
   checkCopySize(elements: number, bytes: number): void {
-    if (elements > this.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
+    if (elements > this.limits.rowsVisitedMax || bytes > this.limits.movedBytesMax)
       throw new LimitError('INVALID_ARGUMENT', {
         what: 'copy of a large key',
-        accepted: `at most ${this.limits.rowsVisitedMax} elements and ${limits.movedBytesMax} bytes`,
+        accepted: `at most ${this.limits.rowsVisitedMax} elements and ${this.limits.movedBytesMax} bytes`,
       })
   }
 

@@ -121,6 +121,7 @@ export interface ApplyLimits {
   readonly rowsVisitedMax: number
   /** The reply of a read command, and all replies of a transaction together. */
   readonly replyBytesMax: number
+  readonly movedBytesMax: number
   /**
    * Redis stores collections up to this size as flat lists, and clients rely on the effects: a lexicographic range over
    * mixed scores follows the sorted set's order and, below feature level 5, a scan returns the whole collection.
@@ -137,6 +138,7 @@ export const largeLimits: ApplyLimits = {
   valueBytesMax: 8 * 1024 * 1024,
   rowsVisitedMax: 100_000,
   replyBytesMax: limits.replyBytesMax,
+  movedBytesMax: limits.movedBytesMax,
   listedMax: 128,
 }
 /** A reply can have 64 MiB of values in up to 131,072 elements. */
@@ -148,5 +150,9 @@ export function limitsOf(level: number): ApplyLimits {
 
 /** Reads may visit more rows, because a read blocks only one replica. */
 export const readLimits: ApplyLimits = { ...largestLimits, rowsVisitedMax: 1_000_000 }
+/** For a call that one node runs under a limit on time and memory, which is reached long before these. */
+export function withoutWorkLimits(given: ApplyLimits): ApplyLimits {
+  return { ...given, rowsVisitedMax: 2 ** 30 - 1, movedBytesMax: 2 ** 30 - 1 }
+}
 /** Reads are not replicated, so they always behave as at the newest feature level. */
 export const readLevel = 255

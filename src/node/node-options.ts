@@ -8,6 +8,7 @@ import type { HostLimits } from '../shard/host-options.ts'
 import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica.ts'
 import type { ClockMemory, NodeDisk, Peers, QuarantineStore } from './ports.ts'
+import type { ScriptThreads } from './scripts/ports.ts'
 
 /** A node's identity, settings and I/O dependencies. */
 export interface NodeOptions {
@@ -61,6 +62,8 @@ export interface NodeOptions {
   readonly journal: Journal
   readonly recovered: readonly ReplicaRecovery[]
   readonly state: StateStore
+  /** If absent, long scripts run on the main thread and cannot be killed. */
+  readonly scriptThreads?: ScriptThreads
   readonly peers: Peers
   readonly clock: Clock
   readonly random: Random

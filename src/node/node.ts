@@ -52,6 +52,7 @@ import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
 import { Router } from './routing/router.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
+import { ScriptKill } from './scripts/kill.ts'
 import { Scripts } from './scripts/scripts.ts'
 import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
@@ -161,6 +162,7 @@ export class Node implements Service, PeerService {
       ...(options.hostLimits === undefined ? {} : { limits: options.hostLimits }),
       uncommittedBytesMax: memory?.uncommittedBytes,
       memtablesBytesMax: memory?.memtablesBytes,
+      longRunner: options.scriptThreads,
       schedule: options.schedule,
       tableOf: group => (group === metaGroup ? metaCommands : commands),
       clusterMs: voters => this.clusterClock.nowMs(voters),
@@ -284,8 +286,10 @@ export class Node implements Service, PeerService {
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
     this.termination = new Termination({ clock, peers, others })
     this.channels = new Channels({ peers, others, log, backlogBytesMax: memory?.publishedBytes })
+    const scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })
     this.scripts = new Scripts({
       ...context,
+      kill: () => scriptKill.killEverywhere(),
       channels: this.channels,
       execute: (call, run) => this.router.execute(call, run),
       interact: interaction => this.router.transactions.interact(interaction),
@@ -327,6 +331,7 @@ export class Node implements Service, PeerService {
     })
     this.peerCommands = peerCommands(this.router, this.channels)
     this.peerRequests = new PeerRequests({
+      scriptKill,
       processGuard,
       host,
       controller: this.controller,

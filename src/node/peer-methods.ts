@@ -166,6 +166,9 @@ const peerMethods = {
     ids: value => Array.isArray(value) && value.every(isName),
   }),
 
+  // Scripts
+  'kill-scripts': method<Empty, { readonly killed: number }>({}),
+
   // Scans
   'SCAN.POSITION': method<{ id: string }, { readonly position: string | null }>({ id: isString }),
 

@@ -25,6 +25,7 @@ import type { Channels } from './pubsub/channels.ts'
 import type { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { requireJoined } from './require.ts'
 import type { ScanCursors } from './routing/scan-cursors.ts'
+import type { ScriptKill } from './scripts/kill.ts'
 import type { Streams } from './streams/streams.ts'
 import type { Resolver } from './transactions/resolver.ts'
 import type { Watches } from './watch/watches.ts'
@@ -49,6 +50,7 @@ interface PeerRequestsOptions {
   readonly metrics: MetricsSampler
   readonly replication: Replication
   readonly resolver: Resolver
+  readonly scriptKill: ScriptKill
   readonly scanCursors: ScanCursors
   readonly copies: ShardCopies
   readonly streams: Streams
@@ -91,6 +93,8 @@ export class PeerRequests {
       busy: ({ shard }) => ({ isBusy: host.group(shard)?.isBusyLeader === true }),
 
       'renew-leases': ({ ids }) => options.resolver.renew(ids),
+
+      'kill-scripts': () => ({ killed: options.scriptKill.killLocally() }),
 
       'SCAN.POSITION': ({ id }) => ({ position: options.scanCursors.cached(id) }),
 

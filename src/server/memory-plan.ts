@@ -36,6 +36,8 @@ export interface MemoryPlan {
   readonly busyCallsBytes: number
   /** Hard limits. Beyond them, calls are rejected, messages to a node are dropped, or a connection is closed. */
   readonly callsBytes: number
+  /** The scripts and long commands that run in threads, together. Beyond it, the largest fails. */
+  readonly scriptRunsBytes: number
   readonly uncommittedBytes: number
   readonly linkBytes: number
   /** The published messages that wait for one node. */
@@ -60,6 +62,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     scriptBodiesBytes: share(128, 4),
     recentWritesBytes: share(32, 32),
     busyCallsBytes: share(64),
+    scriptRunsBytes: share(3, 1024),
     callsBytes: share(4, 256),
     uncommittedBytes: share(8, 256),
     linkBytes: share(8, 64),

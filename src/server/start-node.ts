@@ -50,6 +50,7 @@ import { type MemoryPlan, memoryLimitOf, planMemory } from './memory-plan.ts'
 import { processMemory } from './process-memory.ts'
 import { QuarantineDirectory } from './quarantine-directory.ts'
 import { scheduleBackups } from './schedule-backups.ts'
+import { ThreadPool } from './script-threads/pool.ts'
 import { keepCallsInYoungGeneration } from './v8-settings.ts'
 
 /**
@@ -210,6 +211,14 @@ async function bind(
     keyIndexBytesMax: plan.keyIndexBytes,
   })
   opened.push(() => state.close())
+  const scriptThreads = new ThreadPool({
+    state,
+    clock: systemClock,
+    log,
+    timeoutMs: settings.scriptTimeoutMs,
+    memoryBytesMax: plan.scriptRunsBytes,
+  })
+  opened.push(() => scriptThreads.close())
 
   const identity = () => ({
     clusterId: directory.identity.clusterId ?? '',
@@ -281,6 +290,7 @@ async function bind(
     journal,
     recovered,
     state,
+    scriptThreads,
     peers,
     clock: systemClock,
     random: systemRandom,
@@ -297,6 +307,7 @@ async function bind(
       ...(memory.privateBytes === undefined ? {} : { private_bytes: memory.privateBytes() }),
       ...(Number.isFinite(plan.limitBytes) ? { memory_limit_bytes: plan.limitBytes } : {}),
       ...journalStats(journal),
+      ...scriptThreads.stats(),
       disk_free_bytes: space.freeBytes,
       disk_total_bytes: diskBytes,
       disk_reserved_bytes: space.reservedBytes,

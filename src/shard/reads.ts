@@ -1,8 +1,10 @@
+import { effectsLevel } from '../commands/effects/job.ts'
 import type { ReadResult, StateMachine } from '../commands/machine/machine.ts'
+import { shortRun } from '../commands/scripts/supervision.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
-import type { Read } from './proposal.ts'
+import type { Read, Settled, Write } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 
 /** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
@@ -17,6 +19,9 @@ const readsBetweenClockChecks = 8
 export interface ReadsOptions {
   readonly machine: StateMachine
   readonly clock: Clock
+  readonly level: () => number
+  /** Queues a write and schedules a turn for it. */
+  readonly enqueueWrite: (write: Write) => void
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
   readonly proposeClock: (stampMs: number) => number | null
 }
@@ -144,7 +149,7 @@ export class Reads {
 
   /** Called after each read. A halted replica never pauses, because it gets no further turn. */
   private mustPause({ command }: Read, untilMs: number): boolean {
-    if (command.touchesAnyKey !== true && ++this.servedSinceCheck < readsBetweenClockChecks) return false
+    if (command.mayBeLarge !== true && ++this.servedSinceCheck < readsBetweenClockChecks) return false
     this.servedSinceCheck = 0
     return this.options.clock.now() > untilMs && this.replica.halted === null
   }
@@ -162,7 +167,7 @@ export class Reads {
         if (this.mustPause(read, untilMs)) return i + 1
         continue
       }
-      // Only the leader can commit an expiry or wait for a lock. The later reads go there too, so that none overtakes this one.
+      // Only the leader can commit an expiry, wait for a lock or run a long read. The later reads go there too, so that none overtakes this one.
       this.confirmed.unshift({ ...batch, reads: batch.reads.slice(i) })
       this.failAll()
       if (result.kind === 'rejected' && result.error.code === 'CORRUPT')
@@ -193,7 +198,8 @@ export class Reads {
     } else if (result.kind === 'rejected') {
       if (result.error.code === 'CORRUPT') this.replica.halt(result.error.message)
       read.settle({ ok: false, error: result.error, isDefinite: true })
-    } else {
+    } else if (result.kind === 'outlasted') this.serveAsWrite(read)
+    else {
       // The key has expired by the wall clock but not by the log clock. The expiry must be committed before it is
       // reported, or a new leader with a slower clock could bring the key back.
       this.awaitingClock.push(read)
@@ -202,8 +208,28 @@ export class Reads {
     }
   }
 
-  private run({ command, args, database }: Read, wallNowMs: number): ReadResult {
-    return this.options.machine.read(command, args, { wallNowMs, database })
+  /** A write can run off the main thread (leader-runs.ts). This one changes nothing, so it is confirmed like a read. */
+  private serveAsWrite(read: Read): void {
+    const { command, args, database, deadline } = read
+    const { level, enqueueWrite } = this.options
+    const operations = [{ command: command.name, args }]
+    const settle = (result: Settled) => read.settle(result)
+    enqueueWrite({ operations, session: null, level: level(), database, deadline, settle })
+  }
+
+  private run(
+    { command, args, database }: Read,
+    wallNowMs: number,
+  ): ReadResult | { readonly kind: 'outlasted' } {
+    const { machine, clock, level } = this.options
+    if (command.mayBeLarge !== true || level() < effectsLevel)
+      return machine.read(command, args, { wallNowMs, database })
+    try {
+      return machine.read(command, args, { wallNowMs, database, supervisor: shortRun(() => clock.now()) })
+    } catch {
+      // Either `Outlasted` or a fault in the interpreter, which recurs in the write and fails only that call.
+      return { kind: 'outlasted' }
+    }
   }
 
   /** Rejects all pending reads with NOT_LEADER, so that their callers try the leader. */

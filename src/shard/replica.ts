@@ -218,6 +218,11 @@ export class Replica {
     this.reads = new Reads(this, {
       machine: this.machine,
       clock: options.clock,
+      level: options.level,
+      enqueueWrite: write => {
+        this.enqueueWrite(write)
+        options.touch(this)
+      },
       // With an index that is already applied, the reads try again in the next turn.
       proposeClock: stampMs =>
         this.writes.holdsOwnEntries ? this.appliedIndex : this.writes.proposeOwn(clockEnvelope(stampMs)),

@@ -616,6 +616,7 @@ describe("the client's commands", () => {
       message: /MY café/,
     })
     assert.deepEqual(await client.scriptExists(sha, 'other'), [true, false])
+    await assert.rejects(client.scriptKill(), /NOTBUSY/)
     await client.scriptFlush()
     await assert.rejects(client.evalsha(sha), { code: 'NO_SCRIPT' })
   })

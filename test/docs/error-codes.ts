@@ -70,7 +70,8 @@ const descriptions: Record<ErrorCode, string> = {
   SAME_KEY: 'The source and destination keys are the same.',
   SCRIPT_ERROR:
     'A script did not compile, failed or returned an error. Its writes before the error were applied.',
-  SCRIPT_LIMIT: 'A script exceeded a limit, so nothing was applied.',
+  SCRIPT_KILLED: 'SCRIPT KILL ended the script, so nothing was applied.',
+  SCRIPT_LIMIT: 'A script or a long command exceeded a limit, so nothing was applied.',
   SESSION_FULL: 'The shard holds too many sessions or unacknowledged replies.',
   SESSION_STALE: 'The sequence number is below the `acked_below` of the session.',
   SETTINGS_DIFFER: 'The cluster-wide settings of the node differ from those of the cluster.',

@@ -88,14 +88,14 @@ describe('Overlay', () => {
 })
 
 describe('an overlay with many rows', () => {
-  it('returns the rows of a model after any writes, rollbacks and commits', () => {
+  it('returns the rows of a model after any writes, nested savepoints and commits', () => {
     const random = new Prng(11)
     const overlay = new Overlay(new MemoryRows())
     const key = () => `e${random.below(400)}`
     let model = new Map<string, string>()
     const mark = () => ({ savepoint: overlay.savepoint(), rows: new Map(model) })
-    let marked = mark()
-    for (let step = 0; step < 4_000; step++) {
+    let marks = [mark()]
+    for (let step = 0; step < 8_000; step++) {
       const [action, name] = [random.below(400), key()]
       if (action < 230) {
         overlay.put(name, fromLatin1(String(step)))
@@ -103,20 +103,24 @@ describe('an overlay with many rows', () => {
       } else if (action < 340) {
         overlay.delete(name)
         model.delete(name)
-      } else if (action < 390) {
+      } else if (action < 360) {
         const to = key()
         const expected = [...model].filter(([row]) => row >= name && row < to)
         assert.deepEqual(
           listed(overlay, name, to),
           expected.sort(([a], [b]) => (a < b ? -1 : 1)),
         )
-      } else if (action < 394) {
-        overlay.rollBack(marked.savepoint)
-        model = new Map(marked.rows)
-      } else {
-        if (action === 399) overlay.commit()
-        marked = mark()
-      }
+      } else if (action < 365) {
+        marks = marks.slice(0, 1 + random.below(marks.length))
+        overlay.rollBack(marks.at(-1)!.savepoint)
+        model = new Map(marks.at(-1)!.rows)
+        // Later rounds start with many rows in the buffer.
+        if (random.below(2) === 0) marks = [mark()]
+      } else if (action < 380) marks.push(mark())
+      else if (action === 399) {
+        overlay.commit()
+        marks = [mark()]
+      } else if (marks.length > 1) overlay.release(marks.pop()!.savepoint)
     }
   })
 })

@@ -28,4 +28,6 @@ export const scriptMethods = {
   ]),
   /** Deletes all stored scripts. */
   scriptFlush: method('SCRIPT', 'done', () => ['FLUSH']),
+  /** Stops the long scripts that are running on any node. Rejects with SCRIPT_ERROR if there is none. */
+  scriptKill: method('SCRIPT', 'done', () => ['KILL']),
 } as const

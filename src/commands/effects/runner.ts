@@ -7,9 +7,7 @@ import type { Supervisor } from '../../lua/budget.ts'
 import { type CommandTable, isFreeing } from '../command.ts'
 import { KeyEvents } from '../machine/key-events.ts'
 import { type Applied, isFinal, OperationRunner } from '../machine/operations.ts'
-import { Budget } from '../scripts/engine.ts'
 import { runsScript } from '../scripts/run.ts'
-import { SupervisedRows } from '../scripts/supervision.ts'
 import { encodeResult } from '../shared/entry-result.ts'
 import { Participant } from '../transactions/participant.ts'
 import { encodeChanges } from './changes.ts'
@@ -67,8 +65,7 @@ export class JobRunner {
     const keyspace = this.keyspace.inDatabase(job.database)
     const expiries = new NewExpiries(job)
     keyspace.keys.expiryObserver = expiries
-    rows.meter = new SupervisedRows(supervisor)
-    inner.budget = new Budget(supervisor)
+    inner.supervise(keyspace, supervisor)
     inner.mayStoreScripts = !job.isOutOfSpace
     inner.hasAddedData = false
     const commands = job.operations.map(({ command }) => operations.commandOf(command))

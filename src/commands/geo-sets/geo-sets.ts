@@ -170,6 +170,7 @@ const geosearchstore = write({
   keys: 'pair',
   redis: { since: '6.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
   since: 3,
+  mayBeLarge: true,
   across: 'stored',
   check: args => void parseGeosearchstore(args),
   run(keyspace, args) {

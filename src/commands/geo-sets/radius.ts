@@ -38,6 +38,7 @@ export function radiusCommand(name: string, starts: 'position' | 'member', redis
       ...(isReadOnly ? {} : { STORE: 'integer', STOREDIST: 'integer' }),
     },
     since: 3,
+    mayBeLarge: true,
     across: 'stored',
     check: args => void parse(args),
     run(keyspace, args) {

@@ -143,6 +143,7 @@ const copy = write({
   events: 'copy_to',
   arity: { min: 2, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
+  mayBeLarge: true,
   redis: { since: '6.2.0', group: 'generic', flags: 'denyoom', reply: 'integer' },
   check([source, destination, ...options], database) {
     if ((parseCopy(options).database ?? database) !== database)
@@ -259,6 +260,7 @@ const sort = write({
   events: 'sortstore',
   keys: 'stored',
   destination: args => parseSort(args, true).destination,
+  mayBeLarge: true,
   redis: {
     since: '1.0.0',
     group: 'generic',
@@ -284,6 +286,7 @@ const sortRo = read({
   usage: 'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA]',
   returns: 'values',
   rights: args => ({ ...readOnly, readsAnyKey: hasWord(args, 1, ['BY', 'GET']) }),
+  mayBeLarge: true,
   redis: { since: '7.0.0', group: 'generic', flags: 'movablekeys', reply: 'array' },
   since: 3,
   check: (args, database) => checkSort(args, false, database),

@@ -113,6 +113,7 @@ const lrem = write({
   usage: 'key count element',
   rights: writeOnly,
   events: removes('lrem'),
+  mayBeLarge: true,
   redis: { since: '1.0.0', group: 'list', reply: 'integer' },
   frees: true,
   check: args => void parseIndex(args[1]!),
@@ -132,6 +133,7 @@ const linsert = write({
   rights: writeOnly,
   redis: { since: '2.2.0', group: 'list', flags: 'denyoom', reply: 'integer' },
   since: 3,
+  mayBeLarge: true,
   check: args => void sideOf(args),
   run: (keyspace, args) => count(keyspace.lists.insertBeside(args[0]!, args[2]!, args[3]!, sideOf(args))),
 })

@@ -13,6 +13,7 @@ export const lpos = read({
   returns: { default: 'maybeInteger', COUNT: 'integers' },
   redis: { since: '6.0.6', group: 'list', reply: args => (parse(args).isList ? 'integers' : 'integer') },
   since: 3,
+  mayBeLarge: true,
   check: args => void parse(args),
   run(keyspace, args) {
     const { search, isList } = parse(args)

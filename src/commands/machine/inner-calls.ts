@@ -1,8 +1,10 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { withoutWorkLimits } from '../../keyspace/limits.ts'
 import type { Overlay, RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Command, isFreeing, type Reply } from '../command.ts'
-import type { Budget } from '../scripts/engine.ts'
+import { Budget } from '../scripts/engine.ts'
+import { SupervisedRows, type Supervisor } from '../scripts/supervision.ts'
 import type { KeyEvents } from './key-events.ts'
 
 /** Ends an entry or a read with this one reply. The entry changes nothing and is not stored in its session. */
@@ -29,6 +31,13 @@ export class InnerCalls {
     this.events = events
   }
 
+  /** Replaces the limits on the work of the current job or read with a supervisor. */
+  supervise({ keys }: Keyspace, supervisor: Supervisor): void {
+    keys.limits = withoutWorkLimits(keys.limits)
+    this.rows.meter = new SupervisedRows(supervisor)
+    this.budget = new Budget(supervisor)
+  }
+
   /** A command that throws changes nothing. `args` have been prepared. A `meter` replaces that of the rows. */
   run(keyspace: Keyspace, command: Command, args: readonly Bytes[], meter: RowMeter | null): Reply {
     const { rows, events } = this
@@ -40,6 +49,7 @@ export class InnerCalls {
       if (savepoint === null) return reply
       events.applied(command, args)
       this.hasAddedData ||= !isFreeing(command, args)
+      rows.release(savepoint)
       return reply
     } catch (error) {
       if (savepoint !== null) rows.rollBack(savepoint)

@@ -84,8 +84,9 @@ export class KeyEvents implements EventSource {
     const byRow = new Map<string, string>()
     for (let i = 0; i < this.count; i++) {
       const row = this.rows[i]!
-      const before = byRow.get(row)
-      byRow.set(row, before === undefined ? this.events[i]! : `${before} ${this.events[i]!}`.trim())
+      const [before = '', added] = [byRow.get(row), this.events[i]!]
+      // Inspecting the joined text would copy it each time, and a script may change one key 100,000 times.
+      byRow.set(row, before === '' || added === '' ? before + added : `${before} ${added}`)
     }
     return byRow
   }

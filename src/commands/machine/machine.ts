@@ -21,6 +21,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
 import { effectsLevel } from '../effects/job.ts'
+import type { Supervisor } from '../scripts/supervision.ts'
 import { clock } from '../server/clock.ts'
 import { skipLockedLevel, sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
@@ -44,6 +45,8 @@ export interface ReadOptions {
   readonly wallNowMs: number | null
   readonly nowMs?: number
   readonly database?: number | undefined
+  /** Whatever it throws ends the read. */
+  readonly supervisor?: Supervisor
 }
 
 /** Namespaces of the rows that determine when a sweep has work. */
@@ -312,12 +315,13 @@ export class StateMachine {
   read(
     command: Command,
     args: readonly Bytes[],
-    { wallNowMs, nowMs, database = 0 }: ReadOptions,
+    { wallNowMs, nowMs, database = 0, supervisor }: ReadOptions,
   ): ReadResult {
     assert(command.access === 'read', () => `${command.name} run as a read`)
     this.keyspace.startRead(this.revision, Math.max(this.clockMs, nowMs ?? 0), wallNowMs)
     this.participant.start(wallNowMs === null || nowMs !== undefined ? 'stale read' : 'read')
     const keyspace = this.keyspace.inDatabase(database)
+    if (supervisor !== undefined) this.operations.inner.supervise(keyspace, supervisor)
     const result = this.runRead(keyspace, command, args)
     return keyspace.clockWanted ? { kind: 'clock-wanted' } : result
   }
@@ -332,7 +336,7 @@ export class StateMachine {
       if (!isError(error)) throw error
       return { kind: 'rejected', error: this.participant.met ?? error, revision: this.revision }
     } finally {
-      this.operations.inner.budget = null
+      this.operations.inner.budget = this.rows.meter = null
     }
   }
 

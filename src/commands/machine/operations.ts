@@ -120,7 +120,9 @@ export class OperationRunner {
     const savepoint = this.rows.savepoint()
     const { position } = this.events
     try {
-      return command.run(keyspace, args, this.inner)
+      const reply = command.run(keyspace, args, this.inner)
+      this.rows.release(savepoint)
+      return reply
     } catch (error) {
       if (!(isRejection(error) || isContention(error)) || command.isGuard === true) throw error
       if (keyspace.level >= limitsRejectAllLevel && isLimitError(error)) throw error

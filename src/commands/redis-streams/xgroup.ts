@@ -45,6 +45,7 @@ export const xgroup = write({
     check: args => void readSubcommand('XGROUP', xgroupSubcommands, args),
   },
   since: 4,
+  mayBeLarge: true,
   check: args => void parseGroupCall(args),
   run({ keys }, args) {
     const call = parseGroupCall(args)

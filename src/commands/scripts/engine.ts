@@ -29,12 +29,17 @@ export interface Program {
 /** The work that is left for the scripts of one entry or read. */
 export class Budget {
   steps: number
-  /** Null if replicas repeat the scripts, as in entries of feature level 4. Only then is their work limited and priced. */
+  /** Without one, the steps are limited: in entries of feature level 4, in stale reads, and across shards. */
   readonly supervisor: Supervisor | null
+  readonly variant: Variant
   /** The programs that have been paid for. Holding them here means that none is compiled twice. */
   readonly programs = new Map<string, Program>()
 
-  constructor(supervisor: Supervisor | null = null) {
+  constructor(
+    supervisor: Supervisor | null = null,
+    variant: Variant = supervisor === null ? 'replayed' : 'supervised',
+  ) {
+    this.variant = variant
     this.supervisor = supervisor
     this.steps = supervisor === null ? luaLimits.stepsMax : Number.MAX_SAFE_INTEGER
   }
@@ -113,9 +118,8 @@ export function compile(source: ScriptSource, budget: Budget): Program {
     sizeCalculation: ({ image }) => image.data.length + image.heap.length,
   })
   let program = programs.get(source.digest)
-  const variant = budget.supervisor === null ? 'replayed' : 'supervised'
-  if (program?.variant !== variant) {
-    program = compileUncached(source, budget, variant)
+  if (program?.variant !== budget.variant) {
+    program = compileUncached(source, budget)
     programs.set(source.digest, program)
   }
   budget.steps = Math.max(0, budget.steps - program.compileSteps)
@@ -124,7 +128,8 @@ export function compile(source: ScriptSource, budget: Budget): Program {
 }
 
 /** Compiling has a full budget of its own, so that its result can be cached. A failure is never cached, and is charged here. */
-function compileUncached({ sha, body }: ScriptSource, budget: Budget, variant: Variant): Program {
+function compileUncached({ sha, body }: ScriptSource, budget: Budget): Program {
+  const { variant } = budget
   const { isReadOnly, code } = splitShebang(body())
   const { lua, image: base, state } = loaded(variant)
   const own = new Budget()

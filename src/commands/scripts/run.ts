@@ -1,6 +1,7 @@
 /** The commands that nodes send to shards on behalf of EVAL, EVALSHA and SCRIPT. Clients cannot call them. */
 import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { readLevel } from '../../keyspace/limits.ts'
 import { assert } from '../../lib/assert.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
@@ -49,6 +50,7 @@ export function internalCommands(commands: Commands): Command[] {
       ...running,
       name: internalNames.read,
       summary: 'Runs a read-only script',
+      mayBeLarge: true,
       run: (keyspace, args, inner) => evaluate(keyspace, requestIn(args), inner, commands, false),
     }),
     put,
@@ -70,9 +72,9 @@ function requestIn(args: readonly Bytes[]): ScriptRequest {
   }
 }
 
-function budgetOf(inner: InnerRunner | undefined): Budget {
+function budgetOf({ level }: Keyspace, inner: InnerRunner | undefined): Budget {
   assert(inner !== undefined, 'only a state machine runs scripts')
-  inner.budget ??= new Budget()
+  inner.budget ??= new Budget(null, level === readLevel ? 'supervised' : 'replayed')
   return inner.budget
 }
 
@@ -88,7 +90,7 @@ function evaluate(
   const source = form === 'body' ? sourceOf(script) : findScript(rows, toLatin1(script))
   if (source === null && form === 'sha') abortForRetry({ kind: 'script' })
   if (source === null) throw new RoundhouseError('NO_SCRIPT', {})
-  const budget = budgetOf(inner)
+  const budget = budgetOf(keyspace, inner)
   const program = compile(source, budget)
   const isNew = form === 'body' && findScript(rows, source.sha) === null
   if (isNew && mayWrite && inner!.mayStoreScripts) {
@@ -112,9 +114,11 @@ const put = write({
   name: internalNames.put,
   summary: 'Stores a script in the shard of the key, if it compiles',
   usage: 'key body queue',
+  // So that a fault in the compiler fails one call.
+  mayBeLarge: true,
   run(keyspace, [, body, queue], inner) {
     const source = sourceOf(body!)
-    compile(source, budgetOf(inner))
+    compile(source, budgetOf(keyspace, inner))
     storeScript(keyspace.root.rows, source, toLatin1(queue!) === 'loaded' ? 'loaded' : 'evaluated')
     return done
   },

@@ -88,6 +88,8 @@ const help = [
   '    Return 1 for each script that is stored, and 0 for the others.',
   'FLUSH [ASYNC|SYNC]',
   '    Delete all stored scripts.',
+  'KILL',
+  '    Stop the long scripts that are running on any node. They change nothing.',
   'LOAD <script>',
   '    Store a script without running it, and return its SHA-1.',
 ]
@@ -112,9 +114,6 @@ function checkScript(args: readonly Bytes[]): void {
   if (subcommand === 'LOAD') checkBody(args[1]!)
   if (subcommand === 'FLUSH' && args.length > 1 && !/^a?sync$/i.test(toLatin1(args[1]!)))
     rejectOptions('SCRIPT FLUSH only support SYNC|ASYNC option')
-  // A script ends within its budget, before another command can run.
-  if (subcommand === 'KILL')
-    throw new RoundhouseError('SCRIPT_ERROR', { text: 'NOTBUSY No scripts in execution right now.' })
 }
 
 function planScript(args: readonly Bytes[], shardCount: number): Plan {
@@ -154,17 +153,21 @@ function planScript(args: readonly Bytes[], shardCount: number): Plan {
 export const isScriptFlush = (command: Command, args: readonly Bytes[]): boolean =>
   command === script && args.length > 0 && subcommandOf(args) === 'FLUSH'
 
+export const isScriptKill = (command: Command, args: readonly Bytes[]): boolean =>
+  command === script && args.length === 1 && subcommandOf(args) === 'KILL'
+
 const script: Command = write({
   name: 'SCRIPT',
-  summary: 'Stores a Lua script, checks which scripts are stored, or deletes all of them',
-  usage: 'LOAD script | EXISTS sha1 [sha1 …] | FLUSH [ASYNC | SYNC]',
+  summary:
+    'Stores a Lua script, checks which scripts are stored, deletes all of them, or stops those that are running',
+  usage: 'LOAD script | EXISTS sha1 [sha1 …] | FLUSH [ASYNC | SYNC] | KILL',
   arity: { min: 1, max: Number.POSITIVE_INFINITY },
   keys: 'shard-by-shard',
   returns: 'custom',
   since: 4,
   mayBeAtomic: false,
-  // FLUSH affects every application, so it needs the rights on all keys.
-  rights: args => (isScriptFlush(script, args) ? readWrite : scriptRights),
+  // FLUSH and KILL affect every application, so they need the rights on all keys.
+  rights: args => (isScriptFlush(script, args) || isScriptKill(script, args) ? readWrite : scriptRights),
   redis: {
     since: '2.6.0',
     group: 'scripting',

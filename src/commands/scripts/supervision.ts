@@ -11,7 +11,10 @@ export type { Supervisor }
 export class Outlasted {}
 
 export const shortRunLimits = {
-  ms: 5,
+  ms: 10,
+  /** A run of fewer steps was probably slowed down by the machine, and a thread would only take longer. It gets more time. */
+  fewSteps: 200_000,
+  fewStepsMs: 50,
   /** Ends a run if the clock stands still, as the simulator's does. It is several times what fits into `ms`. */
   steps: 5_000_000,
   memoryBytes: 8 * 1024 * 1024,
@@ -40,8 +43,9 @@ class ShortRun implements Supervisor {
     this.pauseMs = Math.max(this.pauseMs, nowMs - this.checkedMs)
     this.checkedMs = nowMs
     this.steps += steps
-    if (nowMs - this.startMs - this.pauseMs > shortRunLimits.ms || this.steps > shortRunLimits.steps)
-      throw new Outlasted()
+    const { ms, fewSteps, fewStepsMs, steps: stepsMax } = shortRunLimits
+    const msMax = this.steps < fewSteps ? fewStepsMs : ms
+    if (nowMs - this.startMs - this.pauseMs > msMax || this.steps > stepsMax) throw new Outlasted()
   }
 
   reserve(bytes: number): void {
@@ -78,7 +82,7 @@ export class SupervisedRows implements RowMeter {
     this.read(0)
   }
 
-  skip(): void {
-    this.read(0)
+  skip(bytes: number): void {
+    this.read(bytes)
   }
 }

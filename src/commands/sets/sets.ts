@@ -159,6 +159,7 @@ const sintercard = read({
   keys: 'counted',
   redis: { since: '7.0.0', group: 'set', reply: 'integer' },
   since: 3,
+  mayBeLarge: true,
   across: 'read',
   check: args => void parseSintercard(args),
   run(keyspace, args) {

@@ -15,6 +15,7 @@ export function removeRange(
   return write({
     name,
     ...words,
+    mayBeLarge: true,
     redis: { since: redisSince, group: 'sorted-set', reply: 'integer' },
     events: removes(name.toLowerCase()),
     rights: writeOnly,

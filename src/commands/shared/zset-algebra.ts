@@ -130,6 +130,7 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
     summary,
     usage: `numkeys key [key …] ${operation === 'difference' ? '' : `${options} `}[WITHSCORES]`,
     keys: 'counted',
+    mayBeLarge: true,
     redis: {
       since: redisSince,
       group: 'sorted-set',
@@ -157,6 +158,7 @@ export function storedZsetAlgebra(
     summary,
     usage: `destination numkeys key [key …]${operation === 'difference' ? '' : ` ${options}`}`,
     keys: 'destination-counted',
+    mayBeLarge: true,
     redis: { since: redisSince, group: 'sorted-set', flags: 'denyoom', reply: 'integer' },
     since: 3,
     across: 'stored',

@@ -10,6 +10,10 @@ export interface Savepoint {
   readonly count: number
   readonly overwrites: number
   readonly recordWrites: number
+  /** The savepoint that was open when this one was created. */
+  readonly outer: Savepoint | null
+  /** The indexes of the rows whose earlier values were retained for it by `release`. */
+  retained: Set<number> | null
 }
 
 /** Counts work in a way that is the same on every replica. */
@@ -18,8 +22,8 @@ export interface RowMeter {
   write(bytes: number): void
   /** A range is opened, which examines this many buffered rows. */
   scan(rows: number): void
-  /** A range passes over a buffered deletion. */
-  skip?(): void
+  /** A range passes over a row that the buffer hides, or over a buffered deletion. */
+  skip?(bytes: number): void
 }
 
 /**
@@ -37,6 +41,8 @@ export class Overlay implements RowStore {
   private readonly order = new KeyOrder()
   /** Since the first savepoint: each overwritten value with its index in `values`, in order. */
   private undo: { readonly at: number; readonly value: Bytes | null }[] | null = null
+  /** The last savepoint that has not been released. */
+  private open: Savepoint | null = null
   /** Is told about every access while a script's command runs. It may throw. */
   meter: RowMeter | null = null
   /** Buffered operations on the record logs, in order. */
@@ -119,11 +125,33 @@ export class Overlay implements RowStore {
   /** Savepoints may be nested. They are valid until the writes are committed or discarded. */
   savepoint(): Savepoint {
     this.undo ??= []
-    return { count: this.count, overwrites: this.undo.length, recordWrites: this.recordWrites.length }
+    const { count, undo, recordWrites, open: outer } = this
+    this.open = { count, overwrites: undo.length, recordWrites: recordWrites.length, outer, retained: null }
+    return this.open
+  }
+
+  /**
+   * Keeps the writes since the savepoint, which becomes invalid. An outer one needs only the first overwritten value of each
+   * row that is older than itself. Without this, a script would hold every version of every row.
+   */
+  release({ overwrites, outer }: Savepoint): void {
+    const undo = this.undo!
+    let length = overwrites
+    for (let i = overwrites; i < undo.length && outer !== null; i++) {
+      const { at } = undo[i]!
+      if (at >= outer.count || outer.retained?.has(at) === true) continue
+      outer.retained = (outer.retained ?? new Set<number>()).add(at)
+      undo[length++] = undo[i]!
+    }
+    while (undo.length > length) undo.pop()
+    this.open = outer
   }
 
   /** Discards the writes since the savepoint. */
-  rollBack({ count, overwrites, recordWrites }: Savepoint): void {
+  rollBack(savepoint: Savepoint): void {
+    const { count, overwrites, recordWrites } = savepoint
+    savepoint.retained = null
+    this.open = savepoint
     for (const { at, value } of this.undo!.splice(overwrites).reverse()) this.values[at] = value
     this.truncate(count)
     this.recordWrites.length = recordWrites
@@ -172,6 +200,7 @@ export class Overlay implements RowStore {
         if (value != null) yield [next, value]
       }
       if (next !== row[0]) yield row
+      else this.meter?.skip?.(row[1].length)
     }
     for (; next !== undefined; next = touched.next().value) {
       const value = this.buffered(next)
@@ -181,7 +210,7 @@ export class Overlay implements RowStore {
 
   private buffered(key: string): Bytes | null | undefined {
     const value = this.values[this.indexOf(key)]
-    if (value === null) this.meter?.skip?.()
+    if (value === null) this.meter?.skip?.(0)
     return value
   }
 
@@ -217,7 +246,7 @@ export class Overlay implements RowStore {
   }
 
   discard(): void {
-    this.undo = null
+    this.undo = this.open = null
     this.truncate(0)
     if (this.recordWrites.length > 0) this.recordWrites.length = 0
   }

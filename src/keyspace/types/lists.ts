@@ -162,10 +162,10 @@ export class Lists {
     for (; visited < tail - head && removed < wanted; visited++) {
       const element = rows.get(rowOf(header, first + step * visited))!
       bytes += element.length
-      if (visited >= this.keys.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
+      if (visited >= this.keys.limits.rowsVisitedMax || bytes > this.keys.limits.movedBytesMax)
         throw new LimitError('INVALID_ARGUMENT', {
           what: `removal from the middle of a list of ${tail - head} elements`,
-          accepted: `what is found within ${this.keys.limits.rowsVisitedMax} elements and ${limits.movedBytesMax} bytes of its end`,
+          accepted: `what is found within ${this.keys.limits.rowsVisitedMax} elements and ${this.keys.limits.movedBytesMax} bytes of its end`,
         })
       if (equalBytes(element, value)) {
         removed++

@@ -1,5 +1,6 @@
 /** Builds the interactive transaction that runs a call whose scripts use keys of several shards. */
 import type { Reply } from '../../commands/command.ts'
+import { effectsLevel } from '../../commands/effects/job.ts'
 import { Budget, compile, type Program, scriptError } from '../../commands/scripts/engine.ts'
 import { finishedReply } from '../../commands/scripts/outcome.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
@@ -38,7 +39,8 @@ export function procedureOf(
       throw new RoundhouseError('NOT_READY', { why: 'the script timed out reading keys at other nodes' })
   }
   const evaluate = async (trial: Trial, script: Evaluation): Promise<Reply> => {
-    const budget = budgets.get(trial) ?? new Budget()
+    const budget =
+      budgets.get(trial) ?? new Budget(null, trial.level >= effectsLevel ? 'supervised' : 'replayed')
     budgets.set(trial, budget)
     const program = programOf(sources.get(script.sha) ?? null, budget)
     if (program instanceof Error) return rejectedReply(program)

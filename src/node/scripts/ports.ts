@@ -1,5 +1,6 @@
 import type { Grant, Grants, ScriptNeed } from '../../commands/scripts/grants.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { LongRunner } from '../../shard/ports.ts'
 
 /** The access rules of a script's caller, in the call's database. */
 export interface ScriptAccess {
@@ -9,4 +10,10 @@ export interface ScriptAccess {
   decide(need: ScriptNeed): Grant
   /** Reports that a command of the script was denied. */
   onDenied(need: ScriptNeed): void
+}
+
+/** Runs long scripts and commands off the main thread. */
+export interface ScriptThreads extends LongRunner {
+  /** Fails the scripts that are running, and returns their number. */
+  killScripts(): number
 }

@@ -18,7 +18,7 @@ import type { Grants } from '../../commands/scripts/grants.ts'
 import { type Finished, finishedIn, retryRequestIn } from '../../commands/scripts/outcome.ts'
 import { requestArgs } from '../../commands/scripts/request.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
-import { type Evaluation, isEvaluation, isScriptFlush } from '../../commands/scripts/scripts.ts'
+import { type Evaluation, isEvaluation, isScriptFlush, isScriptKill } from '../../commands/scripts/scripts.ts'
 import type { ScriptSource } from '../../commands/scripts/source.ts'
 import { atomicArgs } from '../../commands/server/atomic.ts'
 import { rejectedReply, rejectionIn } from '../../commands/server/exec.ts'
@@ -44,6 +44,8 @@ export interface ScriptsOptions
   /** See `Router.execute`. */
   readonly execute: (call: Call, run?: () => Promise<CallResult>) => Promise<CallResult>
   readonly interact: (interaction: Interaction) => Promise<CallResult>
+  /** Runs SCRIPT KILL. */
+  readonly kill: () => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
   readonly cacheBytes?: number | undefined
 }
@@ -103,6 +105,7 @@ export class Scripts {
       // A node of an earlier release would not know the command that this one forwards.
       rejectAbove(requireJoined(this.options.metadata()), [{ command: scripting.name }], commands)
       if (isScriptFlush(command, call.args)) return this.flush(call)
+      if (isScriptKill(command, call.args)) return this.options.kill()
       if (!called.some(isEvaluation)) return null
       const scriptCall = new ScriptCall(call, command, operations, commands)
       // No leader checks the level of the other commands if the call runs across shards.

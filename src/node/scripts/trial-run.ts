@@ -112,7 +112,7 @@ class TrialBackend implements Backend {
       }
       const rows = rowMeterOf({ spend }, stepsPerByte)
       const record = (reply: Reply) => this.recorded.push({ reply, steps })
-      const reply = this.context.trial.call(name, args, rows)
+      const reply = this.context.trial.call(name, args, { ...rows, skip: rows.read })
       if (reply instanceof Promise) throw new Suspension(reply.then(record))
       record(reply)
     }

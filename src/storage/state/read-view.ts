@@ -4,6 +4,7 @@
  * The view is correct while no entry is applied to the replica. It needs no snapshot of LMDB, which would block page
  * reuse for all replicas: a checkpoint that commits meanwhile changes only rows that the copy hides.
  */
+import { RoundhouseError } from '../../errors.ts'
 import type { RecordStore, RowStore } from '../../keyspace/rows/row-store.ts'
 import { Arena } from '../../lib/arena.ts'
 import { BrokenInvariant } from '../../lib/assert.ts'
@@ -92,6 +93,9 @@ class ReadView implements RowStore {
   }
 
   get records(): RecordStore {
-    throw new BrokenInvariant('a read view has no records')
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'read of a stream in a long transaction',
+      accepted: 'it alone, as a call',
+    })
   }
 }

@@ -74,18 +74,22 @@ describe('a supervised script', () => {
 })
 
 describe('a run on the main thread', () => {
-  it('ends after 5 ms, not counting its longest pause', () => {
-    const times = [0, 1, 101, 103, 105, 106]
-    const supervisor = shortRun(() => times.shift()!)
-    for (let i = 0; i < 4; i++) supervisor.check(0)
-    assert.throws(() => supervisor.check(0), Outlasted)
+  it('ends after 10 ms, or after 50 ms if it has done little, not counting its longest pause', () => {
+    for (const [steps, times] of [
+      [100_000, [0, 1, 101, 105, 110, 111]],
+      [0, [0, 1, 101, 125, 150, 151]],
+    ] as [number, number[]][]) {
+      const supervisor = shortRun(() => times.shift()!)
+      for (let i = 0; i < 4; i++) supervisor.check(steps)
+      assert.throws(() => supervisor.check(steps), Outlasted)
+    }
   })
 
   it('ends inside a command that visits many rows', () => {
     let nowMs = 0
     const rows = new SupervisedRows(shortRun(() => nowMs))
     assert.throws(() => {
-      for (; nowMs < 7; nowMs += 0.001) rows.read(10)
+      for (; nowMs < 12; nowMs += 0.001) rows.read(10)
     }, Outlasted)
   })
 })

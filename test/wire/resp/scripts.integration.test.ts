@@ -37,6 +37,16 @@ describe('scripts on three nodes', () => {
     return redis
   }
 
+  const longRuns = async () => {
+    const pages = await Promise.all(
+      cluster.addresses.map(async each => (await fetch(`http://${each}/metrics`)).text()),
+    )
+    return pages.reduce(
+      (sum, page) => sum + Number(/^roundhouse_long_runs_active\S* (\d+)/m.exec(page)![1]),
+      0,
+    )
+  }
+
   before(async () => {
     const files = {
       users_file: `app${lineFor('', password)}`,
@@ -126,12 +136,44 @@ describe('scripts on three nodes', () => {
     assert.equal(await nodes[0].exists('{app:1}x'), 0)
   })
 
-  it('end with an error if they never finish, and the shard continues', async () => {
-    const endless = [1, 2, 3].map(() =>
-      nodes[0].eval(`redis.call('set', KEYS[1], 1) while true do end`, 1, 'endless'),
-    )
-    await Promise.all(endless.map(call => assert.rejects(call, /nothing was changed/)))
-    assert.equal(await nodes[1].incr('endless'), 1)
+  it('that never finish hold only the writes of their shard, until any node kills them', async () => {
+    const [key, elsewhere] = inTwoShards('endless')
+    const [caller, app] = [open(0), open(1, { username: 'app', password })]
+    const kill = (redis: Redis) => redis.script('KILL').then(String, (error: Error) => error.message)
+    assert.match(await kill(nodes[0]), /^NOTBUSY/)
+    assert.match(await kill(app), /^NOPERM/)
+    for (const [i, redis] of nodes.entries()) {
+      const endless =
+        i === 1
+          ? caller.eval_ro('while true do end', 1, key)
+          : caller.eval(`redis.call('set', KEYS[1], 100) while true do end`, 1, key)
+      const killed = assert.rejects(endless, /killed by user/)
+      await until('the script leaves the main thread', async () => (await longRuns()) === 1, 30_000)
+      const waiting = open(2).incr(key)
+      assert.equal(await redis.incr(elsewhere), i + 1)
+      assert.equal(Number(await redis.get(key)), i)
+      assert.equal(await kill(redis), 'OK')
+      await killed
+      assert.equal(await waiting, i + 1)
+    }
+  })
+
+  it('and commands finish however many elements they visit', async () => {
+    const redis = nodes[0]
+    const fill = `local page = {}
+      for first = 0, 109000, 1000 do
+        for i = 1, 1000 do page[i] = first + i end
+        redis.call('rpush', KEYS[1], unpack(page))
+      end
+      return redis.call('lpos', KEYS[1], 110000)`
+    assert.equal(await redis.eval(fill, 1, 'long'), 109_999)
+    assert.deepEqual(await Promise.all([redis.lpos('long', 109_000), redis.llen('long')]), [108_999, 110_000])
+    const writes = [
+      redis.lrem('long', 0, 'absent'),
+      redis.rpush('long', 'absent'),
+      redis.linsert('long', 'BEFORE', 'x', 1),
+    ]
+    assert.deepEqual(await Promise.all(writes), [0, 110_001, -1])
   })
 
   const accounts = Array.from({ length: 8 }, (_, i) => `account${i}`)

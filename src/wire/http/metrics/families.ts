@@ -219,6 +219,18 @@ export const families: readonly Family[] = [
   counter('scrubs_total', 'Completed scrubs. A scrub reads all data on disk.', 'scrub_rounds'),
   counter('scrub_damage_total', 'Corrupt replica states and log entries found by scrubs.', 'scrub_broken'),
 
+  counter('long_runs_total', 'Scripts and commands that were too long for the main thread.', 'long_runs'),
+  counter(
+    'long_runs_stopped_total',
+    'Long runs that failed because of the time limit, the memory limit, SCRIPT KILL or a fault.',
+    'long_runs_stopped',
+  ),
+  gauge(
+    'long_runs_active',
+    'Long runs in progress or waiting for a thread. Each holds the writes of a shard.',
+    'long_runs_active',
+  ),
+
   gauge('memory_private_bytes', 'Resident memory that is not backed by a file.', 'private_bytes'),
   gauge('memory_limit_bytes', 'The memory limit. Absent if there is none.', 'memory_limit_bytes'),
   gauge('connections', 'Open connections.', 'connections'),

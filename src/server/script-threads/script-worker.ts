@@ -1,0 +1,54 @@
+/** The program of a script thread. It runs one job at a time on a read view, and changes nothing itself. */
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { parentPort, workerData } from 'node:worker_threads'
+import { runJob } from '../../commands/effects/runner.ts'
+import { commands } from '../../commands/table.ts'
+import { isError } from '../../errors.ts'
+import { ViewReader } from '../../storage/state/read-view.ts'
+import {
+  type RunOutcome,
+  type ThreadData,
+  type ThreadReply,
+  type ThreadRequest,
+  transferable,
+  unpackJob,
+} from './messages.ts'
+import { heapBytes, Stopped, ThreadSupervisor } from './supervisor.ts'
+
+/** A thread that has used more than this share of the memory for runs is not used again. */
+const largeShare = 1 / 4
+
+const port = parentPort!
+const data = workerData as ThreadData
+const views = new ViewReader(data.environment)
+setFlagsFromString('--expose-gc')
+const controls = {
+  collectGarbage: runInNewContext('gc') as () => void,
+  onInterval: () => views.releaseSnapshot(),
+}
+const restingBytes = heapBytes()
+
+function run({ view, job }: ThreadRequest, supervisor: ThreadSupervisor): RunOutcome {
+  try {
+    const rows = views.open(view)
+    port.postMessage({ kind: 'started' } satisfies ThreadReply)
+    return { kind: 'done', effects: runJob(rows, commands, unpackJob(job), supervisor) }
+  } catch (error) {
+    if (error instanceof Stopped) return { kind: error.reason }
+    if (isError(error, 'CORRUPT')) return { kind: 'corrupt', facts: error.facts }
+    return { kind: 'fault', why: (error instanceof Error && error.stack) || String(error) }
+  } finally {
+    views.releaseSnapshot()
+  }
+}
+
+// Null asks the thread to exit.
+port.on('message', (request: ThreadRequest | null) => {
+  if (request === null) return port.close()
+  const supervisor = new ThreadSupervisor(data, controls, restingBytes)
+  const outcome = run(request, supervisor)
+  const isLarge = supervisor.peakBytes > largeShare * data.memoryBytesMax
+  const buffers = outcome.kind === 'done' ? transferable(outcome.effects.changes, outcome.effects.result) : []
+  port.postMessage({ kind: 'ended', outcome, isLarge } satisfies ThreadReply, buffers)
+})

@@ -1,0 +1,167 @@
+/** Real threads on real state, without a cluster. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, describe, it } from 'node:test'
+import type { Worker } from 'node:worker_threads'
+import type { Effects, Job } from '../../src/commands/effects/job.ts'
+import { runJob } from '../../src/commands/effects/runner.ts'
+import { encodeEnvelope, type Operation } from '../../src/commands/machine/envelope.ts'
+import { StateMachine } from '../../src/commands/machine/machine.ts'
+import { requestArgs } from '../../src/commands/scripts/request.ts'
+import { commands } from '../../src/commands/table.ts'
+import type { RoundhouseError } from '../../src/errors.ts'
+import { emptyBytes, fromLatin1 } from '../../src/lib/bytes.ts'
+import type { Clock } from '../../src/lib/clock.ts'
+import { silentLogger } from '../../src/lib/logger.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import { ThreadPool } from '../../src/server/script-threads/pool.ts'
+import { threadLimits } from '../../src/server/script-threads/thread.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
+import { until } from '../wire/grpc/harness.ts'
+
+const timeoutMs = 12_345
+/** The pending timers with their durations. None fires by itself. */
+const timers = new Map<() => void, number>()
+const clock = {
+  after(ms, run) {
+    timers.set(run, ms)
+    return () => void timers.delete(run)
+  },
+} as Clock
+const timersOf = (ms: number) => [...timers].filter(([, each]) => each === ms).map(([run]) => run)
+const started = (count = 1) => until('the runs start', () => timersOf(timeoutMs).length === count, 60_000)
+
+const directory = mkdtempSync(join(tmpdir(), 'script-threads-'))
+const state = new LmdbStateStore({ directory, replicasMax: 8, isTemporary: true })
+/** This is enough for two threads. */
+const memoryBytesMax = 160 * 2 ** 20
+const pool = new ThreadPool({ state, clock, log: silentLogger, timeoutMs, memoryBytesMax })
+after(async () => {
+  await pool.close()
+  await state.close()
+  rmSync(directory, { recursive: true })
+})
+
+const rows = state.open(1)
+const machine = new StateMachine(rows, commands)
+let index = 0
+const checkpoint = () => rows.checkpoint({ index, term: 1, configuration: emptyBytes })
+
+function command(line: string): Operation {
+  const [name, ...words] = line.split(' ')
+  return { command: name!, args: words.map(fromLatin1) }
+}
+
+function script(source: string): Operation {
+  const args = requestArgs({
+    ...{ routingKey: fromLatin1('k'), script: fromLatin1(source), form: 'body', keys: [], args: [] },
+    ...{ isReadOnly: false, isAllOrNothing: false, shardCount: 1, caller: 1, grants: null },
+  })
+  return { command: 'SCRIPT.RUN', args }
+}
+
+const jobOf = (...operations: Operation[]): Job => ({
+  ...{ operations, isIndependent: true, database: 0, level: 5, revision: index + 1, term: 1 },
+  ...{ nowMs: 1_000, logClockMs: 1_000, isOutOfSpace: false },
+})
+
+const start = (job: Job, done: (outcome: Effects | RoundhouseError) => void) =>
+  pool.start({ group: 0, replica: 1, rows, job }, done)
+
+const run = (...operations: Operation[]) =>
+  new Promise<Effects>((resolve, reject) => {
+    start(jobOf(...operations), outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)))
+  })
+
+async function assertSameEffects(...operations: Operation[]): Promise<void> {
+  const expected = runJob(rows, commands, jobOf(...operations), { check() {}, reserve() {} })
+  assert.deepEqual(await run(...operations), expected)
+}
+
+const endless = script("redis.call('set', 'k', redis.call('dbsize')) while true do end")
+const short = script("return redis.call('incr', 'n')")
+
+describe('script threads', () => {
+  it('compute the same effects as the main thread, whatever has been checkpointed', async () => {
+    const random = new Prng(47)
+    const forms =
+      'RPUSH l ?,LPOP l,SADD s ?,SREM s ?,HSET h ? ?,HDEL h ?,ZADD z ? ?,ZREM z ?,SET k? ?,DEL k?'.split(',')
+    const randomCommand = () =>
+      command(forms[random.below(forms.length)]!.replaceAll('?', () => `${random.below(50)}`))
+    const readAll = script(`local call = redis.call
+      return {call('keys', '*'), call('lrange', 'l', 0, -1), call('smembers', 's'), call('hgetall', 'h'), call('spop', 's'),
+        call('zunionstore', 'u', 2, 'z', 's'), call('lrem', 'l', 0, 7), call('del', 'h'), math.random(1000)}`)
+    for (let round = 0; round < 40; round++) {
+      for (let i = random.below(80); i > 0; i--) {
+        const operations = [randomCommand()]
+        machine.apply(++index, encodeEnvelope({ timestampMs: 1_000, session: null, operations, level: 5 }))
+      }
+      const committing = random.below(3) === 0 ? checkpoint() : null
+      await assertSameEffects(randomCommand(), readAll, randomCommand(), readAll)
+      await committing
+    }
+  })
+
+  it('fail a script at the timeout, and run the next', async () => {
+    const failing = assert.rejects(
+      run(endless),
+      /nothing was changed: it ran for longer than --script-timeout/,
+    )
+    await started()
+    timersOf(timeoutMs)[0]!()
+    await failing
+    await assertSameEffects(short)
+  })
+
+  it('kill the scripts that are running, but not one that waits for a thread', async () => {
+    const killed = [run(endless), run(endless)].map(each => assert.rejects(each, { code: 'SCRIPT_KILLED' }))
+    const waiting = assertSameEffects(short)
+    await started(2)
+    assert.equal(pool.stats().long_runs_active, 3)
+    assert.equal(pool.killScripts(), 2)
+    await Promise.all([...killed, waiting])
+    assert.equal(pool.killScripts(), 0)
+  })
+
+  it('do not kill a command, and do not report a canceled run', async () => {
+    const removing = run(command('LREM l 0 1'))
+    assert.equal(pool.killScripts(), 0)
+    await removing
+    const cancels = [1, 2, 3].map(() => start(jobOf(endless), () => assert.fail('a canceled run ended')))
+    await started(2)
+    for (const cancel of cancels) cancel()
+    await assertSameEffects(short)
+  })
+
+  it('fail only the run that takes the most memory, in Lua or in rows', async () => {
+    const neighbor = assert.rejects(run(endless), { code: 'SCRIPT_KILLED' })
+    const large = "local large, all = ('x'):rep(1e3):rep(1e3), {}"
+    for (const step of ['all[i] = large .. i', "redis.call('set', i, large)"]) {
+      const source = `${large} for i = 1, 1000 do ${step} end`
+      await assert.rejects(run(script(source)), /nothing was changed: it needs too much memory/)
+    }
+    assert.equal(pool.killScripts(), 1)
+    await neighbor
+  })
+
+  it('fail one call if it has a fault, if its thread dies, or if its thread must be terminated', async () => {
+    await assert.rejects(run(command('NO.SUCH.COMMAND')), /NO.SUCH.COMMAND stopped.*failed unexpectedly/)
+    for (const retire of timersOf(threadLimits.idleMs)) retire()
+
+    const worker = new Promise<Worker>(resolve => process.once('worker', resolve))
+    const dying = assert.rejects(run(endless), /script stopped.*failed unexpectedly/)
+    await started()
+    await (await worker).terminate()
+    await dying
+
+    const cancel = start(jobOf(endless), () => assert.fail('a canceled run ended'))
+    await started()
+    cancel()
+    timersOf(threadLimits.stopMs).at(-1)!()
+    await Promise.all([assertSameEffects(short), assertSameEffects(short), checkpoint()])
+    // This would wait forever for a view that was not released.
+    await state.destroy(1)
+  })
+})
