@@ -57,7 +57,11 @@ class WatchedHost extends SingleHost {
   override open(): ProcessRun {
     const incarnation = super.open()
     watchJournal(incarnation.journal, {
-      writing: batch => this.report('write', ...batch.map(record => `  ${describeRecord(record)}`)),
+      writing: batch =>
+        this.report(
+          'write',
+          ...[...batch].sort((a, b) => a.replica - b.replica).map(record => `  ${describeRecord(record)}`),
+        ),
       written: () => this.report('synced'),
       removing: () => {},
       removed: replica => this.report(`tombstone of ${replica} synced`),
