@@ -9,6 +9,8 @@ const applyBudgetMs = 10
 const turnMsMax = 50
 /** The backlog gets as much time in a turn as the node has spent otherwise since the last one, but at least this much. */
 const backlogMsMin = 4
+/** Calls do not time out while they wait for a checkpoint to free memory, unless that takes this long. */
+const heldMsMax = 60_000
 /** A follower applies without delay for this long after a read. Watches and blocked consumers read every second. */
 const readMs = 5_000
 
@@ -36,6 +38,7 @@ export class Applier {
   /** Replicas that ran out of time, the next one first. */
   private readonly backlog = new Set<Replica>()
   private backlogEndedMs = 0
+  private heldSinceMs = 0
   /** The latest reading of the clock. */
   private seenMs = 0
   private areLeadersFirst = true
@@ -63,6 +66,8 @@ export class Applier {
     const nowMs = this.options.clock.now()
     this.seenMs = nowMs
     if (this.backlog.size === 0) this.backlogEndedMs = nowMs
+    if (!isShortOfMemory) this.heldSinceMs = nowMs
+    else if (nowMs - this.heldSinceMs < heldMsMax) for (const replica of this.held) replica.noteBusy()
     const released = isShortOfMemory || this.held.size === 0 ? [] : [...this.held]
     for (const replica of released) this.held.delete(replica)
     // Released replicas run in this turn. By the next one, another checkpoint could hold them again.

@@ -42,6 +42,16 @@ describe('a shard with a backlog', () => {
     assert.ok(outcomes.every(([outcome]) => outcome?.ok))
   })
 
+  it('lets a write wait for a checkpoint that frees memory, but not for ever', async () => {
+    const { host } = await slowHost()
+    Object.defineProperty(host.host.checkpointer, 'holdsUpApply', { value: true })
+    const outcomes = host.propose(1, 'SET', 'k', 'v')
+    await host.run(50_000)
+    assert.equal(outcomes.length, 0)
+    await host.run(15_000)
+    assert.equal(outcomes[0]?.ok, false)
+  })
+
   it('takes turns with the others that have one', async () => {
     const { host, increment } = await slowHost()
     for (const replica of [1, 2, 3]) increment(replica, 100)
