@@ -151,7 +151,7 @@ describe('a node under stress', () => {
     })
   })
 
-  it('rejects excess writes while its followers are unresponsive, and accepts them once they respond', async t => {
+  it('does not propose excess writes while its followers are unresponsive, and accepts them once they respond', async t => {
     // A long election timeout keeps the leader in place for the whole test.
     const flags = ['--heartbeat-interval', '200ms', '--raft-election-timeout', '600']
     await Cluster.with({ shardCount: 1, flags }, async cluster => {
@@ -172,12 +172,12 @@ describe('a node under stress', () => {
       )
       const count = (kind: string) => outcomes.filter(each => each === kind).length
       t.diagnostic(
-        `of 100 writes of 512 KiB ${count('exhausted')} refused, ${count('outcome_unknown')} unknown`,
+        `of 100 writes of 512 KiB ${count('unavailable')} rejected, ${count('outcome_unknown')} unknown`,
       )
       assert.equal(count('done'), 0)
-      // At most 16 MiB may be uncommitted. A slow machine may not send all requests in time.
-      assert.ok(count('exhausted') >= 30, outcomes.join(' '))
-      assert.equal(count('exhausted') + count('outcome_unknown'), 100)
+      // At most 16 MiB may be uncommitted. The other writes wait, and fail definitely at their deadline.
+      assert.ok(count('unavailable') >= 30, outcomes.join(' '))
+      assert.equal(count('unavailable') + count('outcome_unknown'), 100)
       const { rssBytes } = await client.stats(leader.address)
       assert.ok(Number(rssBytes) < 2 ** 30, `${rssBytes} bytes of memory`)
       for (const follower of followers) follower.resume()
