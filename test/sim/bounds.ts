@@ -37,7 +37,7 @@ interface RingInside {
   readonly bytesMax: number
   readonly first: number
   readonly next: number
-  readonly slots: readonly ({ readonly index: number } | undefined)[]
+  indexAt(sequence: number): number
 }
 interface HostInside {
   readonly inbox: { readonly length: number }
@@ -141,9 +141,8 @@ export class Bounds {
   private checkRing(node: string, { id, changes }: Replica): void {
     const { bytesMax } = changes as unknown as RingInside
     if (changes.size <= changeLimits.changesMax && changes.byteSize <= bytesMax) return
-    const { first, next, slots } = changes as unknown as RingInside
-    const indexAt = (sequence: number) => slots[sequence & (slots.length - 1)]!.index
-    if (indexAt(first) === indexAt(next - 1)) return
+    const ring = changes as unknown as RingInside
+    if (ring.indexAt(ring.first) === ring.indexAt(ring.next - 1)) return
     const description = `${changes.size} changes of ${changes.byteSize} bytes`
     this.violated(
       `${node}: replica ${id} keeps ${description} for watches, the limits are ${changeLimits.changesMax} and ${bytesMax}`,
