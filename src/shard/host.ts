@@ -103,7 +103,10 @@ export class Host implements Loop {
       loop: this,
       journal,
       snapshotFor: (replica, to) => snapshotter.offer(replica, to),
-      onHalt: onProgress,
+      onHalt: replica => {
+        this.ready.dropMessagesOf(replica)
+        onProgress(replica)
+      },
     })
     this.journal = journal
     this.replicas = replicas

@@ -190,6 +190,7 @@ export class ReadRounds {
       query.confirmation = { configurationIndex: confirmations[at + 2]!, stampMs: confirmations[at + 3]! }
       // The leader may announce this commit late. A complete commit index names an entry of the leader's own term.
       query.replica.raft.raft.commitPosition({ index: query.index, term: query.term })
+      this.loop.dirty.add(query.replica)
     }
     for (let position = 0; position < queries.length; position++) {
       const query = queries[position]!

@@ -167,6 +167,13 @@ export class ReadyHandler {
     return frame
   }
 
+  /** A replica that halts sends nothing more, not even what it has produced earlier in the turn. */
+  dropMessagesOf({ id }: Replica): void {
+    const isOfOther = ({ message }: PeerMessage) => message.from !== id
+    for (const [node, { appends, control }] of this.frames)
+      this.frames.set(node, { appends: appends.filter(isOfOther), control: control.filter(isOfOther) })
+  }
+
   /** `isHeartbeat` is true once per heartbeat interval, in the turn in which the node's leaders send theirs. */
   sendFrames(isHeartbeat: boolean): void {
     for (const [node, responses] of this.postponed) {
