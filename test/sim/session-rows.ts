@@ -55,5 +55,7 @@ function countLimitOf(key: string): number | null {
 /** Values that a write removed from the keyspace exist nowhere else, so such a reply is stored at any size. */
 function hasValues(response: Bytes): boolean {
   const found = decodeResult(response)
-  return found.kind === 'replies' && found.replies.some(({ kind }) => kind === 'value' || kind === 'list')
+  return (
+    found.kind === 'replies' && found.replies.some(({ kind }) => ['value', 'list', 'nested'].includes(kind))
+  )
 }

@@ -108,6 +108,8 @@ export class Workload {
   private active = 0
   private tokens = 0
   private readers = 0
+  /** The final reads use no script, which would need a session in a table that may be full. */
+  private isFinishing = false
 
   constructor(cluster: SimCluster, options: LoadOptions) {
     this.cluster = cluster
@@ -279,7 +281,11 @@ export class Workload {
     output: readonly string[] = args,
   ): Promise<Value | undefined> {
     const call = { process: client.process, f, key, args: output, calledAt: this.history.start() }
-    const isScripted = (f === 'incr' || f === 'get') && client.random.next() < 0.2 && command !== nextCommand
+    const isScripted =
+      (f === 'incr' || f === 'get') &&
+      client.random.next() < 0.2 &&
+      command !== nextCommand &&
+      !this.isFinishing
     const outcome = isScripted
       ? await this.run(
           client,
@@ -667,6 +673,7 @@ export class Workload {
 
   /** After healing, checks through every node that all expected data is present. */
   async finish(): Promise<void> {
+    this.isFinishing = true
     const client = new Client(this.cluster, 'end', {
       session: new Session(this.cluster, 0),
       counters: this.counters,

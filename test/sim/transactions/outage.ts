@@ -91,6 +91,8 @@ class Outage {
     const keys = [...ended, ...late].map(({ key }) => key)
     const wrong = await this.checkAvailable([...keys, ...this.healthy.map(shard => keyOf(shard, 'new'))])
     if (wrong !== null) return wrong
+    // A transaction may wait for the node's previous batch, which takes a few round trips.
+    if (late.some(({ sent }) => sent.outcome === 'pending')) await wait(100)
     if (late.some(({ sent }) => sent.outcome !== 'rejected'))
       return 'a write to a shard without a quorum did not fail at once'
 
