@@ -1,6 +1,6 @@
 /**
  * Serves an RDB file from a temporary Redis or Valkey process. The format has dozens of encodings and gains more with each
- * version, so we let the programs that define it read it.
+ * version, so only the servers that define it can read it reliably.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createWriteStream, rmSync } from 'node:fs'
@@ -11,15 +11,16 @@ import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
 import { RoundhouseError } from '../../errors.ts'
 import type { RedisEndpoint } from './connection.ts'
+import { startWatchdog } from './watchdog.ts'
 
 export interface RdbFile {
-  /** What messages call the file. */
+  /** The name of the file in messages. */
   readonly name: string
   /** The absolute path of an uncompressed file, or content to be copied to the temporary directory. */
   readonly data: string | AsyncIterable<Buffer>
 }
 
-/** Neither reads the other's newest formats, so both are tried. */
+/** Neither program reads the other's newest formats, so both are tried. */
 const programs = ['redis-server', 'valkey-server']
 /** A server rejects a file with a database beyond its own count, which is 16 by default. */
 const databasesMax = 1_024
@@ -37,9 +38,11 @@ export async function withRdbServer<T>(
 ): Promise<T> {
   const directory = await mkdtemp(join(tmpdir(), 'roundhouse-rdb-'))
   const socket = join(directory, 'socket')
+  const watchdog = startWatchdog(directory)
   let server: ChildProcess | undefined
   const cleanUp = () => {
     server?.kill('SIGKILL')
+    watchdog.stop()
     rmSync(directory, { recursive: true, force: true })
   }
   // A second Ctrl-C exits without running `finally`.
@@ -53,12 +56,16 @@ export async function withRdbServer<T>(
     const failures: string[] = []
     for (const program of programs) {
       server = spawn(program, flags, {
-        ...{ cwd: directory, env: { ...process.env, PATH: path }, signal, killSignal: 'SIGKILL' },
+        cwd: directory,
+        env: { ...process.env, PATH: path },
+        signal,
+        killSignal: 'SIGKILL',
         stdio: ['ignore', 'pipe', 'pipe'],
       })
-      const outcome = await loading(server)
+      watchdog.watch(server)
+      const outcome = await waitUntilLoaded(server)
       signal.throwIfAborted()
-      if (outcome.kind === 'failed') failures.push(`${program} cannot load it: ${outcome.why}`)
+      if (outcome.kind === 'failed') failures.push(`${program} cannot load it: ${outcome.reason}`)
       if (outcome.kind !== 'ready') continue
       const local = { path: socket, name: `the ${program} that serves ${file.name}` }
       return await use({ host: '', port: 0, local, database: 0, user: null, password: null, tls: null })
@@ -70,10 +77,10 @@ export async function withRdbServer<T>(
   }
 }
 
-type Outcome = { readonly kind: 'ready' | 'missing' } | { readonly kind: 'failed'; readonly why: string }
+type Outcome = { readonly kind: 'ready' | 'missing' } | { readonly kind: 'failed'; readonly reason: string }
 
-/** Has no timeout, because a large file takes minutes to load. */
-function loading(server: ChildProcess): Promise<Outcome> {
+/** The wait has no timeout, because a large file takes minutes to load. */
+function waitUntilLoaded(server: ChildProcess): Promise<Outcome> {
   return new Promise(resolve => {
     const log: string[] = []
     for (const input of [server.stdout!, server.stderr!])
@@ -82,11 +89,11 @@ function loading(server: ChildProcess): Promise<Outcome> {
         if (line.trim() !== '' && log.length < logLinesMax) log.push(line)
       })
     server.on('error', ({ code, message }: NodeJS.ErrnoException) =>
-      resolve(code === 'ENOENT' ? { kind: 'missing' } : { kind: 'failed', why: message }),
+      resolve(code === 'ENOENT' ? { kind: 'missing' } : { kind: 'failed', reason: message }),
     )
     server.on('close', (status, signal) => {
       const killed = signal === 'SIGKILL' ? 'it was killed, possibly for lack of memory' : ''
-      resolve({ kind: 'failed', why: killed || reasonIn(log) || `it exited with ${status ?? signal}` })
+      resolve({ kind: 'failed', reason: killed || reasonIn(log) || `it exited with ${status ?? signal}` })
     })
   })
 }

@@ -1,7 +1,15 @@
 import assert from 'node:assert/strict'
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { connect } from 'node:net'
 import { dirname, join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -13,6 +21,7 @@ import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { RedisConnection, rdbOf } from '../../commands/redis/real-redis.ts'
+import { eventually } from '../../lib/cluster-harness.ts'
 import { removeDirectory, temporaryDirectory } from '../../lib/cluster-node.ts'
 
 const skip = spawnSync('redis-server', ['--version']).status !== 0 && 'redis-server is not installed'
@@ -147,5 +156,28 @@ describe('an import from an RDB file', { skip }, () => {
     await assert.rejects(run, /the cluster is down/)
     await closed
     assert.deepEqual(readdirSync(scratch), [])
+  })
+
+  it('stops the server and removes its directory when the importing process is killed', async t => {
+    const module = new URL('../../../src/backup/redis-import/rdb-server.ts', import.meta.url)
+    const program = `const { withRdbServer } = await import(${JSON.stringify(module)})
+      const options = { path: process.env.PATH, signal: new AbortController().signal }
+      await withRdbServer({ name: 'dump', data: process.argv[1] }, options, ({ local }) => {
+        process.stdout.write(local.path)
+        return new Promise(() => {})
+      })`
+    const flags = ['--import', 'tsx', '--input-type', 'module', '--eval', program]
+    const importer = spawn(process.execPath, [...flags, fileOf(dump)], {
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
+    t.after(() => importer.kill('SIGKILL'))
+    const path = String(await once(importer.stdout, 'data'))
+    const socket = connect(path).on('error', () => {})
+    t.after(() => socket.end('SHUTDOWN NOSAVE\r\n'))
+    await once(socket.resume(), 'connect')
+
+    importer.kill('SIGKILL')
+    await eventually('the server has exited', 30_000, () => socket.closed)
+    await eventually('its directory is removed', 30_000, () => !existsSync(dirname(path)))
   })
 })
