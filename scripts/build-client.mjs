@@ -19,7 +19,13 @@ export async function buildClient(dist, folder) {
   copyFileSync(join(root, 'scripts/client-readme.md'), join(folder, 'README.md'))
   const [main, types] = ['./index.js', './types/client/entry.d.ts']
   const manifest = {
-    ...{ name: 'roundhouse-client', version, license, engines, type: 'commonjs', main, types },
+    name: 'roundhouse-client',
+    version,
+    license,
+    engines,
+    type: 'commonjs',
+    main,
+    types,
     description: 'The client for Roundhouse, a sharded, replicated key-value store and log.',
     exports: { '.': { types, default: main }, './package.json': './package.json' },
   }
@@ -36,15 +42,32 @@ async function bundle(version, outfile) {
   // gRPC loads .proto files only for channelz and ORCA, which the client does not use.
   const noProtoLoader = build => build.onLoad({ filter: /@grpc.proto-loader/ }, () => ({ contents: '' }))
   const { metafile } = await esbuild.build({
-    ...{ entryPoints: ['src/client/entry.ts'], absWorkingDir: root, outfile },
-    ...{ bundle: true, platform: 'node', format: 'cjs', target: 'node20', metafile: true, logLevel: 'error' },
+    entryPoints: ['src/client/entry.ts'],
+    absWorkingDir: root,
+    outfile,
+    bundle: true,
+    platform: 'node',
+    format: 'cjs',
+    target: 'node20',
+    metafile: true,
+    logLevel: 'error',
     // The `main` of jsonc-parser is a UMD wrapper, whose imports cannot be bundled.
     alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
     plugins: [fixedVersion, noProtoLoader].map(setup => ({ name: setup.name, setup })),
   })
   await esbuild.stop()
+  writeFileSync(outfile, withExportNames(read(outfile)))
   const [{ inputs }] = Object.values(metafile.outputs)
   return Object.keys(inputs).filter(path => inputs[path].bytesInOutput > 0)
+}
+
+/**
+ * Restores the names of `Client` and `connect`. esbuild numbers them because libraries use the same names. Its `keepNames`
+ * would slow down the creation of closures, and V8 takes the class name in a stack trace from the source text.
+ */
+function withExportNames(code) {
+  const named = code.replace(/^(var Client\d+ = class) (?=extends)/m, '$1 Client ')
+  return `${named}Object.defineProperty(module.exports.connect, 'name', { value: 'connect' })\n`
 }
 
 /** Copies the declarations that the entry reaches. Types of the bundled libraries occur only in internals and become `any`. */

@@ -116,7 +116,8 @@ const csv = await client.geo.import(name, 'id,lat,lon\\na,1,2\\n')
 const json = await client.geo.import(name, '[{"id":"b","lat":1,"lon":2}]')
 const error = await client.incr('by shell').catch(error => error)
 console.log(await client.get('by shell'), csv.objects, json.objects, error instanceof all.CallError)
-console.log(Object.keys(all).filter(key => !/^(default|module.exports)$/.test(key)).sort().join())
+const exported = Object.keys(all).filter(key => !/^(default|module.exports)$/.test(key)).sort()
+console.log(exported.join(), exported.filter(key => all[key].name !== key).length, 'renamed')
 await client.close()`
 
 const typedProgram = `import { type Client, connect } from 'roundhouse-client'
@@ -144,7 +145,7 @@ async function tryClientPackage(app: string, address: string): Promise<void> {
   )
   for (const kind of ['mjs', 'cjs']) {
     const printed = await run(app, process.execPath, `main.${kind}`, address, kind)
-    assert.equal(printed, `two 1 1 true\n${Object.keys(entry).sort().join()}\n`)
+    assert.equal(printed, `two 1 1 true\n${Object.keys(entry).sort().join()} 0 renamed\n`)
   }
 
   const sources = ['typed.mts', 'typed.cts']
