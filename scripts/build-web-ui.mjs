@@ -17,9 +17,19 @@ const { outputFiles, metafile } = await esbuild.build({
   chunkNames: '[name]-[hash]',
   assetNames: '[name]-[hash]',
   loader: { '.svg': 'copy' },
-  ...{ bundle: true, splitting: true, minify: true, format: 'esm', target: 'es2022', charset: 'utf8' },
-  ...{ jsx: 'automatic', jsxImportSource: 'preact', tsconfigRaw: '{}' },
-  ...{ metafile: true, write: false, legalComments: 'none', logLevel: 'error' },
+  bundle: true,
+  splitting: true,
+  minify: true,
+  format: 'esm',
+  target: 'es2022',
+  charset: 'utf8',
+  jsx: 'automatic',
+  jsxImportSource: 'preact',
+  tsconfigRaw: '{}',
+  metafile: true,
+  write: false,
+  legalComments: 'none',
+  logLevel: 'error',
 })
 await esbuild.stop()
 

@@ -16,7 +16,7 @@ const usage = `usage: node scripts/release.mjs STEP... [--tag vVERSION] [--out D
   publish    pushes the image, and creates the GitHub release from the packed files (needs gh, --tag and --image)
 
   --tag      fails unless the packages and the chart have this version
-  --out      where the packed files go (default: release)
+  --out      the directory for the packed files (default: release)
   --image    the name of the image, without a tag (default: roundhouse)`
 
 const root = resolve(import.meta.dirname, '..')
@@ -64,7 +64,7 @@ function image({ image: name = 'roundhouse' }, ...flags) {
 
 function publish(options) {
   const { out, tag } = options
-  // Reading the files comes first, so that nothing is published if one is missing.
+  // The files are read first, so that nothing is published if one is missing.
   const names = ['roundhouse', 'roundhouse-client', 'roundhouse-chart'].map(name => `${name}-${version}.tgz`)
   const sumOf = name =>
     createHash('sha256')
@@ -92,7 +92,7 @@ if (positionals.length === 0 || !positionals.every(step => Object.hasOwn(steps, 
 if (positionals.includes('publish') && !(values.tag && values.image)) fail('publish needs --tag and --image')
 if (values.tag !== undefined && values.tag !== `v${version}`)
   fail(`the tag is ${values.tag}, but package.json has version ${version}`)
-const described = parse(readFileSync(join(chartFolder, 'Chart.yaml'), 'utf8'))
-if (described.version !== version || described.appVersion !== version)
+const chartManifest = parse(readFileSync(join(chartFolder, 'Chart.yaml'), 'utf8'))
+if (chartManifest.version !== version || chartManifest.appVersion !== version)
   fail(`Chart.yaml must have ${version} as its version and appVersion, like package.json`)
 for (const step of positionals) await steps[step]({ ...values, out: resolve(values.out ?? 'release') })

@@ -55,7 +55,7 @@ export function powerOfTwo(min: number, max: number): Form<number> {
   }
 }
 
-/** Names up to three of the candidates that lie within the range. */
+/** Lists up to three of the candidates that lie within the range. */
 function examples(
   candidates: readonly string[],
   parse: (text: string) => number | undefined,

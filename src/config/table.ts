@@ -88,7 +88,7 @@ export const table = {
     'internal_networks',
     networks,
     [] as readonly string[],
-    'Clients from these networks are told the advertise_addr of each node, and all others its advertise_client_addr.',
+    'Clients in these networks receive the advertise_addr of each node. All other clients receive its advertise_client_addr.',
     { fallbackText: 'this node’s subnet, except its gateway' },
   ),
   dataDir: path('data_dir', 'Directory for all data of this node.', { fallbackText: './data/NODE_ID' }),
@@ -234,7 +234,7 @@ export const table = {
     'script_timeout',
     duration('100ms', '1h'),
     30_000,
-    'How long a script or a long command may run. The writes of its shard wait meanwhile. The value of the shard’s leader applies.',
+    'How long a script or a long command may run. Writes to its shard wait while it runs. The setting of the shard’s leader applies.',
     { isSafeByDefault: true },
   ),
   slowlogThresholdMs: setting(

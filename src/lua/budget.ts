@@ -28,7 +28,7 @@ export const costs = {
   copiedBytesPerStep: 16,
 } as const
 
-/** Decides how long a run may take and how much memory it may have. Whatever a method throws ends the run. */
+/** Limits the time and memory of a run. An error that a method throws aborts the run. */
 export interface Supervisor {
   /** Called at short intervals, with the steps since the previous call. */
   check(steps: number): void

@@ -42,9 +42,9 @@ export interface CApi {
   lua_error(state: Pointer): never
   lua_call(state: Pointer, args: number, results: number): void
   lua_pcall(state: Pointer, args: number, results: number, handler: number): number
-  lua_gc(state: Pointer, description: number, data: number): number
+  lua_gc(state: Pointer, option: number, data: number): number
   lua_getstack(state: Pointer, level: number, record: Pointer): number
-  lua_getinfo(state: Pointer, description: Pointer, record: Pointer): number
+  lua_getinfo(state: Pointer, options: Pointer, record: Pointer): number
 
   lua_checkstack(state: Pointer, slots: number): number
   lua_settop(state: Pointer, index: number): void

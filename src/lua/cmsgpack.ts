@@ -107,7 +107,7 @@ class Unpacker {
     this.length = this.data().length
   }
 
-  /** Pushes the next value. It does not recurse, to spare the host's stack (vm.ts). */
+  /** Pushes the next value. It does not recurse, so that it needs little host stack (vm.ts). */
   value(): void {
     const open: OpenTable[] = []
     do {

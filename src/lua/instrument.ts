@@ -23,7 +23,7 @@ export interface Bounds {
   readonly depthMax: number
   /** The lowest address of the C stack, which grows downward. */
   readonly stackEnd: number
-  /** In the supervised variant, the position among the host's table functions of the one that refills `steps`. */
+  /** In the supervised variant, the index of the host function that refills `steps`. */
   readonly refillPosition: number | null
 }
 

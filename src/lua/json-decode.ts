@@ -67,7 +67,7 @@ export class JsonDecoder {
     throw new LuaError(`Expected ${expected} but found ${this.token} at character ${this.tokenAt + 1}`)
   }
 
-  /** Pushes the value that starts at the current token. It does not recurse, to spare the host's stack (vm.ts). */
+  /** Pushes the value that starts at the current token. It does not recurse, so that it needs little host stack (vm.ts). */
   private value(): void {
     // For each unfinished table: the position of the current item in an array, or 0 in an object.
     const open: number[] = []

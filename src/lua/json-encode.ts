@@ -51,7 +51,7 @@ export class JsonEncoder {
     this.output = new Output(lua)
   }
 
-  /** Writes the value on top of the stack. It does not recurse, to spare the host's stack (vm.ts). */
+  /** Writes the value on top of the stack. It does not recurse, so that it needs little host stack (vm.ts). */
   encode(): void {
     const { lua } = this
     const open: OpenTable[] = []

@@ -43,7 +43,7 @@ const initialPages = 6
 /** Reading the global is slow, so the host's charges are collected up to this amount. */
 const owedStepsMax = 8_192
 const supervision = {
-  /** The steps between two checks, which take less than a millisecond. */
+  /** The number of steps between two checks. They take less than a millisecond. */
   sliceSteps: 100_000,
   /** An instance up to this size is reused. */
   retainedBytes: 2 * 1024 * 1024,
@@ -55,7 +55,7 @@ export type Variant = 'replayed' | 'supervised'
 
 export interface RunBudget {
   steps: number
-  /** Only for the supervised variant. Without one, the limits are those of `luaLimits`. */
+  /** Only the supervised variant has a supervisor. Without one, `luaLimits` applies. */
   readonly supervisor?: Supervisor | null
 }
 
@@ -89,7 +89,7 @@ export class Vm {
   /** The index in `words` of the C library's program break. */
   private readonly breakIndex: number
   private owedSteps = 0
-  /** The steps of the run's budget that are not in the global yet. */
+  /** The part of the run's step budget that has not been loaded into the module's counter yet. */
   private laterSteps = 0
   private supervisor: Supervisor | null = null
   private isRunning = false

@@ -144,7 +144,9 @@ export function useLoaded<Value>(
   everyMs: number | null = null,
 ): Loaded<Value> {
   const [state, setState] = useState<{ key: string; value: Value | null; problem: Problem | null }>({
-    ...{ key, value: null, problem: null },
+    key,
+    value: null,
+    problem: null,
   })
   const [round, setRound] = useState(0)
   const current = useRef(load)

@@ -55,8 +55,12 @@ function readTheme(): Theme {
   const isDark = document.documentElement.dataset.theme === 'dark'
   const read = (name: string) => style.getPropertyValue(`--${name}`).trim()
   return {
-    ...{ background: read('background'), ink: read('ink'), muted: read('muted') },
-    ...{ line: read('line'), bad: read('bad'), isDark },
+    background: read('background'),
+    ink: read('ink'),
+    muted: read('muted'),
+    line: read('line'),
+    bad: read('bad'),
+    isDark,
     nodeColor: index => nodeColor(index, isDark),
   }
 }

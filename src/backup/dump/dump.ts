@@ -97,7 +97,9 @@ export function* dump(
     if (!isLive(expiresAtMs)) continue
     counts.places++
     yield JSON.stringify({
-      ...{ namespace: jsonOf(fromLatin1(namespace)), place: jsonOf(fromLatin1(id)), ...position },
+      namespace: jsonOf(fromLatin1(namespace)),
+      place: jsonOf(fromLatin1(id)),
+      ...position,
       ...(expiresAtMs === null ? {} : { expires_at_ms: expiresAtMs }),
     } satisfies GeoObjectLine)
   }
@@ -112,7 +114,8 @@ export function* dump(
     if (stream === undefined) continue
     const facts = { area: shapeWords(shape), detect, events: stream }
     yield JSON.stringify({
-      ...{ fence: name, namespace: jsonOf(fromLatin1(namespace)) },
+      fence: name,
+      namespace: jsonOf(fromLatin1(namespace)),
       ...facts,
     } satisfies FenceLine)
   }
@@ -214,7 +217,12 @@ function* partitionLines(
 ): Generator<string, number> {
   const { start, end, timestampMs, partition, compacted } = found
   yield JSON.stringify({
-    ...{ stream, stream_id: found.stream, partition, start, end, last_ms: timestampMs },
+    stream,
+    stream_id: found.stream,
+    partition,
+    start,
+    end,
+    last_ms: timestampMs,
     ...(compacted === null ? {} : { compacted: true as const }),
   } satisfies PartitionLine)
   let count = 0

@@ -88,15 +88,13 @@ export class BackupSchedule {
       const complete = await this.complete(source.clusterId)
       this.requireFreeSpace(complete.at(-1)?.manifest ?? null)
       manifest = await backUp(source, {
-        ...{
-          directory: path,
-          work,
-          openState,
-          signal: this.stop.signal,
-          hasBarrier: false,
-          pace: sharingThread(),
-          onProgress: () => {},
-        },
+        directory: path,
+        work,
+        openState,
+        signal: this.stop.signal,
+        hasBarrier: false,
+        pace: sharingThread(),
+        onProgress: () => {},
         since: complete.length === 0 ? null : join(directory, complete.at(-1)!.name),
       })
       await this.removeOld(name, source.clusterId)

@@ -56,7 +56,7 @@ export interface StreamLine {
   readonly partitions: number
   /** The age at which a record is deleted if its key has a later one. Absent if the stream is not compacted. */
   readonly compact_after_ms?: number
-  /** Absent for the default. */
+  /** Absent if the stream uses the default partitioner. */
   readonly partitioner?: Partitioner
 }
 
@@ -84,7 +84,7 @@ export interface RecordLine {
   /** An object by name, or a list of [name, value] if an object would change the order. */
   readonly headers?: object
   readonly type?: number
-  /** These three need format 4. */
+  /** The next three fields need format 4. */
   readonly producer_timestamp_ms?: number
   readonly null_value?: boolean
   readonly null_headers?: readonly number[]
@@ -97,7 +97,7 @@ export interface GroupLine {
     readonly stream: string
     readonly partition: number
     readonly offset: number
-    /** What a Kafka client has stored with the offset. It needs format 4. */
+    /** The text that a Kafka client committed with the offset. It needs format 4. */
     readonly metadata?: string | undefined
   }[]
 }

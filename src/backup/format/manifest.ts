@@ -40,7 +40,7 @@ export interface StreamEntry {
   readonly retention_ms: number | null
   readonly retention_bytes: number | null
   readonly compact_after_ms: number | null
-  /** Absent for the default. Any other needs format 4. */
+  /** Absent if the stream uses the default partitioner. Any other partitioner needs format 4. */
   readonly partitioner?: Partitioner
 }
 

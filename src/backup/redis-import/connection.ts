@@ -9,7 +9,7 @@ import { ErrorReply, NotRedis, type RedisReply, ReplyParser } from './replies.ts
 export interface RedisEndpoint {
   readonly host: string
   readonly port: number
-  /** A Unix socket to use instead of the host and port, and what messages call its server. */
+  /** A Unix socket to use instead of the host and port, and the name of its server in messages. */
   readonly local?: { readonly path: string; readonly name: string }
   readonly database: number
   readonly user: string | null

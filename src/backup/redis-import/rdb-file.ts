@@ -1,9 +1,9 @@
-/** Recognizes an RDB file by its content, also if it is compressed with gzip, as some managed services export it. */
+/** Recognizes an RDB file by its content, even if it is compressed with gzip, as some managed services export it. */
 import { pipeline, Readable } from 'node:stream'
 import { createGunzip } from 'node:zlib'
 import { type Source, UnreadableText } from '../../lib/saved-text.ts'
 
-export interface Recognized {
+export interface RecognizedFile {
   readonly isRdb: boolean
   readonly isCompressed: boolean
   /** All of the content, decompressed. */
@@ -13,13 +13,13 @@ export interface Recognized {
 const gzipMagic = '\x1f\x8b'
 const rdbMagic = /^(REDIS\d{4}|VALKEY\d{3})/
 const rdbMagicBytes = 9
-/** Covers the fields in which the server describes the file. They precede all keys. */
+/** This many bytes cover the file's auxiliary fields, which precede all keys. */
 const rdbHeadBytes = 512
-/** These fields, with the integer 1, mark the snapshot with which an append-only file begins. */
+/** These fields, with the integer 1, mark the snapshot at the start of an append-only file. */
 const appendOnlyFields = ['\xfa\x08aof-base\xc0\x01', '\xfa\x0caof-preamble\xc0\x01']
 
 /** Throws UnreadableText for an append-only file, and for damaged gzip data, possibly while `content` is read. */
-export async function recognize(source: Source): Promise<Recognized> {
+export async function recognize(source: Source): Promise<RecognizedFile> {
   const stored = await peek(source, rdbMagicBytes)
   const isCompressed = stored.head.startsWith(gzipMagic)
   const plain = isCompressed ? await peek(gunzipped(stored.content), rdbMagicBytes) : stored

@@ -284,7 +284,7 @@ async function createStreams(
   return ids
 }
 
-/** Even with the longest metadata in JSON escapes, they fit into one call. */
+/** This many offsets fit into one call, even if each has the longest metadata and JSON escapes all of it. */
 const offsetsPerCallMax = 250
 
 /**
@@ -307,7 +307,7 @@ export async function restoreGroup(
     const batch = restored.slice(from, from + offsetsPerCallMax)
     const args = batch.flatMap(({ stream, partition, offset }) => [stream, partition, offset].map(String))
     await target.run('GROUP.RESET', [name, 'FORCE', ...args])
-    // Only a Kafka commit carries metadata, and without membership it needs a group without members.
+    // Only a Kafka commit carries metadata. A client that is not a member can commit only while the group is empty.
     const commit = {
       member: '',
       instance: null,

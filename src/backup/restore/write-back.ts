@@ -180,8 +180,13 @@ export class WriteBack {
     if (key === null) return
     const elements = line.type === 'string' ? [line.value as JsonBytes] : (line.value as readonly Element[])
     const part = {
-      ...{ key, type: line.type, elements: elements.flatMap<Bytes>(argumentsOf[line.type]) },
-      ...{ expiresAtMs: line.expires_at_ms ?? null, bytes, isFirst, isLast: line.more !== true },
+      key,
+      type: line.type,
+      elements: elements.flatMap<Bytes>(argumentsOf[line.type]),
+      expiresAtMs: line.expires_at_ms ?? null,
+      bytes,
+      isFirst,
+      isLast: line.more !== true,
     }
     await (this.writers.get(database) ?? (await this.openWriter(database, number))).add(part, number)
   }
@@ -207,7 +212,7 @@ export class WriteBack {
 
   private async saveObject(line: GeoObjectLine, number: number, bytes: number): Promise<void> {
     if (!this.selection.hasGeoObjects) return
-    const { namespace, place: coordinates, latitude, longitude, expires_at_ms: expiresAtMs } = line
+    const { namespace, place: id, latitude, longitude, expires_at_ms: expiresAtMs } = line
     if (expiresAtMs !== undefined && expiresAtMs <= Date.now()) {
       this.counts.expired++
       return
@@ -216,7 +221,7 @@ export class WriteBack {
     const position = [String(latitude), String(longitude)]
     const args = [
       bytesOf(namespace),
-      bytesOf(coordinates),
+      bytesOf(id),
       ...position,
       ...expiry,
       ...(this.selection.keepsGeoObjects ? ['NX'] : []),

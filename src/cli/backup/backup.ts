@@ -100,7 +100,9 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
       const archive = isPiped ? await archiveOn(shell.stdout) : null
       const hasBarrier = input.options.barrier === true
       const manifest = await backUp(source, {
-        ...{ directory: path, openState, signal: shell.signal },
+        directory: path,
+        openState,
+        signal: shell.signal,
         hasBarrier,
         // Nodes buffer new writes in memory until a barrier's shards are copied, so such a backup must not pause.
         pace: hasBarrier || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
@@ -182,9 +184,9 @@ async function verify(directory: string, input: Input, shell: Shell): Promise<nu
       report(shell.stdout, input.options.output === 'json', manifest, 'verified')
       return exitCodes.done
     }
-    const description = [...damaged.values()].map(text => text.replaceAll(directory, input.positionals[1]!))
-    if (input.options.output === 'json') printJson(shell.stdout, { damaged: description })
-    else shell.stdout.write(`${description.join('\n')}\n${damaged.size} of ${total} files are damaged\n`)
+    const problems = [...damaged.values()].map(text => text.replaceAll(directory, input.positionals[1]!))
+    if (input.options.output === 'json') printJson(shell.stdout, { damaged: problems })
+    else shell.stdout.write(`${problems.join('\n')}\n${damaged.size} of ${total} files are damaged\n`)
     return exitCodes.failed
   } finally {
     progress.stop()
@@ -219,7 +221,7 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
     shardCount: shards.length,
     streams: () => streamsOf(nodes),
     takeBarrier: async () => {
-      const { shards: splitPoints, heldMs } = await nodes.call(
+      const { shards: barriers, heldMs } = await nodes.call(
         'read',
         AdminClient,
         admin => admin.cut,
@@ -228,7 +230,7 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
       )
       return {
         heldMs,
-        shards: splitPoints.map(({ nodeId: node, index }) => ({ node, index: Number(index) })),
+        shards: barriers.map(({ nodeId: node, index }) => ({ node, index: Number(index) })),
       }
     },
     copy: (shard, barrier) =>
@@ -243,7 +245,10 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
           nodes.timeoutMs,
         )
         return {
-          ...{ node: found.nodeId, id: found.copyId, index: Number(found.index), term: Number(found.term) },
+          node: found.nodeId,
+          id: found.copyId,
+          index: Number(found.index),
+          term: Number(found.term),
           parts: found.parts.map(({ name, bytes, crc32 }) => ({ name, bytes: Number(bytes), crc: crc32 })),
         }
       }),
@@ -267,7 +272,9 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
   const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
   return streams.map(
     ({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner }) => ({
-      ...{ name, id: Number(id), partitions },
+      name,
+      id: Number(id),
+      partitions,
       retention_ms: retentionMs === undefined ? null : Number(retentionMs),
       retention_bytes: retentionBytes === undefined ? null : Number(retentionBytes),
       compact_after_ms: compactAfterMs === undefined ? null : Number(compactAfterMs),

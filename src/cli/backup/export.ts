@@ -68,7 +68,8 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
           const fresh = streams.filter(({ name }) => reported.size < reported.add(name).size)
           const heads = fresh.map(({ name, partitions, partitioner, compact_after_ms }) =>
             JSON.stringify({
-              ...{ stream: name, partitions },
+              stream: name,
+              partitions,
               ...(compact_after_ms === null ? {} : { compact_after_ms }),
               ...partitionerField(partitioner),
             } satisfies StreamLine),

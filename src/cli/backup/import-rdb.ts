@@ -1,7 +1,7 @@
 /** `import dump.rdb`: loads the file into a temporary server and copies the keys from there. */
 import { realpath, stat } from 'node:fs/promises'
 import { RedisConnection, type RedisEndpoint } from '../../backup/redis-import/connection.ts'
-import type { Recognized } from '../../backup/redis-import/rdb-file.ts'
+import type { RecognizedFile } from '../../backup/redis-import/rdb-file.ts'
 import { withRdbServer } from '../../backup/redis-import/rdb-server.ts'
 import type { Nodes } from '../core/connection.ts'
 import { countText } from '../core/print.ts'
@@ -9,10 +9,15 @@ import { type Input, type Shell, UsageError } from '../core/shell.ts'
 import { importServer } from './import-redis.ts'
 
 /** Returns the exit status, which is 1 if some keys could not be imported. */
-export async function importRdb(file: Recognized, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
+export async function importRdb(
+  file: RecognizedFile,
+  nodes: Nodes,
+  input: Input,
+  shell: Shell,
+): Promise<number> {
   if (input.options['from-line'] !== undefined)
     throw new UsageError(['--from-line does not apply to an RDB file'])
-  // Loading can take minutes, so find out first whether the cluster responds.
+  // Loading can take minutes, so check first that the cluster responds.
   await nodes.connected()
   const [source = '-'] = input.positionals
   const path = source === '-' || file.isCompressed ? null : await regularFileAt(source)
@@ -33,7 +38,7 @@ async function regularFileAt(source: string): Promise<string | null> {
   return path !== null && (await stat(path)).isFile() ? path : null
 }
 
-/** Describes what the file holds besides live keys. Servers before Redis 7 count neither. */
+/** Describes what the file holds besides live keys. Servers before Redis 7 report neither expired keys nor functions. */
 async function notesOn(endpoint: RedisEndpoint, signal: AbortSignal): Promise<string> {
   const connection = await RedisConnection.open(endpoint, signal)
   const info = String(await connection.sendOne('INFO').finally(() => connection.close()))

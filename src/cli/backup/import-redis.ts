@@ -136,7 +136,7 @@ async function importDatabase(
   } catch (error) {
     progress.stop()
     const cursor = cursorPrefix === '' ? source.next : cursorPrefix + (source.next ?? 'start')
-    // A cursor is valid only for one process, and the server of a file ends with this command.
+    // A cursor is valid only for one process, and the temporary server of an RDB file exits with this command.
     if (cursor !== null && endpoint.local === undefined)
       shell.stderr.write(
         `Everything before cursor ${cursor} is written. Resume with --from-cursor ${cursor}\n`,
@@ -186,8 +186,8 @@ function jsonOfImport({ counts, leftOut }: RedisImport) {
 
 function countsText({ counts: { keys, kept: retained, expired } }: RedisImport): string {
   const existed = retained === 1 ? 'already existed and was kept' : 'already existed and were kept'
-  const stayed = retained > 0 ? `; ${countText(retained, 'key')} ${existed}` : ''
-  return `${countText(keys, 'key')}${stayed}${expired > 0 ? `; ${expired} had expired` : ''}`
+  const retainedText = retained > 0 ? `; ${countText(retained, 'key')} ${existed}` : ''
+  return `${countText(keys, 'key')}${retainedText}${expired > 0 ? `; ${expired} had expired` : ''}`
 }
 
 function leftOutText({ leftOut }: RedisImport, indent: string): string {

@@ -168,9 +168,9 @@ async function importLines(
   for (const group of writer.groups) await restoreGroup(group, target, created, writer.ends)
   await restoreFences(writer.fences, target, overwrite)
   const { keys, places: geoObjects, records, expired, kept: retained } = counts
-  const stayed = retained > 0 ? `; kept ${retained} that already existed` : ''
-  const over = expired > 0 ? `; ${expired} had expired` : ''
-  const text = `imported: ${countText(keys, 'key')}, ${countText(geoObjects, 'geo object')}, ${countText(records, 'record')}${stayed}${over}`
+  const retainedText = retained > 0 ? `; kept ${retained} that already existed` : ''
+  const expiredText = expired > 0 ? `; ${expired} had expired` : ''
+  const text = `imported: ${countText(keys, 'key')}, ${countText(geoObjects, 'geo object')}, ${countText(records, 'record')}${retainedText}${expiredText}`
   printResult(input, shell, { ...counts, geo_objects: geoObjects }, text)
 }
 

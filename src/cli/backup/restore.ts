@@ -66,8 +66,8 @@ export const restoreSubcommand: Subcommand = {
     ['restore /mnt/backups/monday --prefix user: --as old:user:', 'restores next to the current keys'],
   ],
   notes:
-    'The cluster can have any number of nodes and shards. During a full restore, it answers clients with RESTORING. It keeps\n' +
-    'serving while selected keys or streams are restored. See docs/operations/backup.md.',
+    'The cluster can have any number of nodes and shards. During a full restore, clients receive the error RESTORING. The\n' +
+    'cluster keeps serving while selected keys or streams are restored. See docs/operations/backup.md.',
   async run(input, shell) {
     const list = (name: string) => [input.options[name] ?? []].flat().map(String)
     const [prefixes, streams] = [list('prefix'), list('stream')]
@@ -118,8 +118,13 @@ async function restoreFrom(
     const isChosen = prefixes.length + streams.length > 0 || database !== undefined
     const target = targetOf(nodes, client, isChosen)
     const counts = await restore(directory, whole, target, {
-      ...{ database, prefixes, streams, as, overwrite: input.options.overwrite === true },
-      ...{ signal: shell.signal, onProgress: done => show(done, '') },
+      database,
+      prefixes,
+      streams,
+      as,
+      overwrite: input.options.overwrite === true,
+      signal: shell.signal,
+      onProgress: done => show(done, ''),
     })
     progress.stop()
     if (input.options.output === 'json') printJson(shell.stdout, { ...counts, geo_objects: counts.places })
@@ -141,10 +146,10 @@ function report(
   chosen: readonly string[] | null,
   as: string | null,
 ): void {
-  const over = expired === 0 ? '' : `; ${expired} had expired`
-  const stayed = retained === 0 ? '' : `; kept ${retained} that already existed`
+  const expiredText = expired === 0 ? '' : `; ${expired} had expired`
+  const retainedText = retained === 0 ? '' : `; kept ${retained} that already existed`
   stdout.write(
-    `restored: ${countText(keys, 'key')}, ${geoObjects === 0 ? '' : `${countText(geoObjects, 'geo object')}, `}${countText(records, 'record')}${stayed}${over}\n`,
+    `restored: ${countText(keys, 'key')}, ${geoObjects === 0 ? '' : `${countText(geoObjects, 'geo object')}, `}${countText(records, 'record')}${retainedText}${expiredText}\n`,
   )
   const limited = manifest.streams.filter(
     ({ name, retention_ms, retention_bytes }) =>
@@ -187,7 +192,10 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
     createStream: async ({ name, partitions, partitioner, compactAfterMs, leastId }) => {
       // No stream has this name, unless the response to an earlier attempt was lost.
       const request = CreateStreamRequest.fromPartial({
-        ...{ name, partitions, leastId: BigInt(leastId), ifMissing: true },
+        name,
+        partitions,
+        leastId: BigInt(leastId),
+        ifMissing: true,
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
         ...partitionerField(partitioner),
       })
@@ -218,19 +226,16 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       await nodes.call('write', AdminClient, admin => admin.restore, request)
     },
     rangeOf,
-    copy: async (name, partition, offset, records, geoObjects) => {
-      const offsets = (geoObjects ?? []).map(BigInt)
+    copy: async (name, partition, offset, records, sparseOffsets) => {
+      const offsets = (sparseOffsets ?? []).map(BigInt)
       const request = { name, partition, offset: BigInt(offset), records: records.map(recordOf), offsets }
       try {
         await nodes.call('write', StreamsClient, streams => streams.copy, request)
       } catch (error) {
         // If the first attempt was applied and its response was lost, the retry finds the records already there.
-        const exists = error instanceof RemoteError && error.code === 'OFFSET_OUT_OF_RANGE'
-        if (
-          !exists ||
-          (await rangeOf(name, partition)).end !== (geoObjects?.at(-1) ?? offset + records.length - 1) + 1
-        )
-          throw error
+        const isOutOfRange = error instanceof RemoteError && error.code === 'OFFSET_OUT_OF_RANGE'
+        const lastOffset = sparseOffsets?.at(-1) ?? offset + records.length - 1
+        if (!isOutOfRange || (await rangeOf(name, partition)).end !== lastOffset + 1) throw error
       }
     },
     produce: (stream, partition, record) => {

@@ -22,8 +22,15 @@ import { BenchFlags } from './flags.ts'
 import { formatNumber, optional, whole } from './report.ts'
 
 const defaults = {
-  ...{ inFlight: '1,64,256', rounds: '2', kills: '10', shards: '64' },
-  ...{ keys: '10000', keyBytes: '16', valueBytes: '128', warmUp: '2s', duration: '5s' },
+  inFlight: '1,64,256',
+  rounds: '2',
+  kills: '10',
+  shards: '64',
+  keys: '10000',
+  keyBytes: '16',
+  valueBytes: '128',
+  warmUp: '2s',
+  duration: '5s',
 } as const
 const nodes = 3
 const keyBytesMin = 16
@@ -116,7 +123,11 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
   if (!Number.isInteger(Math.log2(shardCount))) problems.push('--shard-count: expected a power of two')
   const hasKills = positionals.length === 0 ? options.kills !== undefined : positionals.includes('failover')
   const plan: AgainstPlan = {
-    ...{ calls, keys, nodes, shardCount, mayUseH2load: true },
+    calls,
+    keys,
+    nodes,
+    shardCount,
+    mayUseH2load: true,
     inFlight: [...new Set(textOf('in-flight', defaults.inFlight).split(','))].map(each =>
       flags.integer('in-flight', each.trim(), 1, 10_000),
     ),
@@ -277,7 +288,9 @@ export function againstJson(plan: AgainstPlan, result: AgainstResult): Record<st
       one_key_p50_ms: ratioJson(result.failover.one),
       all_keys_p50_ms: ratioJson(result.failover.all),
       kills: result.failover.kills.map(({ side, nodeId, gapsMs }) => ({
-        ...{ side, node_id: nodeId, without_writes_ms: gapsMs },
+        side,
+        node_id: nodeId,
+        without_writes_ms: gapsMs,
       })),
     },
     notes: result.notes,

@@ -168,8 +168,14 @@ function verdictText(colors: Colors, { verdict }: VerifyResult): string {
 export function verifyJson({ clients, keys, rate }: VerifyPlan, result: VerifyResult): unknown {
   const { found, retried, longestGapMs, historyPath, ...others } = result
   return snakeJson({
-    ...{ clients, keys, rate, ...others, ...found },
-    ...{ sentMoreThanOnce: retried, longestWithoutWriteMs: longestGapMs, history: historyPath },
+    clients,
+    keys,
+    rate,
+    ...others,
+    ...found,
+    sentMoreThanOnce: retried,
+    longestWithoutWriteMs: longestGapMs,
+    history: historyPath,
     failedAttempts: result.troubles,
     violations: result.mistakes,
     inconclusiveReasons: result.doubts,

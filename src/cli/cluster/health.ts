@@ -40,7 +40,7 @@ export const healthSubcommand: Subcommand = {
     ...connectionOptions,
   },
   examples: [
-    ['health --wait', 'after starting a cluster; gives up after 2m unless --timeout is set'],
+    ['health --wait', 'after starting a cluster; times out after 2m unless --timeout is set'],
     ['health --node 127.0.0.1:8080 --timeout 2s', 'as a container health check'],
   ],
   async run(input, shell) {

@@ -5,7 +5,7 @@
 import type { ClientReadableStream } from '@grpc/grpc-js'
 
 /** Yields every message received before the call ended, then throws the call's error, if any. */
-export async function* gathered<Message>(
+export async function* batchesOf<Message>(
   call: ClientReadableStream<Message>,
   bytesOf: (message: Message) => number,
   bytesMax: number,

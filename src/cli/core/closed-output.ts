@@ -1,7 +1,7 @@
 /**
- * What a subcommand does when its standard output can no longer be written. By default it runs to its end, so that
+ * Decides what a subcommand does when its standard output is closed. By default it runs to completion, so that
  * `roundhouse health | head -0` still reports the health and no operation stops halfway. `Subcommand.whenOutputCloses`
- * selects another behavior. A write error other than a reader that has exited is always a failure.
+ * selects another behavior. A write error is always a failure, unless it only means that the reader has exited.
  */
 import { exitCodes, type Input, type Shell, type Subcommand } from './shell.ts'
 

@@ -137,7 +137,10 @@ export class Nodes {
     this.signal = signal
     this.security = securityWith(() => tls, authorization)
     this.engine = new Engine({
-      ...{ ...engineDefaults, addresses, security: this.security, userAgent: agentOf('cli') },
+      ...engineDefaults,
+      addresses,
+      security: this.security,
+      userAgent: agentOf('cli'),
       database,
       sessions: new ProcessSessions(timeoutMs),
     })
@@ -196,13 +199,17 @@ export class Nodes {
     attemptMs: number = attemptMsMax,
   ): Promise<Response> {
     const { engine, timeoutMs, signal } = this
-    const facts: RequestOptions = {
-      ...{ name: '', access: access === 'read' ? 'read' : 'write', isRepeatable: access !== 'once' },
-      ...{ attemptMs, timeoutMs, signal },
+    const requestOptions: RequestOptions = {
+      name: '',
+      access: access === 'read' ? 'read' : 'write',
+      isRepeatable: access !== 'once',
+      attemptMs,
+      timeoutMs,
+      signal,
     }
     const send = unary(service, method, request)
     return this.withShellErrors(() =>
-      sendRequest(engine, facts, async (link, timeoutMs, signal) => {
+      sendRequest(engine, requestOptions, async (link, timeoutMs, signal) => {
         const attempt = await send(link, timeoutMs, signal)
         if (attempt.ok || attempt.failure.isFromNode) this.address = link.address
         return attempt

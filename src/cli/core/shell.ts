@@ -63,8 +63,8 @@ export interface Subcommand {
   /** If true, its errors state whether the write may have been applied. */
   readonly isWrite?: boolean
   /**
-   * Both `stop` and `fail` abort the subcommand's signal. `stop` is for endless output, of which a reader takes what it
-   * wants. `fail` is for output that must be complete, and exits with status 1. See closed-output.ts.
+   * Both `stop` and `fail` abort the subcommand's signal. `stop` is for unbounded output, which a reader may close at any
+   * time. `fail` is for output that must be complete, and exits with status 1. See closed-output.ts.
    */
   whenOutputCloses?(input: Input): 'continue' | 'stop' | 'fail'
   /** Returns the exit status. */

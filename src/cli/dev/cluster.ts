@@ -309,7 +309,7 @@ export class DevCluster {
     void this.watchFor(id)
   }
 
-  /** Tells the user when the node is restarted manually, since this process then no longer manages it. */
+  /** Notifies the user when the node is restarted manually, since this process then no longer manages it. */
   private async watchFor(id: string): Promise<void> {
     const { signal } = this.returning
     const port = this.portOf(Number(id.slice('node'.length)))

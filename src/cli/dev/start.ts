@@ -72,7 +72,12 @@ export async function devStart(input: Input, shell: Shell): Promise<number> {
   try {
     return await supervise(
       {
-        ...{ dataDir, basePort, program: shell.program, env: shell.env, output, tls },
+        dataDir,
+        basePort,
+        program: shell.program,
+        env: shell.env,
+        output,
+        tls,
         // A cluster on custom ports does not open the well-known extra ports, so it cannot collide with the default
         // one.
         ...(basePort === defaults.basePort

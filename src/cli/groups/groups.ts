@@ -95,15 +95,13 @@ async function show(
     if (group !== null) found.push({ name, group, rows: rowsOf(group, id, parts) })
   }
   const groups = found.map(({ name, group: { generation, strategy, protocol, state, members }, rows }) => ({
-    ...{
-      group: name,
-      generation,
-      protocol: protocol ?? 'roundhouse',
-      strategy,
-      state,
-      lag: totalLag(rows.map(({ lag }) => lag)),
-      partitions: rows,
-    },
+    group: name,
+    generation,
+    protocol: protocol ?? 'roundhouse',
+    strategy,
+    state,
+    lag: totalLag(rows.map(({ lag }) => lag)),
+    partitions: rows,
     members: members.map(({ member, lastHeartbeatMs }) => ({
       member,
       last_heartbeat: new Date(lastHeartbeatMs).toISOString(),

@@ -76,7 +76,10 @@ export const consumeSubcommand: Subcommand = {
       const { closed } = stdout
       const options = {
         from: startOf(String(from ?? (isTail ? 'latest' : 'earliest')), Date.now()),
-        ...{ follow, assign, group, signal: closed },
+        follow,
+        assign,
+        group,
+        signal: closed,
         partition: partition === undefined ? undefined : integerOf(partition, '--partition', 0, 1023),
         onSkip: (text: string) => stderr.write(`${text}\n`),
       } as ConsumeOptions

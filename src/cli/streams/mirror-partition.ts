@@ -5,7 +5,7 @@ import { isError, isTransient, RemoteError, RoundhouseError } from '../../errors
 import { ConsumeRequest, type ConsumeResponse, LogClient, type Record } from '../../gen/log/v1/log.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
-import { gathered } from '../core/batches.ts'
+import { batchesOf } from '../core/batches.ts'
 import type { Nodes } from '../core/connection.ts'
 import { errorOf } from '../core/remote-error.ts'
 import type { StreamRanges } from './stream-ranges.ts'
@@ -55,7 +55,7 @@ export interface RangesOfBoth {
 const recordsMax = 5_000
 const appendBytesMax = 4 * 2 ** 20
 /** How much is buffered while an append is in flight, before the source must wait. */
-const gatheredBytesMax = 2 * 2 ** 20
+const bufferedBytesMax = 2 * 2 ** 20
 /** The size limit of one response from the source. */
 const readBytes = 1024 * 1024
 /** The delay after a transient error. */
@@ -189,7 +189,9 @@ export class PartitionMirror {
       )
     if (!isEmpty)
       await this.target.call('write', StreamsClient, streams => streams.truncate, {
-        ...{ name: stream, partition, beforeOffset: BigInt(copy.end) },
+        name: stream,
+        partition,
+        beforeOffset: BigInt(copy.end),
       })
     this.progress.skipped += to - copy.end
     this.progress.next = to
@@ -204,7 +206,9 @@ export class PartitionMirror {
       LogClient,
       log => log.consumeStream,
       ConsumeRequest.fromPartial({
-        ...{ stream, streamId, partition },
+        stream,
+        streamId,
+        partition,
         offset: BigInt(progress.next),
         maxBytes: readBytes,
         batches: true,
@@ -222,7 +226,7 @@ export class PartitionMirror {
     const isEndless = once && isPlainLog
     let quiet = isEndless ? setTimeout(end, quietMs) : undefined
     try {
-      for await (const responses of gathered(call, bytesOfResponse, gatheredBytesMax)) {
+      for await (const responses of batchesOf(call, bytesOfResponse, bufferedBytesMax)) {
         // Time spent appending must not count as silence of the source.
         clearTimeout(quiet)
         const received = responses.flatMap(({ record, records }) =>

@@ -124,7 +124,7 @@ class Mirror {
           stream: `${[this.input.options.streams ?? '*'].flat().join(', ')} (at the source)`,
         })
       if (this.once) await Promise.all(this.running)
-      else await this.goOn()
+      else await this.pollUntilStopped()
       await Promise.all(this.running)
       if (this.failure !== null) throw this.failure
       this.show(progress, startedMs)
@@ -140,7 +140,7 @@ class Mirror {
   }
 
   /** Polls the source for new streams until the mirror stops or fails. */
-  private async goOn(): Promise<void> {
+  private async pollUntilStopped(): Promise<void> {
     while (!this.stop.signal.aborted) {
       await pause(pollMs, this.stop.signal)
       if (this.stop.signal.aborted) return
@@ -202,11 +202,12 @@ class Mirror {
         partition: source.name,
         why: `it has ${stream.partitions} partitions here but ${source.partitions} at the source`,
       })
-    const [here, existing] = [parsePartitioner(stream?.partitioner), parsePartitioner(source.partitioner)]
-    if (stream !== undefined && stream.partitions > 1 && here !== existing)
+    const atTarget = parsePartitioner(stream?.partitioner)
+    const atSource = parsePartitioner(source.partitioner)
+    if (stream !== undefined && stream.partitions > 1 && atTarget !== atSource)
       throw new RoundhouseError('MIRROR', {
         partition: source.name,
-        why: `its partitioner is ${here} here but ${existing} at the source`,
+        why: `its partitioner is ${atTarget} here but ${atSource} at the source`,
       })
   }
 

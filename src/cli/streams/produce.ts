@@ -64,7 +64,7 @@ export const produceSubcommand: Subcommand = {
     'unknown outcome (records and unknown with -o json).',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
-      const run = new Producing(input, shell, nodes)
+      const run = new ProduceRun(input, shell, nodes)
       try {
         await run.all()
       } catch (error) {
@@ -80,7 +80,10 @@ interface Batch {
   inputBytes: number
 }
 
-class Producing {
+/** The target of records without a key. Their batches go to the partitions in turn. */
+const anyPartition = -1
+
+class ProduceRun {
   private readonly input: Input
   private readonly shell: Shell
   private readonly nodes: Nodes
@@ -125,7 +128,7 @@ class Producing {
         : { partitions: 1 }
     const count = partitioning.partitions
     const targetOf = ({ key }: GivenRecord) =>
-      only ?? (count === 1 ? 0 : key === undefined ? -1 : partitions.ofKey(key, partitioning))
+      only ?? (count === 1 ? 0 : key === undefined ? anyPartition : partitions.ofKey(key, partitioning))
     // Ctrl-C ends the input. Complete lines that were already read are still sent.
     const stop = () => (source as { destroy?: () => void }).destroy?.()
     signal.addEventListener('abort', stop, { once: true })
@@ -137,13 +140,11 @@ class Producing {
         for (const bytes of lines) {
           const record = read(bytes, ++line)
           if (record === null) continue
-          const partitionOrNull = targetOf(record)
-          if (this.add(record, partitionOrNull, bytes.length + 1))
-            await this.flush(client, partitionOrNull, count)
+          const target = targetOf(record)
+          if (this.add(record, target, bytes.length + 1)) await this.flush(client, target, count)
         }
         // Typed input, or input from a growing file, is sent at once.
-        for (const partitionOrNull of [...this.filling.keys()])
-          await this.flush(client, partitionOrNull, count)
+        for (const target of [...this.filling.keys()]) await this.flush(client, target, count)
       }
     } catch (error) {
       problem = error
@@ -152,7 +153,7 @@ class Producing {
     }
     try {
       // The records before an invalid line are sent too, so that it is clear where to resume.
-      for (const partitionOrNull of [...this.filling.keys()]) await this.flush(client, partitionOrNull, count)
+      for (const target of [...this.filling.keys()]) await this.flush(client, target, count)
     } catch (error) {
       problem ??= error
     }
@@ -209,7 +210,10 @@ class Producing {
       stream: this.stream,
       records: this.acknowledged,
       partitions: this.parts().map(([partition, { first, last, count }]) => ({
-        ...{ partition, first, last, records: count },
+        partition,
+        first,
+        last,
+        records: count,
       })),
     }
   }
@@ -270,9 +274,9 @@ class Producing {
   }
 
   /** Returns true if the batch is full. */
-  private add(record: GivenRecord, partitionOrNull: number, inputBytes: number): boolean {
-    const batch = this.filling.get(partitionOrNull) ?? { records: [], bytes: 0, inputBytes: 0 }
-    this.filling.set(partitionOrNull, batch)
+  private add(record: GivenRecord, target: number, inputBytes: number): boolean {
+    const batch = this.filling.get(target) ?? { records: [], bytes: 0, inputBytes: 0 }
+    this.filling.set(target, batch)
     batch.records.push(record)
     batch.bytes += record.value.length + (record.key?.length ?? 0)
     batch.inputBytes += inputBytes
@@ -280,10 +284,10 @@ class Producing {
   }
 
   /** Sends a batch once the partition's previous one is acknowledged. Throws if an earlier batch failed. */
-  private async flush(client: Client<Buffer>, partitionOrNull: number, count: number): Promise<void> {
-    const batch = this.filling.get(partitionOrNull)!
-    this.filling.delete(partitionOrNull)
-    const partition = partitionOrNull === -1 ? this.turn++ % count : partitionOrNull
+  private async flush(client: Client<Buffer>, target: number, count: number): Promise<void> {
+    const batch = this.filling.get(target)!
+    this.filling.delete(target)
+    const partition = target === anyPartition ? this.turn++ % count : target
     await this.sending.get(partition)
     if (this.failure !== null) throw this.failure
     this.sending.set(partition, this.send(client, partition, batch))

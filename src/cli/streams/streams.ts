@@ -77,7 +77,9 @@ const create: Subcommand = {
       const options = {
         partitions: integerOf(partitions, '--partitions', 1, 1024),
         partitioner: partitionerOf(input),
-        ...{ ifMissing: ifMissing === true, ...retentionOf(input), ...compactionOf(input) },
+        ifMissing: ifMissing === true,
+        ...retentionOf(input),
+        ...compactionOf(input),
       }
       showChanged(input, shell, await streams.create(streamOf(input), options))
     }),
@@ -180,7 +182,8 @@ const truncate: Subcommand = {
       if (before === undefined) throw new UsageError(['--before is missing: the first offset to keep'])
       const partition = integerOf(options.partition ?? '0', '--partition', 0, 1023)
       const start = await streams.truncate(streamOf(input), {
-        ...{ partition, before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER) },
+        partition,
+        before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER),
       })
       const json = { outcome: 'applied', partition, start }
       printResult(input, shell, json, `${streamOf(input)}/${partition} starts at ${start}`)

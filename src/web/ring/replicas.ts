@@ -55,7 +55,12 @@ export class Replicas {
             isFirst || leader === undefined ? undefined : this.dots.get(`${shard} ${leader.nodeId}`)
           const { x, y } = source ?? target
           dot = {
-            ...{ shard, node: nodeId, x, y, target, role },
+            shard,
+            node: nodeId,
+            x,
+            y,
+            target,
+            role,
             size: source ? 0.6 : 1,
             waitMs: Math.random() * staggerMsMax,
           }

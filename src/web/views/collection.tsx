@@ -7,7 +7,7 @@ import { Heads } from '../parts.tsx'
 import { readable, textOf } from '../text.ts'
 
 const rowsMax = 200
-/** Pending entries take one request for each group. */
+/** Reading pending entries takes one request per group. */
 const pendingGroupsMax = 10
 const pendingPerGroupMax = 20
 
@@ -17,13 +17,13 @@ export interface Table {
   readonly title?: string
   readonly heads: readonly string[]
   readonly rows: readonly Row[]
-  /** Says what the table leaves out. */
+  /** A note on the rows that the table omits. */
   readonly caption: string
 }
 
 export interface Collection {
   readonly size: number
-  /** What `size` counts. */
+  /** The unit of `size`. */
   readonly unit: string
   readonly tables: readonly Table[]
 }
@@ -37,23 +37,33 @@ interface Reader {
 
 const readers: Readonly<Record<string, Reader>> = {
   hash: {
-    ...{ sizeCommand: 'HLEN', unit: 'field', heads: ['Field', 'Value'] },
+    sizeCommand: 'HLEN',
+    unit: 'field',
+    heads: ['Field', 'Value'],
     read: key => ['HSCAN', key, '0', 'COUNT', String(rowsMax)],
   },
   list: {
-    ...{ sizeCommand: 'LLEN', unit: 'element', heads: ['Element'] },
+    sizeCommand: 'LLEN',
+    unit: 'element',
+    heads: ['Element'],
     read: key => ['LRANGE', key, '0', String(rowsMax - 1)],
   },
   set: {
-    ...{ sizeCommand: 'SCARD', unit: 'member', heads: ['Member'] },
+    sizeCommand: 'SCARD',
+    unit: 'member',
+    heads: ['Member'],
     read: key => ['SSCAN', key, '0', 'COUNT', String(rowsMax)],
   },
   zset: {
-    ...{ sizeCommand: 'ZCARD', unit: 'member', heads: ['Member', 'Score'] },
+    sizeCommand: 'ZCARD',
+    unit: 'member',
+    heads: ['Member', 'Score'],
     read: key => ['ZRANGE', key, '0', String(rowsMax - 1), 'WITHSCORES'],
   },
   stream: {
-    ...{ sizeCommand: 'XLEN', unit: 'item', heads: ['ID', 'Fields'] },
+    sizeCommand: 'XLEN',
+    unit: 'item',
+    heads: ['ID', 'Fields'],
     read: key => ['XREVRANGE', key, '+', '-', 'COUNT', String(rowsMax)],
   },
 }
@@ -109,7 +119,7 @@ async function withExpiries(key: JsonBytes, table: Table, signal: AbortSignal): 
     },
   )
   if (ttlsMs.every(ms => ms < 0)) return table
-  const text = (ms: number) => (ms === -1 ? 'never' : ms < 0 ? 'gone' : `in ${durationText(ms)}`)
+  const text = (ms: number) => (ms === -1 ? 'never' : ms < 0 ? 'expired' : `in ${durationText(ms)}`)
   return {
     ...table,
     heads: [...table.heads, 'Expires'],
@@ -128,7 +138,7 @@ interface Group {
 
 type PendingEntry = readonly [id: string, consumer: JsonBytes, idleMs: number, deliveries: number]
 
-/** The consumer groups of a stream key and their oldest pending entries. Leaves out empty tables. */
+/** Returns the consumer groups of a stream key and their oldest pending entries. Empty tables are omitted. */
 async function groupTables(key: JsonBytes, signal: AbortSignal): Promise<Table[]> {
   const { reply } = await run(['XINFO', 'GROUPS', key], signal)
   const groups = (reply as { key: string; value: unknown }[][]).map(

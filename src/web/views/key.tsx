@@ -24,7 +24,7 @@ interface Content {
   /** Null unless the key is a string. */
   readonly value: JsonBytes | null
   readonly revision: string
-  /** What `size` counts. */
+  /** The unit of `size`. */
   readonly unit: string
   readonly tables: readonly Table[]
 }
