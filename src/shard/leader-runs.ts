@@ -10,50 +10,38 @@
  *           in another thread         (nothing has changed)
  * ```
  */
-import { type CommandTable, read } from '../commands/command.ts'
+import { read } from '../commands/command.ts'
 import { entriesOf, piecesMax } from '../commands/effects/entry.ts'
-import { type Effects, effectsLevel, type Job } from '../commands/effects/job.ts'
-import { JobRunner } from '../commands/effects/runner.ts'
-import type { Envelope } from '../commands/machine/envelope.ts'
-import { isLargeWrite } from '../commands/machine/large-writes.ts'
-import type { StateMachine } from '../commands/machine/machine.ts'
-import { unloadEngine } from '../commands/scripts/engine.ts'
-import { Outlasted, shortRun } from '../commands/scripts/supervision.ts'
 import { done } from '../commands/shared/replies.ts'
 import { isError, RoundhouseError } from '../errors.ts'
-import type { Clock } from '../lib/clock.ts'
-import type { Logger } from '../lib/logger.ts'
-import { ComputedBatch, mayShareBatch, onlyResult, rejectionOf, runsAtLeader } from './computed-batch.ts'
+import {
+  BatchRunner,
+  type BatchRunnerOptions,
+  type LongWrite,
+  type QueuedWrites,
+  rejectForSpace,
+} from './batch-runner.ts'
+import { ComputedBatch, onlyResult, rejectionOf } from './computed-batch.ts'
 import type { LongRunner } from './ports.ts'
-import { type Settled, settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
+import { type Settled, settledOf, type UncommittedBudget, type Write } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 
 export const leaderRunLimits = {
   /** The time that all shards of a node may spend on batches in one turn. */
   turnMs: 5,
-  batchWritesMax: 256,
-  /** The size of a batch's entry, in multiples of Raft's message size. A larger write is sent in pieces of that size. */
-  batchMessagesMax: 4,
   /** The pieces of one shard that may be uncommitted. */
   piecesBytesMax: 2 * 1024 * 1024,
+  /** How long effects wait for the log to accept their next entry. A long run has usually outlived its caller's deadline. */
+  stalledMsMax: 10_000,
 } as const
 
-export interface LeaderRunsOptions {
-  readonly machine: StateMachine
-  readonly table: CommandTable
-  readonly clock: Clock
-  readonly log: Logger
+export interface LeaderRunsOptions extends BatchRunnerOptions {
   readonly longRunner: LongRunner
   /** Schedules a turn for the replica. */
   readonly touch: () => void
 }
 
-/** The private parts of the replica's writes. */
-export interface WriteQueue {
-  readonly queued: () => Write[]
-  /** Throws the rejection of `Command.prepare`. */
-  readonly envelopeOf: (write: Write, stampMs: number) => Envelope
-  readonly isOutOfSpace: () => boolean
+export interface WriteQueue extends QueuedWrites {
   readonly onProposed: (index: number, batch: ComputedBatch) => void
   readonly rejectQueued: (error: RoundhouseError) => void
   /** The node has too much uncommitted data. */
@@ -65,6 +53,8 @@ interface Sending {
   readonly batch: ComputedBatch
   readonly entries: ReturnType<typeof entriesOf>
   next: IteratorResult<Uint8Array, Uint8Array>
+  /** When `next` started to wait, on the monotonic clock. */
+  sinceMs: number
 }
 
 type Phase =
@@ -88,15 +78,14 @@ export class LeaderRuns {
   private readonly replica: ReplicaView
   private readonly options: LeaderRunsOptions
   private readonly queue: WriteQueue
-  private runner: JobRunner | null = null
+  private readonly batches: BatchRunner
   private phase: Phase = idle
-  /** The write that has turned out to be too long or too large for a batch. */
-  private long: Write | null = null
 
   constructor(replica: ReplicaView, options: LeaderRunsOptions, queue: WriteQueue) {
     this.replica = replica
     this.options = options
     this.queue = queue
+    this.batches = new BatchRunner(replica, options, queue)
   }
 
   get isIdle(): boolean {
@@ -133,111 +122,21 @@ export class LeaderRuns {
       return
     }
     const batch = new ComputedBatch(stampMs, this.options.machine.revision + 1)
-    this.runner ??= new JobRunner(replica.state, this.options.table)
+    let long: LongWrite | null
     try {
-      this.runner.start()
-      this.fill(batch, this.runner, untilMs)
+      long = this.batches.fill(batch, untilMs)
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       // Halting rejects the writes of the current phase.
       this.phase = { kind: 'confirming', batch }
       replica.halt(error.message)
       return
-    } finally {
-      this.runner.end()
     }
-    if (batch.writes.length > 0) this.finish(batch, replica.appliedIndex, null)
+    if (long !== null) this.startLong(long)
+    else if (batch.writes.length > 0) this.finish(batch, replica.appliedIndex, null)
   }
 
-  private fill(batch: ComputedBatch, runner: JobRunner, untilMs: number): void {
-    const { table, clock } = this.options
-    const bytesMax = leaderRunLimits.batchMessagesMax * this.replica.raft.raft.config.maxSizePerMsg
-    const isOutOfSpace = this.queue.isOutOfSpace()
-    for (let write = this.queue.queued()[0]; write !== undefined; write = this.queue.queued()[0]) {
-      const isFirst = batch.writes.length === 0
-      const isShared = mayShareBatch(write, table)
-      if (!isShared && (!isFirst || !runsAtLeader(write, table))) return
-      const job = this.jobOf(write, batch, isOutOfSpace)
-      if (job === null) continue
-      const effects =
-        this.resultInSession(write, job) ??
-        (write === this.long || isLargeWrite(job.operations) ? null : this.runShort(runner, job))
-      if (
-        effects === null ||
-        (effects.isFinal && effects.changes.length + effects.result.length > bytesMax)
-      ) {
-        this.long = write
-        if (isFirst) this.startLong(this.queue.queued().shift()!, job)
-        return
-      }
-      this.queue.queued().shift()
-      if (this.isRejectedForSpace(write, effects, job)) continue
-      runner.keep()
-      batch.add(write, effects, table)
-      const isFull = batch.bytes >= bytesMax || batch.writes.length === leaderRunLimits.batchWritesMax
-      if (isFull || !isShared || clock.now() >= untilMs) return
-    }
-  }
-
-  /** Returns null if the write was rejected and has left the queue. */
-  private jobOf(write: Write, batch: ComputedBatch, isOutOfSpace: boolean): Job | null {
-    try {
-      if (write.isWithdrawn?.() === true) {
-        withdraw(this.queue.queued().shift()!)
-        return null
-      }
-      const { timestampMs: nowMs, nextRevision: revision } = batch
-      const envelope = this.queue.envelopeOf(write, nowMs)
-      const { operations, isIndependent = false, database = 0, level = effectsLevel } = envelope
-      const { logClockMs } = this.options.machine
-      const { term } = this.replica.raft
-      return { operations, isIndependent, database, level, revision, term, nowMs, logClockMs, isOutOfSpace }
-    } catch (error) {
-      if (!isError(error)) throw error
-      this.queue.queued().shift()!.settle({ ok: false, error, isDefinite: true })
-      return null
-    }
-  }
-
-  /** Returns null unless the session has already applied or rejects the write. */
-  private resultInSession({ session }: Write, { nowMs, revision }: Job): Effects | null {
-    const check = session === null ? null : this.options.machine.checkSession(session, nowMs)
-    if (check === null || check.kind === 'new') return null
-    return onlyResult(check.kind === 'repeated' ? check.result : rejectionOf(check.error, revision), false)
-  }
-
-  /** Returns null if the job is too long for the main thread. */
-  private runShort(runner: JobRunner, job: Job): Effects | null {
-    const { clock, log } = this.options
-    try {
-      return runner.run(
-        job,
-        shortRun(() => clock.now()),
-      )
-    } catch (error) {
-      if (error instanceof Outlasted) return null
-      if (isError(error)) throw error
-      // Nothing outside the runner has changed, and no other replica repeats the fault, so only this call fails.
-      log.error('a script or command failed unexpectedly', {
-        group: this.replica.group,
-        error: (error as Error).stack,
-      })
-      unloadEngine()
-      const failure = new RoundhouseError('SCRIPT_ERROR', {
-        text: 'ERR internal error: the leader logged the cause',
-      })
-      return onlyResult(rejectionOf(failure, job.revision), true)
-    }
-  }
-
-  private isRejectedForSpace(write: Write, { isFreeing }: Effects, { isOutOfSpace }: Job): boolean {
-    if (isFreeing || !isOutOfSpace) return false
-    const error = new RoundhouseError('DISK_FULL', { shard: this.replica.group })
-    write.settle({ ok: false, error, isDefinite: true })
-    return true
-  }
-
-  private startLong(write: Write, short: Job): void {
+  private startLong({ write, job: short }: LongWrite): void {
     const { replica } = this
     const { longRunner, table, touch } = this.options
     // Readers see the revisions of the pieces first, so the write must have a higher one.
@@ -245,7 +144,6 @@ export class LeaderRuns {
     const { appliedIndex, group, id, state: rows } = replica
     const phase: Phase = { kind: 'long', write, cancel: () => {} }
     this.phase = phase
-    this.long = null
     phase.cancel = longRunner.start({ group, replica: id, rows, job }, outcome => {
       if (this.phase !== phase) return
       const isFailed = outcome instanceof Error
@@ -254,7 +152,7 @@ export class LeaderRuns {
       this.phase = idle
       touch()
       const effects = isFailed ? onlyResult(rejectionOf(outcome, job.revision), true) : outcome
-      if (this.isRejectedForSpace(write, effects, job)) return
+      if (!effects.isFreeing && this.queue.isOutOfSpace()) return rejectForSpace(write, group)
       const batch = new ComputedBatch(job.nowMs, job.revision)
       batch.add(write, effects, table)
       // A failure does not depend on the rows. If it were outdated, a script that was killed would run again.
@@ -268,7 +166,13 @@ export class LeaderRuns {
     if (batch.needsEntry) {
       const origin = { index, term: this.replica.raft.term, isFreeing: batch.isFreeing }
       const entries = entriesOf(origin, batch, pieceBytes)
-      this.phase = { kind: 'sending', batch, entries, next: entries.next() }
+      this.phase = {
+        kind: 'sending',
+        batch,
+        entries,
+        next: entries.next(),
+        sinceMs: this.options.clock.now(),
+      }
     } else this.confirm(batch)
   }
 
@@ -297,6 +201,11 @@ export class LeaderRuns {
     while (this.maySend) {
       const phase = this.phase as Sending
       const { value, done: isLast } = phase.next
+      // The disks' reserves are not meant for a whole large write. The next entry deletes the pieces so far.
+      if (isLast !== true && !phase.batch.isFreeing && this.queue.isOutOfSpace()) {
+        for (const write of this.abort()) rejectForSpace(write, this.replica.group)
+        return
+      }
       if (budget.bytesLeft <= 0) {
         this.queue.waitForSpace()
         return
@@ -311,9 +220,19 @@ export class LeaderRuns {
         this.queue.onProposed(raft.lastIndex, phase.batch)
       } else {
         phase.next = phase.entries.next()
+        phase.sinceMs = this.options.clock.now()
         this.replica.noteBusy()
       }
     }
+  }
+
+  /** Fails a batch that cannot be sent. A leader stays in office while its followers respond, even if they store nothing. */
+  expire(nowMs: number): void {
+    const { phase } = this
+    if (phase.kind !== 'sending' || nowMs < phase.sinceMs + leaderRunLimits.stalledMsMax) return
+    const why = `the call timed out waiting for space in the log of shard ${this.replica.group}`
+    // The later writes must not overtake those of the batch.
+    this.queue.rejectQueued(new RoundhouseError('NOT_READY', { why }))
   }
 
   /** Ends the batch whose last entry has been applied. Returns false if it was aborted before. */
@@ -327,7 +246,6 @@ export class LeaderRuns {
   abort(): readonly Write[] {
     const { phase } = this
     this.phase = idle
-    this.long = null
     if (phase.kind === 'long') phase.cancel()
     return phase.kind === 'long' ? [phase.write] : 'batch' in phase ? phase.batch.callers : []
   }

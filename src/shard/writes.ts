@@ -309,6 +309,7 @@ export class Writes {
       this.isWaitingForSpace = false
       this.options.touch()
     }
+    this.runs.expire(nowMs)
     const late = this.queued.filter(({ deadline }) => deadline <= nowMs)
     if (late.length > 0) {
       this.queued = this.queued.filter(({ deadline }) => deadline > nowMs)

@@ -38,7 +38,7 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'batch-forgets-earlier-writes',
     reason: 'A script does not see the writes of the scripts before it in its batch.',
-    file: runs,
+    file: 'src/shard/batch-runner.ts',
     find: 'runner.keep()',
     replace: '',
   },

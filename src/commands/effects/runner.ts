@@ -3,6 +3,7 @@ import { Keyspace } from '../../keyspace/keyspace.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
+import type { Random } from '../../lib/prng.ts'
 import type { Supervisor } from '../../lua/budget.ts'
 import { type CommandTable, isFreeing } from '../command.ts'
 import { KeyEvents } from '../machine/key-events.ts'
@@ -28,6 +29,7 @@ export class JobRunner {
   private readonly events = new KeyEvents()
   private readonly participant: Participant
   private readonly operations: OperationRunner
+  private random: Random | null = null
 
   constructor(view: RowStore, table: CommandTable) {
     this.batch = new Overlay(view)
@@ -49,8 +51,13 @@ export class JobRunner {
     this.rows.commit()
   }
 
-  end(): void {
+  /** Discards the changes of the last job. */
+  drop(): void {
     this.rows.discard()
+  }
+
+  end(): void {
+    this.drop()
     this.batch.discard()
   }
 
@@ -63,6 +70,9 @@ export class JobRunner {
     this.events.start()
     this.participant.start('entry')
     const keyspace = this.keyspace.inDatabase(job.database)
+    // An entry's seed is its revision and time. Jobs without an entry can share both, so all jobs continue one sequence.
+    this.random ??= keyspace.random
+    keyspace.keys.useRandom(this.random)
     const expiries = new NewExpiries(job)
     keyspace.keys.expiryObserver = expiries
     inner.supervise(keyspace, supervisor)

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { entriesOf, headOf, piecesMax } from '../../../src/commands/effects/entry.ts'
 import type { Effects, Job } from '../../../src/commands/effects/job.ts'
-import { runJob } from '../../../src/commands/effects/runner.ts'
+import { JobRunner, runJob } from '../../../src/commands/effects/runner.ts'
 import { encodeEnvelope, type Operation } from '../../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../../src/commands/machine/machine.ts'
 import { requestArgs } from '../../../src/commands/scripts/request.ts'
@@ -195,6 +195,15 @@ describe('effects', () => {
   it('that are damaged stop the replica', () => {
     const [entry] = new Replica().entriesOf([fill])
     assert.throws(() => new Replica().apply(entry!.subarray(0, -1)), rejection('CORRUPT'))
+  })
+
+  it('have new random numbers although the time and the revision repeat', () => {
+    const runner = new JobRunner(new MemoryRows(), commands)
+    const operations = [script('return math.random(1e9)')]
+    const job = { operations, isIndependent: true, database: 0, level: 5, term, nowMs, logClockMs: nowMs }
+    const draw = () => runner.run({ ...job, revision: 1, isOutOfSpace: true }, unlimited).result
+    runner.start()
+    assert.notDeepEqual(draw(), draw())
   })
 
   it('tell whether they add data, and store no script on a full disk', () => {
