@@ -10,11 +10,26 @@ import { evalOf, sceneOn } from './scene.ts'
 describe('scripts that a leader runs', () => {
   const cluster = new SimCluster(3, { isWatched: true, shardCount: 1 })
   const sceneOf = (name: string) => sceneOn(cluster, new Prng(name.length), name)!
-  before(async () => assert.ok(await cluster.boot(3)))
+  /** A scenario checks nothing if one of its calls fails or is still pending, so every call must succeed here. */
+  const outcomes: string[] = []
+  before(async () => {
+    assert.ok(await cluster.boot(3))
+    for (const node of cluster.machines.map(({ node }) => node!)) {
+      const execute = node.execute.bind(node)
+      node.execute = call => {
+        const at = outcomes.push('pending') - 1
+        const result = execute(call)
+        result.then(() => 'done', String).then(outcome => outcomes.splice(at, 1, outcome))
+        return result
+      }
+    }
+  })
 
   for (const [name, play] of Object.entries(plays))
     it(`survive the race ${name}`, async () => {
+      const first = outcomes.length
       assert.equal(await play(sceneOf(name)), null)
+      assert.deepEqual(new Set(outcomes.slice(first)), new Set(['done']))
       await cluster.world.run(cluster.world.nowMs + 500)
       assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
     })
