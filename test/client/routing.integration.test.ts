@@ -223,6 +223,27 @@ describe('a retried write', () => {
   })
 })
 
+describe('a read that may be long', () => {
+  it('outlasts the attempt timeout while its node responds to PING', async () => {
+    const pinged = () => nodes[0]!.calls.filter(({ command }) => command === 'PING').length
+    for (const node of nodes)
+      node.onExecute = async ({ command }) => {
+        if (command === 'EVAL_RO')
+          await eventually('the attempt has been extended', 20_000, () => pinged() >= 3)
+        return count(7)
+      }
+    const client = await connected({ timeout: 20_000, retry: { attempts: 1, attemptTimeout: 500 } })
+    assert.equal(await client.evalRo('return 7', ['k']), 7)
+  })
+
+  it('leaves an unresponsive node', async () => {
+    nodes[0]!.onExecute = silence
+    nodes[1]!.onExecute = nodes[2]!.onExecute = async () => count(7)
+    const client = await connected({ retry: { attemptTimeout: 150 } })
+    assert.equal(await client.evalRo('return 7', ['k']), 7)
+  })
+})
+
 describe('a call that fails', () => {
   const failing = (error: RoundhouseError) => {
     for (const node of nodes)

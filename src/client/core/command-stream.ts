@@ -18,6 +18,7 @@ export class CommandStream<Request = CommandRequest, Response = CommandResponse>
   /** In the order of the requests. */
   private readonly waiting = new Fifo<Listener<Response>>()
   private isOver = false
+  private heldUntilMs = Number.NEGATIVE_INFINITY
   isRetired = false
   /** The time of the last response, from `performance.now()`. */
   lastContactMs = Number.NEGATIVE_INFINITY
@@ -56,7 +57,20 @@ export class CommandStream<Request = CommandRequest, Response = CommandResponse>
     this.isRetired = true
     this.onEnd()
     if (this.inFlight === 0) this.cancel()
-    else setTimeout(() => this.close(), retiredMsMax).unref()
+    else this.closeAfter(retiredMsMax)
+  }
+
+  /** Keeps the stream open for a call that is still running, even if it is retired. */
+  holdUntil(untilMs: number): void {
+    this.heldUntilMs = Math.max(this.heldUntilMs, untilMs)
+  }
+
+  private closeAfter(ms: number): void {
+    setTimeout(() => {
+      const leftMs = this.heldUntilMs - performance.now()
+      if (leftMs > 0 && !this.isOver) this.closeAfter(Math.min(leftMs, retiredMsMax))
+      else this.close()
+    }, ms).unref()
   }
 
   /** Closes the stream and fails the pending calls. */
@@ -96,5 +110,5 @@ export class CommandStream<Request = CommandRequest, Response = CommandResponse>
   }
 }
 
-/** The calls of a retired stream have been retried elsewhere long before this. */
+/** Unless the stream is held, its calls have been retried elsewhere long before this. */
 const retiredMsMax = 5_000

@@ -39,6 +39,7 @@ import {
   type RetryPolicy,
 } from './engine-options.ts'
 import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from './failure.ts'
+import { longReads } from './long-reads.ts'
 import type { NodeLink } from './node-link.ts'
 import { mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 
@@ -328,6 +329,28 @@ export class Engine {
       void link.sendAlone(request, timeoutMs, end.signal).then(settle)
     } else if (call.queue === null) call.commandStream = link.sendRead(request, settle)
     else call.commandStream = link.sendOrdered(call.shard!, request, settle)
+    if (call.access === 'read' && longReads.has(call.command)) this.waitWhileAlive(call, link.pinger())
+  }
+
+  /** The PING is sent after half of an attempt's time, so that a silent node is left as soon as for any other call. */
+  private waitWhileAlive(call: Call, ping: (timeoutMs: number) => Promise<boolean>): void {
+    const { deadlineMs } = call
+    const halfMs = this.options.retry.attemptMs / 2
+    const pingAtMs = performance.now() + halfMs
+    if (pingAtMs + halfMs >= deadlineMs) {
+      this.wait(call, deadlineMs)
+      return
+    }
+    this.wait(call, pingAtMs, async () => {
+      this.wait(call, performance.now() + halfMs)
+      // Whatever ends the attempt without settling the call replaces its timer.
+      const { timer } = call
+      if (!(await ping(halfMs)) || call.isSettled || call.timer !== timer) return
+      call.commandStream?.holdUntil(deadlineMs)
+      // Other reads need not wait behind this one. A write on a new stream could overtake those on the old one.
+      if (call.queue === null) call.commandStream?.retire()
+      this.waitWhileAlive(call, ping)
+    })
   }
 
   private onResponse(call: Call, number: number, address: string, attempt: Attempt<CommandResponse>): void {

@@ -11,7 +11,7 @@ import {
   type AtomicRequest,
   type AtomicResponse,
   ClusterNodeClient,
-  type CommandRequest,
+  CommandRequest,
   type CommandResponse,
 } from '../../gen/clusterpb/cluster.ts'
 import { AtomicStreams, failureIn } from './atomic-streams.ts'
@@ -137,6 +137,25 @@ export class NodeLink {
       : attempt
   }
 
+  /** Returns a function that checks whether the node responds on the current connection, even after it was replaced. */
+  pinger(): (timeoutMs: number) => Promise<boolean> {
+    const { connection } = this
+    return async timeoutMs => {
+      const ping = CommandRequest.fromPartial({ command: 'PING' })
+      const attempt = await this.call(
+        ClusterNodeClient,
+        node => node.runCommand,
+        ping,
+        timeoutMs,
+        null,
+        connection,
+      )
+      const isAlive = attempt.ok || attempt.failure.isFromNode
+      if (isAlive) this.noteContact()
+      return isAlive
+    }
+  }
+
   async sendAtomic(
     request: AtomicRequest,
     timeoutMs: number,
@@ -156,8 +175,9 @@ export class NodeLink {
     request: Request,
     timeoutMs: number,
     signal: AbortSignal | null = null,
+    connection = this.connection,
   ): Promise<Attempt<Response>> {
-    const { connection, address } = this
+    const { address } = this
     const stub = connection.stub(service)
     return new Promise(resolve => {
       const onAbort = () => {

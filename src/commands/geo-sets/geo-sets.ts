@@ -150,6 +150,7 @@ const geosearch = read({
     value: (reply, args) => resultsValue(reply, parseGeosearch(args)),
   },
   since: 3,
+  mayBeLarge: true,
   check: args => void parseGeosearch(args),
   run(keyspace, args) {
     const search = parseGeosearch(args)
