@@ -3,6 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { commands } from '../../src/client/commands/table.ts'
 import { type Client, connect, type GeoArea } from '../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
+import { eventually } from '../lib/cluster-harness.ts'
 import { errorOf } from './fake-nodes.ts'
 
 let cluster: Cluster
@@ -619,6 +620,19 @@ describe("the client's commands", () => {
     await assert.rejects(client.scriptKill(), /NOTBUSY/)
     await client.scriptFlush()
     await assert.rejects(client.evalsha(sha), { code: 'NO_SCRIPT' })
+  })
+
+  it('kill a script, which then changes nothing', async () => {
+    const patient = client.with({ timeout: 60_000 })
+    const killed = errorOf(patient.eval("redis.call('set', KEYS[1], 1) while true do end", ['endless']))
+    const isKilled = () =>
+      patient.scriptKill().then(
+        () => true,
+        () => false,
+      )
+    await eventually('the script is killed', 30_000, isKilled)
+    assert.deepEqual([(await killed).code, (await killed).outcome], ['SCRIPT_KILLED', 'refused'])
+    assert.equal(await client.get('endless'), null)
   })
 
   it('were all called in this file', () => {
