@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { Session } from 'node:inspector/promises'
 import { join } from 'node:path'
-import { GCProfiler, getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { GCProfiler, getHeapCodeStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8'
 import vm from 'node:vm'
 import koffi from 'koffi'
 import type { Client, Request } from './clients.ts'
@@ -81,6 +81,8 @@ for (let round = 0; round < warmUpRounds; round++) {
   await run(await prepare(round))
 }
 const measured = await prepare(warmUpRounds)
+// This walks the heap, so V8 first finishes sweeping after the full collection. It could otherwise do so at any time.
+getHeapCodeStatistics()
 // Two collections empty the young generation. The one at the end charges the run for the objects that it leaves there.
 collectGarbage({ type: 'minor' })
 collectGarbage({ type: 'minor' })

@@ -146,7 +146,8 @@ export function simulateTime(): void {
       }
     },
   })
-  performance.now = nowMs
+  // Like the real one, it never returns an integer, for which V8 would compile other code.
+  performance.now = () => nowMs() + 2 ** -10
   process.hrtime.bigint = () => BigInt(Math.round(nowMs() * 1e6))
   Object.assign(timers, {
     setTimeout: elapse,
