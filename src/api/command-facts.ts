@@ -39,7 +39,7 @@ export function keysAmong<Arg extends Uint8Array>(
   switch (keyPositions) {
     case 'first':
     case 'stored':
-      return args.slice(0, 1)
+      return args.length <= 1 ? args : [args[0]!]
     case 'pair':
       return args.slice(0, 2)
     case 'all':

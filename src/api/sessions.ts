@@ -50,13 +50,7 @@ export class Sessions {
     if (current === null || current.span >= spanMax || !this.isFresh(current)) this.current = this.next()
     const session = this.current
     if (session === null) return null
-    const sequence = session.take()
-    return {
-      id: session.id,
-      sequence,
-      ackedBelow: () => session.low,
-      settle: () => session.settle(sequence),
-    }
+    return new TakenSequence(session, session.take())
   }
 
   private next(): Session | null {
@@ -104,14 +98,34 @@ export function sessionId(
   return id
 }
 
+class TakenSequence implements SequenceNumber {
+  readonly id: Buffer
+  readonly sequence: number
+  private readonly session: Session
+
+  constructor(session: Session, sequence: number) {
+    this.id = session.id
+    this.sequence = sequence
+    this.session = session
+  }
+
+  ackedBelow(): number {
+    return this.session.low
+  }
+
+  settle(): void {
+    this.session.settle(this.sequence)
+  }
+}
+
 class Session {
   readonly id: Buffer
   readonly createdMs: number
   private next = 1
   /** All sequence numbers below this one are settled. */
   low = 1
-  /** Settled sequence numbers above `low`. */
-  private readonly settled = new Set<number>()
+  /** A ring with a 1 for each settled sequence number above `low`. `Sessions` keeps the span within its size. */
+  private readonly settled = new Uint8Array(spanMax)
 
   constructor(wallMs: number) {
     this.createdMs = wallMs
@@ -132,8 +146,8 @@ class Session {
 
   settle(sequence: number): void {
     if (sequence < this.low) return
-    if (sequence === this.low) this.low++
-    else this.settled.add(sequence)
-    while (this.settled.delete(this.low)) this.low++
+    const { settled } = this
+    settled[sequence % spanMax] = 1
+    while (settled[this.low % spanMax] === 1) settled[this.low++ % spanMax] = 0
   }
 }

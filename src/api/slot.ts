@@ -20,9 +20,11 @@ const crcTable = Uint16Array.from({ length: 256 }, (_, byte) => {
   return crc
 })
 
+const crcStep = (crc: number, byte: number) => ((crc << 8) & 0xffff) ^ crcTable[(crc >>> 8) ^ byte]!
+
 function crc16(bytes: Bytes, from: number, to: number): number {
   let crc = 0
-  for (let i = from; i < to; i++) crc = ((crc << 8) & 0xffff) ^ crcTable[(crc >>> 8) ^ bytes[i]!]!
+  for (let i = from; i < to; i++) crc = crcStep(crc, bytes[i]!)
   return crc
 }
 
@@ -47,7 +49,17 @@ const isTag = (key: Bytes, open: number, close: number) => close < key.length &&
 
 /** Returns the slot of `key`, from 0 to 16383. */
 export function slotOf(key: Bytes): number {
-  const open = find(key, braceOpen, 0)
+  let crc = 0
+  for (let i = 0, { length } = key; i < length; i++) {
+    const byte = key[i]!
+    // Most keys have no hash tag, so one pass is enough.
+    if (byte === braceOpen) return slotOfBraced(key, i)
+    crc = crcStep(crc, byte)
+  }
+  return crc & (slotCount - 1)
+}
+
+function slotOfBraced(key: Bytes, open: number): number {
   const close = find(key, braceClose, open + 1)
   const crc = isTag(key, open, close) ? crc16(key, open + 1, close) : crc16(key, 0, key.length)
   return crc & (slotCount - 1)

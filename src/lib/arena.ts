@@ -1,4 +1,4 @@
-import { type Bytes, onHeapBytesMax } from './bytes.ts'
+import { type Bytes, copyOf, onHeapBytesMax } from './bytes.ts'
 
 /**
  * Allocates small byte arrays as consecutive views of larger slabs. A standalone array over 64 bytes lives outside the
@@ -29,11 +29,11 @@ export class Arena {
     return new Uint8Array(this.slab, from, bytes)
   }
 
-  /** A copy of the first `length` bytes. */
-  copy(bytes: Bytes, length: number): Bytes {
-    const copy = length <= onHeapBytesMax ? new Uint8Array(length) : this.take(length)
-    if (length > onHeapBytesMax) copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset, length))
-    else for (let at = 0; at < length; at++) copy[at] = bytes[at]!
+  /** A copy of [from, to). */
+  copy(bytes: Bytes, to: number, from = 0): Bytes {
+    if (to - from <= onHeapBytesMax) return copyOf(bytes, from, to)
+    const copy = this.take(to - from)
+    copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset + from, to - from))
     return copy
   }
 }

@@ -1,4 +1,4 @@
-import { type Bytes, latin1Of, onHeapBytesMax, toName } from './bytes.ts'
+import { type Bytes, copyOf, latin1Of, onHeapBytesMax, toName } from './bytes.ts'
 
 /** The input is truncated or not in the canonical form that ByteWriter produces. */
 export class Malformed extends Error {
@@ -70,11 +70,7 @@ export class ByteReader {
     if (from + length > this.bytes.length)
       throw new Malformed(`needs ${length} bytes at ${from}, has ${this.bytes.length - from}`)
     this.position = from + length
-    if (this.bytes.length <= onHeapBytesMax) {
-      const copy = new Uint8Array(length)
-      for (let i = 0; i < length; i++) copy[i] = this.bytes[from + i]!
-      return copy
-    }
+    if (this.bytes.length <= onHeapBytesMax) return copyOf(this.bytes, from, from + length)
     // Buffer's `subarray` is slower, and callers run faster when they see only one array type.
     if (this.buffer === null) {
       this.buffer = this.bytes.buffer

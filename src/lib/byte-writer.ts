@@ -1,6 +1,6 @@
 import type { Arena } from './arena.ts'
 import { BrokenInvariant } from './assert.ts'
-import type { Bytes } from './bytes.ts'
+import { type Bytes, copyOf } from './bytes.ts'
 import { writeVarint } from './varint.ts'
 
 /**
@@ -39,6 +39,12 @@ export class ByteWriter {
 
   /** Writes a nonnegative safe integer in one to eight bytes. */
   varint(value: number): void {
+    // This part is small enough to be inlined.
+    if ((value & 0x7f) === value) this.byte(value)
+    else this.longVarint(value)
+  }
+
+  private longVarint(value: number): void {
     // This is a hot path, so the message is built only on failure.
     if (!(Number.isSafeInteger(value) && value >= 0))
       throw new BrokenInvariant(`${value} is not a valid varint`)
@@ -96,7 +102,7 @@ export class ByteWriter {
     const isFit = length > spareBytes && length - this.length <= length / 16
     const written = isFit
       ? this.bytes.subarray(0, this.length)
-      : (arena?.copy(this.bytes, this.length) ?? this.bytes.slice(0, this.length))
+      : (arena?.copy(this.bytes, this.length) ?? copyOf(this.bytes, 0, this.length))
     if (length === spareBytes) spare = this.bytes
     this.bytes = nothing
     this.length = 0

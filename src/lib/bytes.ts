@@ -44,11 +44,18 @@ export const onHeapBytesMax = 64
 
 /** Returns the bytes starting at `from` as a view or a copy, whichever is cheaper. Do not modify the result. */
 export function tailOf(bytes: Bytes, from: number): Bytes {
-  const length = bytes.length - from
-  if (bytes.length > onHeapBytesMax) return new Uint8Array(bytes.buffer, bytes.byteOffset + from, length)
-  const tail = new Uint8Array(length)
-  for (let i = 0; i < length; i++) tail[i] = bytes[from + i]!
-  return tail
+  const { length } = bytes
+  return length > onHeapBytesMax
+    ? new Uint8Array(bytes.buffer, bytes.byteOffset + from, length - from)
+    : copyOf(bytes, from, length)
+}
+
+/** Copies [from, to), which must be within the array. For a few bytes, a loop is several times faster than `slice`. */
+export function copyOf(bytes: Bytes, from: number, to: number): Bytes {
+  if (to - from > onHeapBytesMax) return Uint8Array.prototype.slice.call(bytes, from, to)
+  const copy = new Uint8Array(to - from)
+  for (let at = from; at < to; at++) copy[at - from] = bytes[at]!
+  return copy
 }
 
 /** `text` must contain only characters 0–255. */

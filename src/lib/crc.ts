@@ -34,6 +34,25 @@ export function crc32Part(bytes: Bytes, from: number, to: number, seed = 0): num
     : crc32(bytes.subarray(from, to), seed)
 }
 
+/** Like `crc32Part`, and faster for short ranges, because a DataView reads four bytes at once. */
+export function crc32OfView(view: DataView, from: number, to: number, seed = 0): number {
+  if (to - from > shortBytesMax)
+    return crc32(new Uint8Array(view.buffer, view.byteOffset + from, to - from), seed)
+  const steps = table
+  let crc = ~seed
+  let at = from
+  for (; at + 4 <= to; at += 4) {
+    crc ^= view.getInt32(at, true)
+    crc =
+      steps[768 + (crc & 0xff)]! ^
+      steps[512 + ((crc >> 8) & 0xff)]! ^
+      steps[256 + ((crc >> 16) & 0xff)]! ^
+      steps[crc >>> 24]!
+  }
+  for (; at < to; at++) crc = (crc >>> 8) ^ steps[(crc ^ view.getUint8(at)) & 0xff]!
+  return ~crc >>> 0
+}
+
 /** The CRC of a latin1 string. For short strings this is faster than converting to bytes. */
 export function crc32Latin1(text: string, seed = 0): number {
   let crc = ~seed

@@ -4,6 +4,7 @@
  */
 import { RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import { Views } from '../lib/views.ts'
 
 const varint = 0
 const fixed64 = 1
@@ -13,9 +14,11 @@ const fixed32 = 5
 export class ByteSource {
   at = 0
   private readonly buffer: Bytes
+  private readonly views: Views
 
   constructor(buffer: Bytes) {
     this.buffer = buffer
+    this.views = new Views(buffer)
   }
 
   get length(): number {
@@ -66,7 +69,7 @@ export class ByteSource {
   /** Reads a length-prefixed byte string and returns it as a view. */
   bytesWithin(end: number): Bytes {
     const to = this.lengthWithin(end)
-    const bytes = this.buffer.subarray(this.at, to)
+    const bytes = this.views.of(this.at, to)
     this.at = to
     return bytes
   }

@@ -95,7 +95,7 @@ export class Unstable {
       return
     }
     assert(from <= this.offset + this.entries.length, () => `a hole in the log before ${from}`)
-    this.entries.length = from - this.offset
+    if (from - this.offset < this.entries.length) this.entries.length = from - this.offset
     for (const entry of entries) this.entries.push(entry)
     this.offsetInProgress = Math.min(this.offsetInProgress, from)
   }

@@ -51,7 +51,7 @@ import { processMemory } from './process-memory.ts'
 import { QuarantineDirectory } from './quarantine-directory.ts'
 import { scheduleBackups } from './schedule-backups.ts'
 import { ThreadPool } from './script-threads/pool.ts'
-import { keepCallsInYoungGeneration } from './v8-settings.ts'
+import { inlineGlobals, keepCallsInYoungGeneration } from './v8-settings.ts'
 
 /**
  * The composition root: binds a node's ports to the real disk, network and clock. `test/sim` binds them to simulated
@@ -99,6 +99,7 @@ export const startNode: StartNode = (settings, log) =>
 
 async function start(settings: Settings, log: Logger, memory: Memory): Promise<RunningNode> {
   keepCallsInYoungGeneration()
+  inlineGlobals()
   const directory = await openDataDirectory({
     path: settings.dataDir,
     nodeId: settings.nodeId,

@@ -10,3 +10,12 @@ import { setFlagsFromString } from 'node:v8'
 export function keepCallsInYoungGeneration(): void {
   setFlagsFromString('--no-allocation-site-pretenuring')
 }
+
+/**
+ * Node.js defines these globals with getters, which V8 cannot inline, so each use costs a call. As plain properties, they
+ * are constants in optimized code. They keep their values and stay writable.
+ */
+export function inlineGlobals(): void {
+  for (const name of ['Buffer', 'performance', 'process'] as const)
+    Object.defineProperty(globalThis, name, { value: globalThis[name], writable: true })
+}

@@ -20,6 +20,7 @@ export class Checkpointer {
   private readonly loop: Loop
   private readonly replicas: Replicas
   private readonly snapshotter: Snapshotter
+  private readonly memtablesBytesMax: number
   /** Per replica, the highest applied entry that is unreadable in the journal. A checkpoint must cover it. */
   private readonly broken = new Map<number, number>()
   isRunning = false
@@ -33,6 +34,8 @@ export class Checkpointer {
   private startedMs = Number.NEGATIVE_INFINITY
   /** A replica whose last checkpoint started before this time is due. */
   private dueBeforeMs = Number.NEGATIVE_INFINITY
+  /** The sum of the replicas' `countedBytes`. It is too high after memory was freed, until the next recount. */
+  private countedBytes = 0
   count = 0
   readonly durations = new Durations()
 
@@ -48,6 +51,7 @@ export class Checkpointer {
     this.loop = loop
     this.replicas = replicas
     this.snapshotter = snapshotter
+    this.memtablesBytesMax = options.memtablesBytesMax ?? Number.POSITIVE_INFINITY
   }
 
   /**
@@ -55,6 +59,7 @@ export class Checkpointer {
    * checkpoint, or when a replica processed in this turn is due.
    */
   startNext(isHeartbeat: boolean, dirty: readonly Replica[]): void {
+    if (this.memtablesBytesMax !== Number.POSITIVE_INFINITY) this.countBytes(isHeartbeat, dirty)
     const nowMs = this.options.clock.now()
     if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
     const isWanted = (replica: Replica) => replica.markedAt !== null || this.isDue(replica, nowMs)
@@ -77,11 +82,29 @@ export class Checkpointer {
   }
 
   private exceeds(fractionOfLimit: number): boolean {
-    const { memtablesBytesMax = Number.POSITIVE_INFINITY } = this.options
-    if (memtablesBytesMax === Number.POSITIVE_INFINITY) return false
-    let bytes = 0
-    for (const replica of this.replicas.all()) bytes += replica.unwrittenBytes
-    return bytes > fractionOfLimit * memtablesBytesMax
+    const bytesMax = fractionOfLimit * this.memtablesBytesMax
+    return this.countedBytes > bytesMax && this.recount() > bytesMax
+  }
+
+  /** Only applying adds unwritten bytes, and a replica that applies is nearly always dirty in that turn or the next. */
+  private countBytes(isHeartbeat: boolean, dirty: readonly Replica[]): void {
+    if (isHeartbeat) this.recount()
+    else for (const replica of dirty) this.countedBytes += this.growthOf(replica)
+  }
+
+  private recount(): number {
+    this.countedBytes = 0
+    for (const replica of this.replicas.all()) {
+      replica.countedBytes = 0
+      this.countedBytes += this.growthOf(replica)
+    }
+    return this.countedBytes
+  }
+
+  private growthOf(replica: Replica): number {
+    const before = replica.countedBytes
+    replica.countedBytes = replica.unwrittenBytes
+    return replica.countedBytes - before
   }
 
   /** The replica whose checkpoint frees the most memory. One whose checkpoint a backup is about to copy is left alone. */

@@ -372,9 +372,7 @@ export class Host implements Loop {
     this.background.startTurn()
     this.stepInbox()
     this.rounds.stepInbox()
-    const completions = this.completions
-    this.completions = []
-    for (const work of completions) work()
+    this.runCompletions()
     this.elections.replaceDeadLeaders()
     const isTick = this.isTickDue
     const { isAfterStall } = this
@@ -415,6 +413,13 @@ export class Host implements Loop {
       this.progressed = new Set()
       this.options.onProgress(progressed)
     }
+  }
+
+  private runCompletions(): void {
+    const { completions } = this
+    if (completions.length === 0) return
+    this.completions = []
+    for (const work of completions) work()
   }
 
   /** The shards share one time budget. Those that it does not reach go first in the next turn. */

@@ -52,10 +52,14 @@ function merge(earlier: JournalRecord, later: JournalRecord): JournalRecord {
   const reset = later.reset ?? earlier.reset
   // A reset empties the log, including the entries that were about to be written.
   const retained = later.reset === undefined ? earlier.entries : []
-  return {
+  const record = {
     replica: later.replica,
     hardState: later.hardState ?? earlier.hardState,
     entries: join(retained, later.entries),
+  }
+  if (configuration === undefined && reset === undefined) return record
+  return {
+    ...record,
     ...(configuration === undefined ? {} : { configuration }),
     ...(reset === undefined ? {} : { reset }),
   }
@@ -66,5 +70,7 @@ function join(earlier: readonly Entry[], later: readonly Entry[]): readonly Entr
   const first = later[0]
   if (first === undefined || earlier.length === 0) return first === undefined ? earlier : later
   const firstEarlier = earlier[0]!.index
-  return [...earlier.slice(0, Math.max(0, first.index - firstEarlier)), ...later]
+  const joined = earlier.slice(0, Math.max(0, first.index - firstEarlier))
+  for (const entry of later) joined.push(entry)
+  return joined
 }

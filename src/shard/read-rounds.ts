@@ -9,6 +9,7 @@
  *
  * Rounds are not retransmitted. Reads that a round fails to confirm fall back to Raft or to forwarding (reads.ts).
  */
+import { hasNumber } from '../lib/short-list.ts'
 import { isJointQuorum } from '../raft/quorum.ts'
 import type { HostLimits, HostOptions, Loop } from './host-options.ts'
 import {
@@ -44,9 +45,16 @@ interface ReadQuery {
   awaited: number
 }
 
+/** The part of a round that goes to one node. */
+interface NodeRequest {
+  readonly node: string
+  readonly queries: ReadQuery[]
+  readonly cells: number[]
+  hasResponse: boolean
+}
+
 interface Round {
-  /** The requests without a response, by node. */
-  readonly requests: Map<string, { readonly queries: ReadQuery[]; readonly cells: number[] }>
+  readonly requests: NodeRequest[]
   /** The number of queries that wait for responses. */
   undecided: number
   ticks: number
@@ -81,7 +89,7 @@ export class ReadRounds {
   add(replica: Replica): void {
     if (!replica.reads.closeBatch()) return
     if (this.isAvailable && !replica.raft.isSoleVoter) {
-      this.next ??= { requests: new Map(), undecided: 0, ticks: 0 }
+      this.next ??= { requests: [], undecided: 0, ticks: 0 }
       this.enqueue(this.next, replica)
     } else replica.reads.fallBack()
   }
@@ -94,7 +102,7 @@ export class ReadRounds {
     this.epoch ??= this.options.random.bytes(7).reduce((sum, byte) => (sum % 2 ** 44) * 256 + byte, 0)
     const number = ++this.lastNumber
     this.rounds.set(number, round)
-    for (const [node, { cells }] of round.requests)
+    for (const { node, cells } of round.requests)
       this.options.outbox.sendRound(node, { kind: 'request', epoch: this.epoch, number, cells })
   }
 
@@ -115,15 +123,17 @@ export class ReadRounds {
     if (replica.isLeader ? index > 0 : reads.mayFollow) {
       const isLeaderEnough = !replica.isLeader && isJointQuorum(confState, [id, raft.lead])
       for (const { replica: to, node } of configuration.members) {
-        const isVoter = voters.includes(to) || votersOutgoing.includes(to)
-        if (to === id || (isLeaderEnough ? to !== raft.lead : !isVoter)) continue
-        let request = round.requests.get(node)
-        if (request === undefined) {
-          request = { queries: [], cells: [] }
-          round.requests.set(node, request)
+        const isAsked = isLeaderEnough
+          ? to === raft.lead
+          : hasNumber(voters, to) || hasNumber(votersOutgoing, to)
+        if (to === id || !isAsked) continue
+        const request = round.requests.find(each => each.node === node)
+        if (request === undefined)
+          round.requests.push({ node, queries: [query], cells: [to, id, raft.term], hasResponse: false })
+        else {
+          request.queries.push(query)
+          request.cells.push(to, id, raft.term)
         }
-        request.queries.push(query)
-        request.cells.push(to, id, raft.term)
         query.awaited++
       }
     }
@@ -179,9 +189,9 @@ export class ReadRounds {
 
   private count(from: string, { epoch, number, agreed, cells: confirmations }: RoundResponse): void {
     const round = epoch === this.epoch ? this.rounds.get(number) : undefined
-    const request = round?.requests.get(from)
-    if (round === undefined || request === undefined) return
-    round.requests.delete(from)
+    const request = round?.requests.find(each => each.node === from)
+    if (round === undefined || request === undefined || request.hasResponse) return
+    request.hasResponse = true
     const { queries, cells } = request
     for (let at = 0; at < confirmations.length; at += confirmationCells) {
       const query = queries[confirmations[at]!]

@@ -152,6 +152,8 @@ export class Replica {
   copiedAt: number | null = null
   /** The digest from the last VERIFY checkpoint. */
   verified: { readonly index: number; readonly digest: RowsDigest } | null = null
+  /** `unwrittenBytes` as the checkpointer last saw it. */
+  countedBytes = 0
   /** Owned by dirty-replicas.ts. */
   isDirty = false
   readonly heldForInstall: Message[] = []

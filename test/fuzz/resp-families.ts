@@ -8,7 +8,7 @@ import { redisError } from '../../src/commands/redis/error.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'
 import { isError } from '../../src/errors.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { ProtocolError, RespParser, type Words } from '../../src/wire/resp/parser.ts'
+import { ProtocolError, RespParser } from '../../src/wire/resp/parser.ts'
 import type { Family } from './family.ts'
 
 const names = [...commands.values()].flatMap(({ name, redis }) => (redis === undefined ? [] : [name]))
@@ -47,8 +47,11 @@ const respCommands: Family = {
       }
       const bytes = Buffer.from(text, 'latin1')
       let taken = 0
-      const parser = new RespParser((found: Words) => {
-        if (!(found instanceof Error) && !isRejectedCleanly(found)) taken++
+      const parser = new RespParser({
+        command(name, args) {
+          if (!isRejectedCleanly([Buffer.from(name, 'latin1'), ...args])) taken++
+        },
+        skipped() {},
       })
       const splitAt = random.below(bytes.length)
       try {

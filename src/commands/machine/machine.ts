@@ -18,6 +18,7 @@ import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { hasNumber } from '../../lib/short-list.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
 import { effectsLevel } from '../effects/job.ts'
@@ -268,7 +269,7 @@ export class StateMachine {
     const keyspace = this.keyspace.inDatabase(database)
     const commands = new Array<Command>(operations.length)
     for (let i = 0; i < commands.length; i++) commands[i] = this.operations.commandOf(operations[i]!.command)
-    if (commands.includes(verify)) this.markedIndex = index
+    if (commands.some(command => command === verify)) this.markedIndex = index
     if (session === null) return this.operations.run(keyspace, revision, commands, operations, isIndependent)
     const check = this.keyspace.sessions.check(session, nowMs, level)
     switch (check.kind) {
@@ -302,7 +303,7 @@ export class StateMachine {
     }
     // A large row counts as several, because a sweep also stops at `sweepBytesMax`.
     if (value !== null) this.rowsWritten += 1 + (value.length >> 12)
-    if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
+    if (hasNumber(expiryCodes, namespace)) this.knownExpiry = undefined
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
     this.participant.noteWrite(row, value)
   }

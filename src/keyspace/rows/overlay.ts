@@ -234,7 +234,7 @@ export class Overlay implements RowStore {
     if (value === null) this.base.delete(key)
     else {
       this.base.put(key, value)
-      const gap = this.gaps.get(gapIdOf(key))
+      const gap = this.gaps.size === 0 ? undefined : this.gaps.get(gapIdOf(key))
       if (gap !== undefined && key >= gap.from && key < gap.to) gap.to = key
     }
   }

@@ -1,5 +1,6 @@
 import { ByteColumn } from '../../lib/byte-column.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { indexIn } from '../../lib/short-list.ts'
 import type { ValueType } from '../keys.ts'
 import { databasePrefix, databasePrefixLength, namespaceOfRow } from '../rows/database-rows.ts'
 import type { RowStore } from '../rows/row-store.ts'
@@ -264,7 +265,7 @@ export class ChangeRing {
     slots.set(
       slot,
       field.kindAndType,
-      number * 256 + (kinds.indexOf(kind) & 15) * 16 + (types.indexOf(type) & 15),
+      number * 256 + (indexIn(kinds, kind) & 15) * 16 + (indexIn(types, type) & 15),
     )
     slots.events[slot] = events
     slots.row.setText(slot, row)

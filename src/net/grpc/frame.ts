@@ -15,9 +15,12 @@ export function grpcFrame(message: Bytes): Buffer {
 
 /** A message of at least this size is written separately from its prefix to avoid a copy. */
 const apartBytes = 16 * 1024
+const sharedPrefix = Buffer.alloc(framePrefixBytes)
 
 /** Writes a message with its prefix. */
 export function writeMessage(stream: Writable, message: Bytes, onTaken?: () => void): void {
+  sharedPrefix.writeUInt32BE(message.length, 1)
+  if (stream.writeCopied(sharedPrefix, message, onTaken)) return
   if (message.length < apartBytes) stream.write(grpcFrame(message), onTaken)
   else writeParts(stream, [message], onTaken)
 }
@@ -35,4 +38,5 @@ export function writeParts(stream: Writable, parts: readonly Bytes[], onTaken?: 
 
 interface Writable {
   write(bytes: Uint8Array, onTaken?: () => void): void
+  writeCopied(head: Uint8Array, bytes: Uint8Array, onTaken?: () => void): boolean
 }

@@ -191,8 +191,8 @@ export abstract class Connection {
   }
 
   /** `bytes` must fit in one frame and in the send window. */
-  data(stream: number, bytes: Uint8Array, isLast: boolean): void {
-    this.window -= bytes.length
+  data(stream: number, bytes: Uint8Array, isLast: boolean, head: Uint8Array | null = null): void {
+    this.window -= bytes.length + (head?.length ?? 0)
     // A view retains its whole buffer, which may be a large response to a client that canceled the call and stopped
     // reading. Only a server faces untrusted clients, so entries for other nodes are sent without a copy.
     const isShare =
@@ -202,6 +202,7 @@ export abstract class Connection {
       isLast ? flags.endStream : 0,
       stream,
       isShare ? Buffer.from(bytes) : bytes,
+      head,
     )
   }
 

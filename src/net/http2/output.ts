@@ -43,12 +43,21 @@ export class Output {
     return this.untaken
   }
 
-  frame(type: number, flag: number, stream: number, payload: Uint8Array): void {
+  /** `head` is a few bytes in front of `payload`, which are always copied. */
+  frame(
+    type: number,
+    flag: number,
+    stream: number,
+    payload: Uint8Array,
+    head: Uint8Array | null = null,
+  ): void {
     const { length } = payload
-    this.reserve(frameHeaderBytes + (length < largeBytes ? length : 0))
-    writeFrameHeader(this.block, this.at, length, type, flag, stream)
+    const headBytes = head?.length ?? 0
+    this.reserve(frameHeaderBytes + headBytes + (length < largeBytes ? length : 0))
+    writeFrameHeader(this.block, this.at, headBytes + length, type, flag, stream)
     this.at += frameHeaderBytes
-    this.count(frameHeaderBytes + length)
+    for (let i = 0; i < headBytes; i++) this.block[this.at++] = head![i]!
+    this.count(frameHeaderBytes + headBytes + length)
     if (length < largeBytes) {
       this.block.set(payload, this.at)
       this.at += length

@@ -2,6 +2,7 @@
 import { Fifo } from '../../lib/fifo.ts'
 import { errorCodes, framePayloadMax, windowBytesMax } from './frame.ts'
 import type { HeaderList } from './hpack.ts'
+import { largeBytes } from './output.ts'
 
 /** Receives the events of a stream: the request on a server, the response on a client. */
 export interface StreamReceiver {
@@ -32,7 +33,7 @@ export interface StreamConnection {
   readonly sendWindow: number
   readonly creditBytesMin: number
   headers(stream: number, block: Uint8Array, isLast: boolean): void
-  data(stream: number, bytes: Uint8Array, isLast: boolean): void
+  data(stream: number, bytes: Uint8Array, isLast: boolean, head?: Uint8Array): void
   windowUpdate(stream: number, bytes: number): void
   resetStream(stream: number, code: number): void
   whenTaken(stream: Stream, run: () => void): void
@@ -120,6 +121,20 @@ export class Stream {
       this.unsent.push({ bytes: bytes.subarray(sent), onTaken })
       this.connection.block(this)
     } else if (onTaken !== undefined) this.connection.whenWritten(onTaken)
+  }
+
+  /**
+   * Like `write` for `head` followed by `bytes`, but copies both to the output at once. Returns false and writes nothing
+   * unless they are short and flow control admits them.
+   */
+  writeCopied(head: Uint8Array, bytes: Uint8Array, onTaken?: () => void): boolean {
+    const length = head.length + bytes.length
+    if (this.isOver || this.isFinished || this.unsent.length > 0 || length >= largeBytes) return false
+    if (length > this.sendWindow || length > this.connection.sendWindow) return false
+    this.connection.data(this.id, bytes, false, head)
+    this.sendWindow -= length
+    if (onTaken !== undefined) this.connection.whenWritten(onTaken)
+    return true
   }
 
   /** Ends our side of the stream after the pending data. A request passes null for `trailers`. */

@@ -12,7 +12,7 @@ import type { Member } from '../../shard/configuration.ts'
  */
 export interface RebalanceInput {
   readonly metadata: ClusterMetadata
-  /** Whether the node is blocker to send or receive data now. */
+  /** Whether the node is unable to send or receive data now. */
   readonly isDown: (node: string) => boolean
   /** Whether the node has been down for too long to wait for it. */
   readonly isLost: (node: string) => boolean

@@ -1,4 +1,3 @@
-import { BusyMap } from '../../lib/busy-map.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 
 /**
@@ -13,13 +12,16 @@ import { type Deferred, deferred } from '../../lib/deferred.ts'
  * A write never overtakes a read, which must not observe it, and no call overtakes one that is being retried.
  */
 export class CallOrder {
-  private readonly queues = new BusyMap<number, ShardQueue>()
+  private readonly queues = new QueueTable()
 
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
   enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Turn {
     let queue = this.queues.get(shard)
-    if (queue === undefined) {
+    if (queue === null) {
       queue = {
+        shard,
+        table: this.queues,
+        sibling: null,
         term,
         isAtFollower,
         last: null,
@@ -28,9 +30,8 @@ export class CallOrder {
         lastOther: null,
         revision: 0,
         unversioned: 0,
-        end: () => this.queues.delete(shard),
       }
-      this.queues.set(shard, queue)
+      this.queues.add(queue)
     }
     // A proposal from an earlier term may still be lost, and its retry would then land after this write.
     const isBlocking = term === null || term !== queue.term || queue.blocking > 0
@@ -45,6 +46,10 @@ export class CallOrder {
 
 /** The queue of calls on one shard, starting at the oldest unsettled one. */
 interface ShardQueue {
+  readonly shard: number
+  readonly table: QueueTable
+  /** The next queue in the same bucket of the table. */
+  sibling: ShardQueue | null
   /** The term of the last call. */
   term: number | null
   /** Whether the last call was a read at the local follower. */
@@ -59,7 +64,33 @@ interface ShardQueue {
   revision: number
   /** The number of settled reads that have seen an unknown revision. */
   unversioned: number
-  readonly end: () => void
+}
+
+const bucketCount = 64
+
+/** The queues by shard. Most calls add one and remove it again, for which a Map would reallocate its table each time. */
+class QueueTable {
+  private readonly buckets = new Array<ShardQueue | null>(bucketCount).fill(null)
+
+  get(shard: number): ShardQueue | null {
+    let queue = this.buckets[shard % bucketCount] ?? null
+    while (queue !== null && queue.shard !== shard) queue = queue.sibling
+    return queue
+  }
+
+  add(queue: ShardQueue): void {
+    const bucket = queue.shard % bucketCount
+    queue.sibling = this.buckets[bucket] ?? null
+    this.buckets[bucket] = queue
+  }
+
+  remove(queue: ShardQueue): void {
+    const bucket = queue.shard % bucketCount
+    let before = this.buckets[bucket] ?? null
+    if (before === queue) this.buckets[bucket] = queue.sibling
+    while (before !== null && before.sibling !== queue) before = before.sibling
+    if (before !== null) before.sibling = queue.sibling
+  }
 }
 
 /** A call's position in its queue. Promises are allocated only for calls that have to wait. */
@@ -154,7 +185,7 @@ export class Turn {
       turn.before = turn.next = null
       turn = next
     }
-    if (turn === null) this.queue.end()
+    if (turn === null) this.queue.table.remove(this.queue)
     else {
       turn.before = null
       turn.held?.resolve()

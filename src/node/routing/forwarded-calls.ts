@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { BusyMap } from '../../lib/busy-map.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { CallResult } from '../ports.ts'
+import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
 
 export interface ForwardedCallsOptions {
@@ -26,7 +27,7 @@ interface ForwardedCall {
   readonly likeliest: string | null
   readonly leaderTerm: number
   readonly sentMs: number
-  readonly reject: (error: Error) => void
+  readonly resolve: (outcome: CallOutcome) => void
 }
 
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
@@ -50,29 +51,29 @@ export class ForwardedCalls {
     this.options = options
   }
 
-  /** Resolves with the response, or rejects once it can no longer be expected. */
+  /** Resolves with the response, or with a failure once it can no longer be expected. */
   waitFor(
     response: Promise<CallResult>,
     located: LocatedCall,
     isRepeatable: boolean,
     { node, likeliest }: Pick<ForwardedCall, 'node' | 'likeliest'>,
-  ): Promise<CallResult> {
-    return new Promise((resolve, reject) => {
+  ): Promise<CallOutcome> {
+    return new Promise(resolve => {
       const { shard } = located
       const id = ++this.lastId
       const leaderTerm = this.options.leaderTerm(shard)
       const sentMs = this.options.clock.now()
-      const each: ForwardedCall = { located, isRepeatable, node, likeliest, leaderTerm, sentMs, reject }
+      const each: ForwardedCall = { located, isRepeatable, node, likeliest, leaderTerm, sentMs, resolve }
       const waiting = this.byShard.get(shard) ?? this.addShard(shard)
       waiting.set(id, each)
       response.then(
         result => {
           waiting.delete(id)
-          resolve(result)
+          resolve(applied(result))
         },
         error => {
           waiting.delete(id)
-          reject(error)
+          resolve(failureOf(error))
         },
       )
     })
@@ -93,21 +94,17 @@ export class ForwardedCalls {
       const isPartitioned = this.options.isPartitioned(shard)
       const term = this.options.leaderTerm(shard)
       for (const [id, call] of waiting.entries()) {
-        const { located, node, likeliest, leaderTerm, sentMs, reject } = call
+        const { located, node, likeliest, leaderTerm, sentMs, resolve } = call
         // A node that was only a guess when the call was sent may have been elected since.
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
         if (call.isRepeatable && sentMs <= beforeMs && (isElsewhere || isPartitioned)) {
           waiting.delete(id)
           const why = `${node} did not respond and no longer leads shard ${shard}`
-          reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
+          resolve(failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why })))
         } else if (this.options.isLate(located)) {
           waiting.delete(id)
-          reject(
-            new RoundhouseError('DEADLINE', {
-              afterMs: Math.round(located.timeoutMs),
-              what: `a call at ${node}`,
-            }),
-          )
+          const facts = { afterMs: Math.round(located.timeoutMs), what: `a call at ${node}` }
+          resolve(failureOf(new RoundhouseError('DEADLINE', facts)))
         } else if (sentMs <= beforeMs) this.options.onSlow(shard, node)
       }
     }

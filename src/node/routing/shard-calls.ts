@@ -335,7 +335,7 @@ export class ShardCalls {
     this.counters.forwarded++
     const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
     const sent = this.options.peers.execute(leader.address, call, forwardedGraceMs)
-    return this.forwarded.waitFor(sent, located, isRepeatable(located), leader).then(applied, failureOf)
+    return this.forwarded.waitFor(sent, located, isRepeatable(located), leader)
   }
 
   /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */

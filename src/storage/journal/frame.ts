@@ -23,7 +23,8 @@
  */
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32, crc32Part } from '../../lib/crc.ts'
+import { crc32, crc32OfView } from '../../lib/crc.ts'
+import { indexIn } from '../../lib/short-list.ts'
 import type { Entry, HardState } from '../../raft/types.ts'
 
 export const frameAlignment = 512
@@ -158,7 +159,7 @@ export function align(bytes: number): number {
 
 /** Returns the on-disk number of an entry kind. */
 export function kindNumber(kind: Entry['kind']): number {
-  const number = entryKinds.indexOf(kind)
+  const number = indexIn(entryKinds, kind)
   assert(number >= 0, () => `journal: entry kind ${kind}`)
   return number
 }
@@ -264,9 +265,9 @@ export function encodeFrame(
     view.setUint32(row + 16, entriesOf(record).length, true)
     view.setUint32(row + 20, headStart, true)
     view.setUint32(row + 24, head - headStart, true)
-    view.setUint32(row + 28, crc32Part(meta, headStart, head, seed), true)
+    view.setUint32(row + 28, crc32OfView(view, headStart, head, seed), true)
     view.setUint32(row + 32, dataStart, true)
-    view.setUint8(row + 36, recordKinds.indexOf(record.kind))
+    view.setUint8(row + 36, indexIn(recordKinds, record.kind))
     view.setUint8(row + 37, flagsOf(record))
     row += directoryRowBytes
   }
@@ -284,8 +285,8 @@ export function encodeFrame(
   view.setUint32(52, length, true)
   view.setUint32(56, records.length, true)
   view.setUint32(60, at.previousCrc, true)
-  view.setUint32(64, crc32Part(meta, frameHeaderBytes, row, seed), true)
-  const crc = crc32Part(meta, 0, 68)
+  view.setUint32(64, crc32OfView(view, frameHeaderBytes, row, seed), true)
+  const crc = crc32OfView(view, 0, 68)
   view.setUint32(68, crc, true)
   return { chunks: data.finish(), bytes: align(length), crc, positions, crcs }
 }

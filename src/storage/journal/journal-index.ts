@@ -21,16 +21,24 @@ export function segmentKey(segment: number): number {
 /** Counts the live entries in each segment. */
 export class SegmentReferences {
   private readonly counts = new Map<number, number>()
+  /** The latest segment, which nearly all changes concern. Its count replaces the one in the map. */
+  private latestKey = holeKey
+  private latestCount = 0
 
   add(key: number, count: number): void {
-    const sum = (this.counts.get(key) ?? 0) + count
+    if (key !== this.latestKey) {
+      if (this.latestCount === 0) this.counts.delete(this.latestKey)
+      else this.counts.set(this.latestKey, this.latestCount)
+      this.latestCount = this.count(key)
+      this.latestKey = key
+    }
+    const sum = this.latestCount + count
     if (sum < 0) throw new BrokenInvariant(`journal: ${sum} entries in a segment`)
-    if (sum === 0) this.counts.delete(key)
-    else this.counts.set(key, sum)
+    this.latestCount = sum
   }
 
   count(key: number): number {
-    return this.counts.get(key) ?? 0
+    return key === this.latestKey ? this.latestCount : (this.counts.get(key) ?? 0)
   }
 }
 

@@ -1,5 +1,6 @@
 import { type Database, open, type RootDatabase } from 'lmdb'
 import { RoundhouseError } from '../../errors.ts'
+import type { Arena } from '../../lib/arena.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { latin1Of, tailOf, toLatin1, writeLatin1 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
@@ -98,10 +99,19 @@ export function storedChecksum(stored: Bytes): number {
   return (stored[0]! | (stored[1]! << 8) | (stored[2]! << 16) | (stored[3]! << 24)) >>> 0
 }
 
-/** Returns a stored row's value. Throws CORRUPT unless the checksum matches its key, value, replica and generation. */
-export function checkedValue(stored: Bytes, key: string, replica: number, salt: number): Bytes {
+/**
+ * Returns a stored row's value, copied to the arena if one is given. Throws CORRUPT unless the checksum matches its key,
+ * value, replica and generation.
+ */
+export function checkedValue(
+  stored: Bytes,
+  key: string,
+  replica: number,
+  salt: number,
+  arena: Arena | null = null,
+): Bytes {
   if (stored.length >= checksumBytes && key.length <= keyBytesMax) {
-    const value = tailOf(stored, checksumBytes)
+    const value = arena?.copy(stored, stored.length, checksumBytes) ?? tailOf(stored, checksumBytes)
     if ((rowChecksum(key, value) ^ salt) >>> 0 === storedChecksum(stored)) return value
   }
   const printable = JSON.stringify(key.length > 64 ? `${key.slice(0, 64)}…` : key)

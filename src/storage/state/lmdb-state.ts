@@ -250,12 +250,7 @@ class LmdbBase implements StateBase {
       // Returns a shared buffer that the next read overwrites. Its `length` is set to the value's size.
       const borrowed = handle.rows.getBinaryFast(key)
       if (borrowed === undefined) return undefined
-      return checkedValue(
-        isHeaderOnly ? borrowed : this.arena.copy(borrowed, borrowed.length),
-        key,
-        replica,
-        handle.salt,
-      )
+      return checkedValue(borrowed, key, replica, handle.salt, isHeaderOnly ? null : this.arena)
     })
     if (!isHeaderOnly) this.lastRead = { handle, key, value }
     return value

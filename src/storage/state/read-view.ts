@@ -69,9 +69,7 @@ class ReadView implements RowStore {
     if (handle === null || key.length === 0 || key.length > keyBytesMax) return undefined
     // The next read overwrites this buffer.
     const borrowed = handle.rows.getBinaryFast(key)
-    return (
-      borrowed && checkedValue(this.arena.copy(borrowed, borrowed.length), key, this.replica, handle.salt)
-    )
+    return borrowed && checkedValue(borrowed, key, this.replica, handle.salt, this.arena)
   }
 
   range(from: string, to: string): Iterable<readonly [string, Bytes]> {

@@ -15,17 +15,24 @@ import type { Call as GrpcCall } from './call.ts'
 
 type CallsStream = GrpcCall<Buffer>
 
+/** A call whose response has not been sent. */
+interface HeldCall {
+  readonly memory: CallMemory
+  /** Its index in `held`. */
+  at: number
+}
+
 interface Response {
   readonly id: number
   readonly outcome: Outcome
-  readonly memory: CallMemory
+  readonly call: HeldCall
 }
 
 export class PeerCalls {
   private readonly stream: CallsStream
   private readonly options: ProtocolOptions
-  /** The accounts of the calls whose responses have not been sent. */
-  private readonly held = new Set<CallMemory>()
+  /** In no order. A Set would keep finished calls from being collected (lib/busy-map.ts). */
+  private readonly held: HeldCall[] = []
   private pending = 0
   private responses: Response[] = []
   private isEnding = false
@@ -43,7 +50,7 @@ export class PeerCalls {
       this.flush()
     })
     stream.once('close', () => {
-      for (const memory of this.held) memory.close()
+      for (const { memory } of [...this.held]) memory.close()
     })
     // The headers tell the sender that the stream was accepted.
     stream.sendHeaders()
@@ -70,11 +77,12 @@ export class PeerCalls {
     const { service } = this.stream.principal
     const memory = this.stream.memory.sibling()
     memory.add(bytes)
-    this.held.add(memory)
+    const held = { memory, at: this.held.length }
+    this.held.push(held)
     this.pending++
     const respond = (outcome: Outcome) => {
       // The responses of one turn leave together: a tick runs after all promises that are settled now.
-      if (this.responses.push({ id, outcome, memory }) === 1) process.nextTick(() => this.flush())
+      if (this.responses.push({ id, outcome, call: held }) === 1) process.nextTick(() => this.flush())
     }
     const ended = (outcome: Outcome) => {
       memory.ended()
@@ -98,18 +106,27 @@ export class PeerCalls {
     this.pending -= responses.length
     for (let next = 0; next < responses.length && !stream.isCanceled; ) {
       const message = new PackedWriter()
-      const memories: CallMemory[] = []
+      const calls: HeldCall[] = []
       while (next < responses.length && !message.isFull) {
-        const { id, outcome, memory } = responses[next++]!
+        const { id, outcome, call } = responses[next++]!
         const before = message.bytes
         message.outcome(id, outcome)
-        memory.responded(message.bytes - before)
-        memories.push(memory)
+        call.memory.responded(message.bytes - before)
+        calls.push(call)
       }
       stream.write(message.finish(), () => {
-        for (const memory of memories) if (this.held.delete(memory)) memory.close()
+        for (const call of calls) this.release(call)
       })
     }
     if (this.isEnding && this.pending === 0) stream.end()
+  }
+
+  private release(call: HeldCall): void {
+    const last = this.held.pop()!
+    if (last !== call) {
+      last.at = call.at
+      this.held[call.at] = last
+    }
+    call.memory.close()
   }
 }

@@ -16,7 +16,7 @@ import {
 import { failedBeforeExecution } from './command-stats.ts'
 import { concurrencyOf } from './concurrency.ts'
 import { KeyCall } from './key-call.ts'
-import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
+import { ProtocolError, RespParser, respLimits } from './parser.ts'
 import type {
   DispatcherPort,
   RedisMode,
@@ -67,7 +67,10 @@ export class RespClient implements PipelineProtocol<Request> {
   /** Whether it takes no more commands, as after QUIT or CLIENT KILL. */
   isEnding = false
   private readonly abort = new AbortController()
-  private readonly parser = new RespParser(words => this.parsed(words))
+  private readonly parser = new RespParser({
+    command: (written, args) => this.parsed(written, args),
+    skipped: error => this.pipeline.enqueue({ kind: 'too-large', error }, 0),
+  })
   /** The commands queued since MULTI, which outlive their replies. */
   private queued: CallMemory | null = null
   /** Ends the wait of a blocking command. */
@@ -172,7 +175,7 @@ export class RespClient implements PipelineProtocol<Request> {
 
   concurrencyOf(request: Request): ConcurrencyClass {
     if (request.kind !== 'command') return exclusiveClass
-    return concurrencyOf(request.name, request.args, this.dispatcher.own.has(request.name), this.transaction)
+    return concurrencyOf(request, this.transaction)
   }
 
   start(request: Request, respond: (response: Buffer) => void): void {
@@ -235,18 +238,12 @@ export class RespClient implements PipelineProtocol<Request> {
     this.unshownCommand = null
   }
 
-  private parsed(words: Words): void {
-    if (words instanceof Error) {
-      this.pipeline.enqueue({ kind: 'too-large', error: words }, 0)
-      return
-    }
-    const written = toName(words[0]!)
-    let bytes = 64
-    for (const { length } of words) bytes += length + respLimits.argumentOverheadBytes
-    this.pipeline.enqueue(
-      { kind: 'command', written, name: written.toUpperCase(), args: words.slice(1), bytes },
-      bytes,
-    )
+  private parsed(written: string, args: readonly Buffer[]): void {
+    let bytes = 64 + written.length + respLimits.argumentOverheadBytes
+    for (const { length } of args) bytes += length + respLimits.argumentOverheadBytes
+    const known = this.dispatcher.lookUp(written)
+    const name = known?.name ?? written.toUpperCase()
+    this.pipeline.enqueue({ kind: 'command', written, name, known, args, bytes }, bytes)
   }
 
   private run(
@@ -264,12 +261,16 @@ export class RespClient implements PipelineProtocol<Request> {
   }
 
   /** Adds a finished command to the statistics and, if it was slow, to the slow log. */
-  private record({ name, args }: RedisRequest, result: RespReply | Error, startedMs: number | null): void {
+  private record(
+    { name, known, args }: RedisRequest,
+    result: RespReply | Error,
+    startedMs: number | null,
+  ): void {
     const { dispatcher } = this
     const { stats, slowLog } = dispatcher
     // An unknown name is never stored: it may be a password that was typed in the wrong place.
-    const stat = stats.commands.get(name) ?? (dispatcher.isKnown(name) ? stats.statOf(name) : null)
-    if (stat === null) return
+    if (known === null) return
+    const stat = stats.statOf(name)
     this.showCommand()
     if (result instanceof Error) {
       if (failedBeforeExecution(result)) {
@@ -321,7 +322,8 @@ const httpMethods: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELET
  * A web page can make a browser send an HTTP request to any port, and each line of its body would run as a command. Every
  * such request has a request line and a Host header before its body.
  */
-function isHttp({ name, args }: RedisRequest): boolean {
+function isHttp({ name, known, args }: RedisRequest): boolean {
+  if (known !== null) return false
   if (name === 'POST' || name.startsWith('HOST:')) return true
   return args.length === 2 && httpMethods.has(name) && toName(args[1]!).startsWith('HTTP/')
 }

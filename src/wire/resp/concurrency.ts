@@ -7,9 +7,9 @@ import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { slotOf } from '../../api/slot.ts'
 import type { Command } from '../../commands/command.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
-import { commands } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type ConcurrencyClass, exclusiveClass, localClass } from '../shared/pipeline.ts'
+import type { RedisRequest } from './ports.ts'
 
 const readClass: ConcurrencyClass = { group: 'keys', returnsData: true }
 const writeClass: ConcurrencyClass = { group: 'keys', returnsData: false }
@@ -35,11 +35,8 @@ const fixedClasses: ReadonlyMap<string, ConcurrencyClass> = new Map([
   ...['HSCAN', 'SSCAN', 'ZSCAN'].map(name => [name, exclusiveClass] as const),
 ])
 
-/** `name` is in upper case. `isOwn` is true if this protocol layer implements the command instead of a shard. */
 export function concurrencyOf(
-  name: string,
-  args: readonly Bytes[],
-  isOwn: boolean,
+  { name, known, args }: RedisRequest,
   transaction: { readonly isOneEntry: boolean } | null,
 ): ConcurrencyClass {
   if (transaction !== null) {
@@ -48,8 +45,8 @@ export function concurrencyOf(
   }
   const fixed = fixedClasses.get(name)
   if (fixed !== undefined) return fixed
-  if (isOwn || isBlockingRead(name, args)) return exclusiveClass
-  const command = commands.get(name)
+  if (known?.isOwn === true || isBlockingRead(name, args)) return exclusiveClass
+  const command = known?.command
   if (command === undefined || command.keys === 'none') return localClass
   // A script without keys finds its shard only by running.
   if (command.keys === 'script') return keysOf(command, args).length > 0 ? scriptClass : exclusiveClass

@@ -5,7 +5,7 @@ import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
 import { slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
-import { redisCommand } from '../../commands/redis/call.ts'
+import { isServed, redisCommand } from '../../commands/redis/call.ts'
 import { redisError, unknownCommandError } from '../../commands/redis/error.ts'
 import { redisValue } from '../../commands/redis/reply.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
@@ -29,7 +29,7 @@ import { helpFor } from './help.ts'
 import { KeyCall } from './key-call.ts'
 import { checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
 import { ownCommands } from './own-commands.ts'
-import type { RedisRequest, RespReply } from './ports.ts'
+import type { CommandName, RedisRequest, RespReply } from './ports.ts'
 import { blockingRead } from './redis-streams.ts'
 import { SlowLog } from './slow-log.ts'
 import { Traffic } from './traffic.ts'
@@ -56,6 +56,8 @@ export class Dispatcher {
   readonly connections: Connections
   /** Identifies this run of the node in INFO. */
   readonly runId = randomBytes(20).toString('hex')
+  /** In upper and in lower case, as clients send them. */
+  private readonly names = new Map<string, CommandName>()
   private readonly sessions = new Sessions()
   private lastId = 0
 
@@ -65,6 +67,12 @@ export class Dispatcher {
     this.options = options
     this.map = new ClusterMap(options.node, options.clock)
     this.own = new Map(ownCommands.map(command => [command.info.name.toUpperCase(), command]))
+    for (const name of [...commands.keys(), ...this.own.keys()]) {
+      const [command, own] = [commands.get(name), this.own.get(name)]
+      const subcommands = command === undefined ? own!.subcommands : command.redis?.subcommands
+      const known = { name, command, isOwn: own !== undefined, subcommands }
+      this.names.set(name, known).set(name.toLowerCase(), known)
+    }
   }
 
   /** Client IDs are never reused. */
@@ -72,16 +80,16 @@ export class Dispatcher {
     return ++this.lastId
   }
 
-  /** `name` is in upper case. */
-  isKnown(name: string): boolean {
-    return commands.has(name) || this.own.has(name)
+  /** Ignores the letter case. */
+  lookUp(written: string): CommandName | null {
+    return this.names.get(written) ?? this.names.get(written.toUpperCase()) ?? null
   }
 
   /** Returns a name such as `GET` or `CLIENT|LIST`. An unknown word is never returned, because it may be a password. */
-  fullNameOf({ name, args: [first] }: RedisRequest): string | null {
-    const known = commands.get(name) ?? this.own.get(name)
-    if (known === undefined) return null
-    const subcommands = 'info' in known ? known.subcommands : known.redis?.subcommands
+  fullNameOf({ name, known, args }: RedisRequest): string | null {
+    if (known === null) return null
+    const { subcommands } = known
+    const first = args[0]
     if (subcommands === undefined || first === undefined) return name
     const word = toName(first).toUpperCase()
     return word === 'HELP' || subcommands.includes(word) ? `${name}|${word}` : name
@@ -95,10 +103,12 @@ export class Dispatcher {
   }
 
   /** Pass any error or rejection to `errorText`. */
-  run(client: RespClient, { name, written, args }: RedisRequest): RespReply | Promise<RespReply> | KeyCall {
+  run(client: RespClient, request: RedisRequest): RespReply | Promise<RespReply> | KeyCall {
+    const { name, written, known, args } = request
     this.commandCount++
     const { transaction, version, subscriptions, principal } = client
-    if (!beforeLogin.includes(name)) {
+    const own = known?.isOwn === true ? this.own.get(name) : undefined
+    if (own === undefined || !beforeLogin.includes(name)) {
       if (transaction === null) principal.authorize('client', 'run commands')
       else transaction.checked(() => principal.authorize('client', 'run commands'))
     }
@@ -107,7 +117,6 @@ export class Dispatcher {
       throw new RespError(
         `ERR Can't execute '${name.toLowerCase()}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
       )
-    const own = this.own.get(name)
     if (transaction !== null && !neverQueued.has(name)) return transaction.queue(name, args, own)
     if (own !== undefined) {
       if (transaction === null) checkArity(own.info, args)
@@ -118,7 +127,9 @@ export class Dispatcher {
     if (isListening && name === 'PING') return pongOf(args)
     if (isScan(name)) return this.execute(client, written, args)
     if (isBlockingRead(name, args)) return blockingRead(client, name, args)
-    return helpFor(name, args) ?? this.start(client, written, args)
+    // The error for an unknown command quotes the name as it was written.
+    const isServedHere = known?.command !== undefined && isServed(known.command)
+    return helpFor(name, args) ?? this.start(client, isServedHere ? name : written, args)
   }
 
   /** Like `execute`, for a command without a cursor. */

@@ -2,7 +2,9 @@
 import { tooMany } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
+import { toName } from '../../lib/bytes.ts'
 import { PieceReader } from '../../lib/piece-reader.ts'
+import { Views } from '../../lib/views.ts'
 import { splitLine } from './inline.ts'
 import { RespError } from './values.ts'
 
@@ -24,15 +26,28 @@ export class ProtocolError extends Error {
   override readonly name = 'ProtocolError'
 }
 
-/** An error stands for a command that was skipped because it exceeds a limit. */
-export type Words = readonly Buffer[] | Error
+export interface CommandReceiver {
+  /** `name` is the first word as a latin1 string. */
+  command(name: string, args: readonly Buffer[]): void
+  /** A command was skipped because it exceeds a limit. */
+  skipped(error: Error): void
+}
+
+/** The array of a longer command grows as its arguments arrive, so that announcing them allocates nothing. */
+const reservedArgumentsMax = 16
+const noArguments: Buffer[] = []
 
 /** `push` throws ProtocolError. */
 export class RespParser extends PieceReader {
-  private readonly onCommand: (words: Words) => void
+  private readonly receiver: CommandReceiver
   /** Bytes left to skip of an argument, including its CRLF. */
   private skippedBytes = 0
-  private words: Buffer[] = []
+  private name = ''
+  private args = noArguments
+  /** The number of words of the current command that have arrived. */
+  private wordCount = 0
+  /** Null between calls of `push`, so that it does not retain a chunk. */
+  private views: Views | null = null
   /** Arguments still expected for the current command. */
   private missing = 0
   private wordsBytes = 0
@@ -41,9 +56,14 @@ export class RespParser extends PieceReader {
   /** Why the rest of the current command is skipped. */
   private excess: Error | 'bytes' | null = null
 
-  constructor(onCommand: (words: Words) => void) {
+  constructor(receiver: CommandReceiver) {
     super()
-    this.onCommand = onCommand
+    this.receiver = receiver
+  }
+
+  override push(chunk: Buffer): void {
+    super.push(chunk)
+    this.views = null
   }
 
   /** The memory held by the command that has not arrived completely. */
@@ -63,7 +83,7 @@ export class RespParser extends PieceReader {
     if (bytes[at] !== 42) {
       const words = splitLine(bytes.subarray(at, lineEnd))
       if (words === null) throw new ProtocolError('unbalanced quotes in request')
-      if (words.length > 0) this.onCommand(words)
+      if (words.length > 0) this.receiver.command(toName(words[0]!), words.slice(1))
       return end + 1
     }
     const count = numberOf(bytes, at + 1, lineEnd)
@@ -72,7 +92,8 @@ export class RespParser extends PieceReader {
     this.missing = Math.max(0, count)
     const { argumentsMax } = commandLimits
     this.excess = count - 1 > argumentsMax ? tooMany('arguments', count - 1, argumentsMax) : null
-    this.commandBytes = 0
+    this.commandBytes = this.wordCount = 0
+    this.args = new Array(Math.max(0, Math.min(count - 1, reservedArgumentsMax)))
     return end + 1
   }
 
@@ -87,7 +108,7 @@ export class RespParser extends PieceReader {
       )
     else if (this.commandBytes + length > commandLimits.argumentBytesMax) this.excess ??= 'bytes'
     if (this.excess !== null) {
-      this.words.length = this.wordsBytes = 0
+      this.args.length = this.wordsBytes = 0
       this.commandBytes += length
       this.skippedBytes = length + 2
       return from
@@ -96,7 +117,10 @@ export class RespParser extends PieceReader {
       this.needs(from - at + length + 2)
       return at
     }
-    this.words.push(bytes.subarray(from, from + length))
+    if (this.views?.bytes !== bytes) this.views = new Views(bytes)
+    if (this.wordCount === 0) this.name = toName(bytes, from, from + length)
+    else this.args[this.wordCount - 1] = this.views.of(from, from + length)
+    this.wordCount++
     this.wordsBytes += length + respLimits.argumentOverheadBytes
     this.commandBytes += length
     this.endWord()
@@ -112,18 +136,16 @@ export class RespParser extends PieceReader {
 
   private endWord(): void {
     if (--this.missing > 0) return
-    const { words, excess } = this
-    this.words = []
+    const { name, args, excess, commandBytes: bytes } = this
+    this.name = ''
+    this.args = noArguments
     this.wordsBytes = 0
-    if (excess !== 'bytes') this.onCommand(excess ?? words)
-    else
-      this.onCommand(
-        new RoundhouseError('TOO_LARGE', {
-          what: 'command',
-          bytes: this.commandBytes,
-          max: commandLimits.argumentBytesMax,
-        }),
-      )
+    if (excess === null) this.receiver.command(name, args)
+    else if (excess !== 'bytes') this.receiver.skipped(excess)
+    else {
+      const max = commandLimits.argumentBytesMax
+      this.receiver.skipped(new RoundhouseError('TOO_LARGE', { what: 'command', bytes, max }))
+    }
   }
 }
 

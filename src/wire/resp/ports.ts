@@ -18,11 +18,25 @@ import type { Traffic } from './traffic.ts'
 /** How the node appears to a client: as one server that has all keys, or as a member of a Redis Cluster. */
 export type RedisMode = 'standalone' | 'cluster'
 
+/** A command's name, with what it refers to. The dispatcher looks it up once per request. */
+export interface CommandName {
+  /** In upper case. */
+  readonly name: string
+  /** The command that runs on a shard. */
+  readonly command: Command | undefined
+  /** Whether the protocol layer implements the command itself, which takes precedence. */
+  readonly isOwn: boolean
+  /** In upper case. */
+  readonly subcommands: readonly string[] | undefined
+}
+
 export interface RedisRequest {
   readonly kind: 'command'
   /** The command's name as the client wrote it, and in upper case. */
   readonly written: string
   readonly name: string
+  /** Null if there is no such command. */
+  readonly known: CommandName | null
   readonly args: readonly Buffer[]
   readonly bytes: number
 }
@@ -69,7 +83,7 @@ export interface DispatcherPort<Client> {
   readonly startupBytes: number
   readonly runId: string
   nextId(): number
-  isKnown(name: string): boolean
+  lookUp(written: string): CommandName | null
   fullNameOf(request: RedisRequest): string | null
   resetStats(expiredKeys: number): void
   run(client: Client, request: RedisRequest): RespReply | Promise<RespReply> | KeyCall

@@ -7,9 +7,10 @@ import { ProtocolError, RespParser, respLimits } from '../../../src/wire/resp/pa
 /** Parses the commands in `bytes`, fed in chunks that end at `splitPoints`. */
 function parse(bytes: Buffer, splitPoints: readonly number[] = []): (string[] | string)[] {
   const commands: (string[] | string)[] = []
-  const parser = new RespParser(words =>
-    commands.push(words instanceof Error ? words.message : words.map(word => word.toString('latin1'))),
-  )
+  const parser = new RespParser({
+    command: (name, args) => commands.push([name, ...args.map(word => word.toString('latin1'))]),
+    skipped: error => commands.push(error.message),
+  })
   let from = 0
   for (const splitAt of [...splitPoints.map(each => each % (bytes.length + 1)), bytes.length].sort(
     (a, b) => a - b,
@@ -60,9 +61,10 @@ describe('commands of a Redis client', () => {
     const count = commandLimits.argumentsMax + 2
     const value = encode([Buffer.alloc(respLimits.bulkBytesMax)]).subarray('*1\r\n'.length)
     const results: unknown[] = []
-    const parser = new RespParser(words =>
-      results.push(words instanceof Error ? words.message : words.length),
-    )
+    const parser = new RespParser({
+      command: (_, args) => results.push(1 + args.length),
+      skipped: error => results.push(error.message),
+    })
     parser.push(Buffer.from(`*${count}\r\n${'$0\r\n\r\n'.repeat(count)}*10\r\n`))
     for (let i = 0; i < 9; i++) parser.push(value)
     assert.equal(parser.incompleteBytes, 0)
@@ -95,7 +97,7 @@ describe('commands of a Redis client', () => {
     )
     fc.assert(
       fc.property(fc.array(piece, { maxLength: 20 }), pieces => {
-        const parser = new RespParser(() => {})
+        const parser = new RespParser({ command() {}, skipped() {} })
         try {
           for (const each of pieces) parser.push(Buffer.from(each))
         } catch (error) {

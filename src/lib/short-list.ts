@@ -1,0 +1,12 @@
+/** Searches in lists of a few items. V8 inlines these loops, whereas `indexOf` and `includes` cost a call of their own. */
+
+export function indexIn<Item>(list: readonly Item[], item: Item): number {
+  for (let i = 0; i < list.length; i++) if (list[i] === item) return i
+  return -1
+}
+
+/** It is separate from `indexIn`, so that V8 compiles it for numbers only. */
+export function hasNumber(list: readonly number[], number: number): boolean {
+  for (let i = 0; i < list.length; i++) if (list[i] === number) return true
+  return false
+}
