@@ -39,6 +39,8 @@ export class StateSpace {
   private readonly root: Root
   private readonly directory: Rows
   private readonly path: string
+  /** The last count, which holds until the next commit. */
+  private used: { readonly transaction: number; readonly bytes: number } | null = null
 
   constructor(root: Root, directory: Rows, statePath: string) {
     this.root = root
@@ -48,7 +50,9 @@ export class StateSpace {
 
   measure(): StateUsage {
     return this.locked((pages, file) => {
-      const usedBytes = pages.usedPages() * pages.pageBytes
+      if (this.used?.transaction !== pages.transaction)
+        this.used = { transaction: pages.transaction, bytes: pages.usedPages() * pages.pageBytes }
+      const usedBytes = this.used.bytes
       return { usedBytes, reusableBytes: Math.max(0, allocatedBytes(fstatSync(file)) - usedBytes) }
     })
   }
