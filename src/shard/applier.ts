@@ -131,6 +131,8 @@ export class Applier {
       this.deferred.delete(replica)
       if (replica.halted !== null || replica.isInstalling) continue
       this.finish(replica, this.apply(replica, this.options.clock.now() + applyBudgetMs, this.budget))
+      // Writes can wait behind seconds of sweeps that an earlier, large write has paid for (sweep-debt.ts).
+      if (replica.hasCommitted) replica.noteBusy()
       // The checkpointer must see what was applied, also if the replica was not dirty in this turn.
       this.loop.touch(replica)
     }

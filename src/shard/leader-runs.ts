@@ -28,7 +28,7 @@ import type { ReplicaView } from './replica-view.ts'
 
 export const leaderRunLimits = {
   /** The time that all shards of a node may spend on batches in one turn. */
-  turnMs: 5,
+  turnMs: 10,
   /** The pieces of one shard that may be uncommitted. */
   piecesBytesMax: 2 * 1024 * 1024,
   /** How long effects wait for the log to accept their next entry. A long run has usually outlived its caller's deadline. */

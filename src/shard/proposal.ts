@@ -14,7 +14,7 @@ export interface Write {
   readonly level?: number
   readonly isIndependent?: boolean
   readonly database?: number | undefined
-  /** No other copy of the request has been sent, and none will be once this one is answered. */
+  /** No other copy of the request has been sent, and none will be once this one has a response. */
   readonly isOnlyCopy?: boolean
   /** Returns true once an earlier write that this one must not overtake was rejected. */
   readonly isWithdrawn?: (() => boolean) | undefined

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { crc32 as zlib } from 'node:zlib'
 import fc from 'fast-check'
 import { toLatin1 } from '../../src/lib/bytes.ts'
-import { crc32, crc32Combined, crc32Latin1, crc32Short } from '../../src/lib/crc.ts'
+import { crc32, crc32Combined, crc32Latin1, crc32OfView, crc32Short } from '../../src/lib/crc.ts'
 
 describe('CRC-32', () => {
   const bytes = fc.uint8Array({ maxLength: 300 })
@@ -24,6 +24,14 @@ describe('CRC-32', () => {
         )
       }),
     ))
+
+  it('of a range of a DataView matches zlib, for every length and alignment', () => {
+    const bytes = Uint8Array.from({ length: 140 }, (_, i) => i * 151).subarray(3)
+    const view = new DataView(bytes.buffer, bytes.byteOffset)
+    for (let from = 0; from < 4; from++)
+      for (let to = from + 1; to <= bytes.length; to++)
+        assert.equal(crc32OfView(view, from, to, 0xfedc_ba98), zlib(bytes.subarray(from, to), 0xfedc_ba98))
+  })
 
   it('of a string treats each character as a byte', () =>
     fc.assert(

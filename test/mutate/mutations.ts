@@ -1063,8 +1063,8 @@ export const mutations: readonly Mutation[] = [
     reason:
       'A write in flight to a partitioned leader is reported as rejected, and is applied when the connection recovers.',
     file: 'src/node/routing/forwarded-calls.ts',
-    find: "reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))",
-    replace: "reject(new RoundhouseError('NOT_READY', { why }))",
+    find: "failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why }))",
+    replace: "failureOf(new RoundhouseError('NOT_READY', { why }))",
   },
 
   // --- Releases -------------------------------------------------------------------------------------------------------

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { sweepEnvelope } from '../../src/commands/machine/machine.ts'
 import { sweep } from '../../src/commands/server/sweep.ts'
 import { commands } from '../../src/commands/table.ts'
 import { backgroundMsPerTurn } from '../../src/shard/background.ts'
@@ -56,6 +57,16 @@ describe('background work', () => {
         `a write waited for ${Math.max(...waitsMs)} ms`,
       )
     })
+
+  it('does not fail a write that waits behind more sweeps than its timeout allows for', async () => {
+    const { host, work } = await expiredHost(100)
+    const replica = host.host.replica(1)!
+    for (let i = 0; i < 70; i++) replica.writes.proposeOwn(sweepEnvelope(replica.stampMs()!, 1))
+    const result = host.propose(1, 'SET', 'probe', 'v')
+    assert.ok(await host.run(60_000, () => result.length > 0))
+    assert.ok(work.ms > 5_000)
+    assert.equal(result[0]!.ok, true)
+  })
 
   it('leaves most of the time to other work', async () => {
     const { host, work, clock } = await expiredHost(0.1)

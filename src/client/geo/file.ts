@@ -57,7 +57,7 @@ export function readGeoFile(text: string, columns: GeoColumns = {}): GeoFile {
     else replaced++
     objects.set(object.id, object)
     if (kind === 'unclear')
-      doubt = `${row.where}: ${quoted(object.id)} was read as a place, because its numbers are not the totals of the rows above`
+      doubt = `${row.where}: ${quoted(object.id)} was read as a geo object, because its numbers are not the totals of the rows above`
   }
   if (skipped.length > 0)
     warnings.push(`rows with totals or averages were left out: ${skipped.length}, first on ${skipped[0]}`)

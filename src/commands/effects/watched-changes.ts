@@ -15,7 +15,7 @@ export class WatchedChanges {
   private readonly rings: readonly ChangeRing[]
   private changes: RowChange[] = []
   private current: RowChange | null = null
-  /** Answers a ring's questions about the current change. */
+  /** Describes the current change to a ring. */
   private readonly source = { of: () => this.current!.events, get: () => this.current!.old }
 
   constructor(base: RowStore, rings: readonly ChangeRing[]) {

@@ -16,7 +16,7 @@ import { isLargeWrite } from './large-writes.ts'
  * - A change in how an existing command is applied tests `keyspace.level >= 5`. That is the level recorded in the entry,
  *   so all replicas decide alike, also on replay. Entries that a replica proposes by itself (sweeps, clock, verification)
  *   record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
- * - Code outside the state machine tests `register.level >= 5`. A stale copy reports a lower level, never a higher one.
+ * - Code outside the state machine tests `metadata.level >= 5`. A stale copy reports a lower level, never a higher one.
  *
  * | level | adds |
  * |---|---|

@@ -2,8 +2,8 @@ import { busyMs } from '../../shard/replica.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { ShardContext } from './context.ts'
 
-/** The interval between two questions to a shard's leader. It must be well below `busyMs`. */
-const askIntervalMs = 250
+/** The interval between two queries to a shard's leader. It must be well below `busyMs`. */
+const queryIntervalMs = 250
 
 /**
  * Knows which shards are busy: working through a backlog or on one long call. A call whose timeout ends then has only been
@@ -12,8 +12,8 @@ const askIntervalMs = 250
 export class BusyShards {
   private readonly options: Pick<ShardContext, 'host' | 'peers' | 'clock' | 'addressOf'>
   private readonly busyUntilMs = new Map<number, number>()
-  /** Infinity while a question is in flight. */
-  private readonly nextAskMs = new Map<number, number>()
+  /** Infinity while a query is in flight. */
+  private readonly nextQueryMs = new Map<number, number>()
 
   constructor(options: BusyShards['options']) {
     this.options = options
@@ -28,17 +28,17 @@ export class BusyShards {
     this.busyUntilMs.set(shard, this.options.clock.now() + busyMs)
   }
 
-  /** Asks the node that a slow call was forwarded to. */
-  ask(shard: number, node: string): void {
+  /** Queries the node that a slow call was forwarded to. */
+  query(shard: number, node: string): void {
     const { peers, clock, addressOf } = this.options
     const address = addressOf(node)
-    if (address === null || clock.now() < (this.nextAskMs.get(shard) ?? 0)) return
-    this.nextAskMs.set(shard, Number.POSITIVE_INFINITY)
-    const answered = ({ isBusy }: { readonly isBusy: boolean }) => {
+    if (address === null || clock.now() < (this.nextQueryMs.get(shard) ?? 0)) return
+    this.nextQueryMs.set(shard, Number.POSITIVE_INFINITY)
+    const received = ({ isBusy }: { readonly isBusy: boolean }) => {
       if (isBusy) this.note(shard)
-      this.nextAskMs.set(shard, clock.now() + askIntervalMs)
+      this.nextQueryMs.set(shard, clock.now() + queryIntervalMs)
     }
     // A node that cannot be reached, or runs an earlier release, counts as not busy.
-    callPeer(peers, address, 'busy', { shard }, busyMs).then(answered, () => answered({ isBusy: false }))
+    callPeer(peers, address, 'busy', { shard }, busyMs).then(received, () => received({ isBusy: false }))
   }
 }

@@ -95,7 +95,7 @@ export class ShardCalls {
     this.busy = new BusyShards(options)
     this.forwarded = new ForwardedCalls({
       isLate: located => this.isLate(located),
-      onSlow: (shard, node) => this.busy.ask(shard, node),
+      onSlow: (shard, node) => this.busy.query(shard, node),
       ...{ clock, leaderTerm, isPartitioned: shard => this.isPartitioned(shard) },
       leaderOf: shard => (this.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)),
     })

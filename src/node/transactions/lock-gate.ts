@@ -318,7 +318,9 @@ class ShardQueue {
     const { replica } = this
     if (!replica.isLeader || replica.raft.term !== term) return replica.notLeader()
     if (isOrderBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
-    if (nowMs < located.deadline && located.call.signal?.aborted !== true) return null
+    // In a busy shard, the FINISH that releases the key may only be waiting for its turn.
+    const isInTime = nowMs < located.deadline || replica.isBusyLeader
+    if (isInTime && located.call.signal?.aborted !== true) return null
     const why = `the call timed out waiting for a transaction in shard ${replica.group}`
     return new RoundhouseError('NOT_READY', { why })
   }

@@ -73,7 +73,7 @@ describe('a CSV file of positions', () => {
     assert.deepEqual(read(`${rows}Total,48.85,2.35`), [...places, 'Total 48.85 2.35'])
     assert.match(
       readGeoFile(`${rows}Total,48.85,2.35`).warnings.join(),
-      /line 4: "Total" was read as a place/,
+      /line 4: "Total" was read as a geo object/,
     )
   })
 

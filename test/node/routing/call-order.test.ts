@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { shardCountMax } from '../../../src/api/slot.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 
 /** Whether each promise has settled. Null means that there is nothing to wait for. */
@@ -15,7 +16,8 @@ async function settled(...promises: readonly (Promise<void> | null)[]): Promise<
 
 /** The number of shards that are tracked, which is zero when no call is in flight. */
 function remembered(order: CallOrder): number {
-  return (order as unknown as { readonly queues: ReadonlyMap<number, unknown> }).queues.size
+  const { queues } = order as unknown as { readonly queues: { get(shard: number): unknown } }
+  return Array.from({ length: shardCountMax }, (_, shard) => queues.get(shard)).filter(Boolean).length
 }
 
 /** The kinds of call: a write to a locally led shard, and any other call. */
@@ -31,6 +33,20 @@ describe('the call order of a stream', () => {
     const order = new CallOrder()
     order.enter(1, other)
     assert.equal(order.enter(2, other).previous, null)
+  })
+
+  it('keeps the queues of many shards apart, in whatever order they end', () => {
+    const order = new CallOrder()
+    const shards = [3, 67, 131, 4_035, 4]
+    const turns = shards.map(shard => order.enter(shard, other))
+    for (const [ended, at] of [1, 3, 0, 4, 2].entries()) {
+      assert.equal(turns[at]!.previous, null)
+      const behind = order.enter(shards[at]!, other)
+      assert.notEqual(behind.previous, null)
+      turns[at]!.leave()
+      behind.leave()
+      assert.equal(remembered(order), shards.length - ended - 1)
+    }
   })
 
   it('holds a call until the one before it on its shard is settled', async () => {
