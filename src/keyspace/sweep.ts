@@ -124,7 +124,10 @@ export class Sweeper {
     from: string,
     skipsLocked: boolean,
   ): readonly [row: string, value: Uint8Array] | undefined {
-    for (const garbage of this.keys.rows.range(from, endOf(prefixes.garbage), true))
+    // The rows remember one drained range per namespace. A later start would replace it, and every sweep would then pass
+    // over the tombstones of all earlier ones.
+    const isDraining = from === prefixes.garbage
+    for (const garbage of this.keys.rows.range(from, endOf(prefixes.garbage), isDraining))
       if (!skipsLocked || !this.keys.isLocked(toLatin1(garbage[1]))) return garbage
     return undefined
   }
