@@ -1,0 +1,45 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { type Envelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { StateMachine, sweepEnvelope } from '../../src/commands/machine/machine.ts'
+import { supportedLevel } from '../../src/commands/machine/release.ts'
+import { commands } from '../../src/commands/table.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
+import { prefixes } from '../../src/keyspace/rows/rows.ts'
+import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
+
+/** Counts the deleted garbage rows that ranges pass over, as they do in a memtable. */
+class CountingRows extends MemoryRows {
+  passed = 0
+  private readonly tombstones: string[] = []
+
+  override delete(key: string): void {
+    if (key.startsWith(prefixes.garbage)) this.tombstones.push(key)
+    super.delete(key)
+  }
+
+  override range(from: string, to: string): Iterable<readonly [string, Bytes]> {
+    this.passed += this.tombstones.filter(key => key >= from && key < to).length
+    return super.range(from, to)
+  }
+}
+
+describe('sweeping the rows of deleted collections', () => {
+  it('passes over each tombstone about once, however many sweeps it takes', () => {
+    const count = 300
+    const rows = new CountingRows()
+    const machine = new StateMachine(rows, commands)
+    let index = 0
+    const apply = (envelope: Envelope) => machine.apply(++index, encodeEnvelope(envelope))
+    const run = (command: string, ...args: string[]) =>
+      apply({ timestampMs: 1, session: null, operations: [{ command, args: args.map(fromUtf8) }] })
+    for (let i = 0; i < count; i++) {
+      run('RPUSH', 'list', 'element')
+      run('DEL', 'list')
+    }
+    let sweeps = 0
+    for (; machine.nextExpiry() !== null; sweeps++) apply(sweepEnvelope(1, 8, supportedLevel))
+    assert.ok(sweeps > 50)
+    assert.ok(rows.passed <= 2 * count, `${rows.passed} tombstones were passed over`)
+  })
+})
