@@ -33,7 +33,10 @@ const subcommands = [backupSubcommand(openState), restoreSubcommand]
 
 const noise = Buffer.from(new Prng(1).bytes(2 ** 20)).toString('base64')
 /** Different for each index, and barely compressible. */
-const valueAt = (i: number) => `${i} ${noise.slice((i * 7_919) % 2 ** 20)}`.slice(0, valueBytes)
+function valueAt(i: number): string {
+  const from = (i * 7_919) % 2 ** 20
+  return `${i} ${noise.slice(from, from + valueBytes)}`.slice(0, valueBytes)
+}
 const batchAt = (batch: number) => Array.from({ length: batchSize }, (_, i) => batch * batchSize + i)
 /** A batch shares a slot, so that loading it is not a transaction across shards. */
 const keyAt = (i: number) => `{${Math.floor(i / batchSize)}}${i}`
