@@ -7,6 +7,7 @@ import { storedBytesMax } from '../commands/machine/operations.ts'
 import { runsScript } from '../commands/scripts/run.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../commands/shared/entry-result.ts'
 import type { RoundhouseError } from '../errors.ts'
+import type { SessionUse } from '../keyspace/sessions.ts'
 import { type Bytes, emptyBytes } from '../lib/bytes.ts'
 import type { Write } from './proposal.ts'
 
@@ -48,8 +49,9 @@ export class ComputedBatch implements ComputedWrites {
   readonly results: EntryResult[] = []
   bytes = 0
   isFreeing = true
-  /** If false, nothing that the results depend on is missing from the log, and they need only be confirmed like reads. */
-  needsEntry = false
+  private hasLastingWrite = false
+  /** The successors of its writes that are not in this batch. */
+  private readonly laterWrites = new Set<SessionUse | null>()
 
   constructor(timestampMs: number, revision: number) {
     this.timestampMs = timestampMs
@@ -58,6 +60,13 @@ export class ComputedBatch implements ComputedWrites {
 
   get nextRevision(): number {
     return this.revision + this.writes.length
+  }
+
+  /** If false, nothing that the results depend on is missing from the log, and they need only be confirmed like reads. */
+  get needsEntry(): boolean {
+    // A successor may change the rows before the caller has its response. A retry must then get the stored result,
+    // because running again would put it after that successor.
+    return this.hasLastingWrite || this.laterWrites.size > 0
   }
 
   add(caller: Write, effects: Effects, table: CommandTable): void {
@@ -73,6 +82,8 @@ export class ComputedBatch implements ComputedWrites {
     this.isFreeing &&= effects.isFreeing
     // Unless the session stores the result, a delayed copy of the call could run later and write after all.
     const mayHaveCopy = session !== null && caller.isOnlyCopy !== true
-    this.needsEntry ||= effects.changes.length > 0 || effects.needsClock || mayHaveCopy
+    this.hasLastingWrite ||= effects.changes.length > 0 || effects.needsClock || mayHaveCopy
+    this.laterWrites.delete(caller.session)
+    if (caller.successor != null) this.laterWrites.add(caller.successor)
   }
 }

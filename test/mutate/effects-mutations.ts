@@ -78,6 +78,14 @@ export const effectsMutations: readonly Mutation[] = [
     replace: 'return',
   },
   {
+    name: 'retried-script-follows-successor',
+    reason:
+      'A forwarded script changes nothing and is not stored. Its retry runs after the next write of its pipeline.',
+    file: batch,
+    find: ' || this.laterWrites.size > 0',
+    replace: '',
+  },
+  {
     name: 'script-reports-uncommitted-expiry',
     reason: 'A script reports a key as expired, and a leader with a slower clock brings it back.',
     file: batch,

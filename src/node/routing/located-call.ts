@@ -1,6 +1,7 @@
 import type { Command } from '../../commands/command.ts'
 import { asFurtherCopy } from '../../commands/scripts/request.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
+import type { SessionUse } from '../../keyspace/sessions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call } from '../ports.ts'
 import type { CallOutcome, Failure } from './call-outcome.ts'
@@ -26,6 +27,8 @@ export interface LocatedCall extends Part {
   outcome: CallOutcome | null
   /** The first attempt that may have been applied. */
   unknown: Failure | null
+  /** See `Write.successor`. */
+  successor: SessionUse | null
 }
 
 export function locate(
@@ -44,6 +47,7 @@ export function locate(
     isAtFollower: false,
     outcome: null,
     unknown: null,
+    successor: null,
   }
 }
 

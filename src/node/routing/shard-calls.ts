@@ -359,6 +359,7 @@ export class ShardCalls {
         what: 'batch',
         accepted: 'key writes with sessions',
       })
+    for (let i = 1; i < batch.length; i++) batch[i - 1]!.successor = batch[i]!.call.session
     const outcomes = await this.startAll(replica, batch)
     return encodeOutcomes(outcomes.map(each => (each.status === 'applied' ? each.result : each.error)))
   }
@@ -403,7 +404,7 @@ export class ShardCalls {
 
   private submit(
     replica: Replica,
-    { command, args, call, deadline, isAtFollower }: LocatedCall,
+    { command, args, call, deadline, isAtFollower, successor }: LocatedCall,
     done: (outcome: CallOutcome) => void,
     isWithdrawn?: () => boolean,
   ): void {
@@ -433,6 +434,7 @@ export class ShardCalls {
         isIndependent,
         database,
         isOnlyCopy: command.name === internalNames.run && isOnlyCopy(args),
+        successor,
         isWithdrawn,
         deadline,
         settle,

@@ -5,7 +5,7 @@ import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { callOf } from '../scripted-calls.ts'
 import { SimCluster } from '../sim-cluster.ts'
 import { plays } from './races.ts'
-import { evalOf, sceneOn } from './scene.ts'
+import { evalOf, sceneOn, sendPipeline } from './scene.ts'
 
 describe('scripts that a leader runs', () => {
   const cluster = new SimCluster(3, { isWatched: true, shardCount: 1 })
@@ -17,6 +17,7 @@ describe('scripts that a leader runs', () => {
     for (const node of cluster.machines.map(({ node }) => node!)) {
       const execute = node.execute.bind(node)
       node.execute = call => {
+        if (call.hops > 0) return execute(call)
         const at = outcomes.push('pending') - 1
         const result = execute(call)
         result.then(() => 'done', String).then(outcome => outcomes.splice(at, 1, outcome))
@@ -55,5 +56,19 @@ describe('scripts that a leader runs', () => {
       0,
     )
     assert.equal(await entriesOf({ ...call, session: newSession() }), 1)
+  })
+
+  it('need no entry if they are forwarded together and none of them changes anything', async () => {
+    const scene = sceneOf('forwarded')
+    const { run, key, replica, other } = scene
+    const call = evalOf("return redis.call('del', KEYS[1])", key)
+    await run(call, other)
+    const { lastIndex } = replica.raft
+    const sent = await sendPipeline(scene, other!, [call, call, call])
+    assert.deepEqual(
+      sent.map(({ text }) => text),
+      ['0', '0', '0'],
+    )
+    assert.equal(replica.raft.lastIndex, lastIndex)
   })
 })

@@ -6,12 +6,14 @@ import { runsScript } from '../../../src/commands/scripts/run.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
+import type { Peers } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
+import { batchCommand } from '../../../src/node/routing/write-batch.ts'
 import type { Write } from '../../../src/shard/proposal.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
-import type { SimCluster } from '../sim-cluster.ts'
+import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 import { reloadBetweenPieces, watchLargeWrite } from './pieces.ts'
-import { evalOf, type Scene, sceneOn, withLongRuns } from './scene.ts'
+import { evalOf, type Scene, sceneOn, sendPipeline, withLongRuns } from './scene.ts'
 
 const append = "return redis.call('append', KEYS[1], ARGV[1])"
 const get = "return redis.call('get', KEYS[1])"
@@ -26,6 +28,7 @@ export const plays = {
   readAtIsolatedLeader,
   repeatWithoutWrite,
   overtakeFirstCopy,
+  loseBatchResponse,
   seeExpiry,
   watchLargeWrite,
   reloadBetweenPieces,
@@ -48,7 +51,8 @@ const areDone = (...sent: readonly Sent[]) => sent.every(({ outcome }) => outcom
 const leadsSince = ({ replica }: Scene, term: number) => replica.isLeader && replica.raft.term === term
 
 /** A script's first call in a shard stores it, which is a write. */
-const store = ({ run, key }: Scene, script: string) => run(evalOf(script, `${key}-other`, ''))
+const store = ({ run, key }: Scene, script: string, at?: SimMachine) =>
+  run(evalOf(script, `${key}-other`, ''), at)
 
 /** Puts a write into the log, past the queue. Returns whether Raft has accepted it. */
 function proposeAppend({ leader, replica, key }: Scene): boolean {
@@ -168,6 +172,31 @@ async function overtakeFirstCopy(scene: Scene): Promise<string | null> {
   leader.node?.host.touch(replica)
   await cluster.world.run(cluster.world.nowMs + 2_000, () => isSettled)
   return areDone(retried) ? checkUnchanged(scene) : null
+}
+
+/** A script changes nothing, and the next one of its pipeline writes. Their node gets no response and sends both again. */
+async function loseBatchResponse(scene: Scene): Promise<string | null> {
+  const { other, key, run } = scene
+  if (other?.node == null) return null
+  await store(scene, appendIfPresent, other)
+  await store(scene, append, other)
+  const { peers } = (other.node.router.shards as unknown as { readonly options: { peers: Peers } }).options
+  const { execute } = peers
+  peers.execute = async (address, call, ...rest) => {
+    const result = await execute.call(peers, address, call, ...rest)
+    if (call.command !== batchCommand || peers.execute === execute) return result
+    peers.execute = execute
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the response is lost' })
+  }
+  const calls = [evalOf(appendIfPresent, key, 'b'), evalOf(append, key, 'a')]
+  const sent = await withLongRuns(
+    scene,
+    () => {},
+    () => sendPipeline(scene, other, calls),
+  )
+  peers.execute = execute
+  const read = await run(callOf('GET', key))
+  return areDone(...sent, read) && read.text !== 'a' ? `a script has run after the next one on ${key}` : null
 }
 
 async function checkUnchanged({ run, key }: Scene): Promise<string | null> {

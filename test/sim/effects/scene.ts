@@ -3,6 +3,7 @@ import { sessionId } from '../../../src/api/sessions.ts'
 import type { SessionUse } from '../../../src/keyspace/sessions.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
+import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { leaderRunLimits } from '../../../src/shard/leader-runs.ts'
 import type { LongRunner } from '../../../src/shard/ports.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
@@ -13,12 +14,14 @@ import type { SimCluster, SimMachine } from '../sim-cluster.ts'
 export interface Scene {
   readonly cluster: SimCluster
   readonly leader: SimMachine
+  /** Another running node, if there is one. */
+  readonly other: SimMachine | undefined
   readonly replica: Replica
   /** No other scenario uses this key, or one that starts with it. */
   readonly key: string
   readonly newSession: () => SessionUse
-  /** Sends the call to the leader and waits for its outcome. */
-  readonly run: (call: Call) => Promise<Sent>
+  /** Sends the call to a node, by default the leader, and waits for its outcome. */
+  readonly run: (call: Call, at?: SimMachine) => Promise<Sent>
 }
 
 /** Returns null if the shard has no leader. */
@@ -30,6 +33,7 @@ export function sceneOn(cluster: SimCluster, random: Prng, name: string): Scene 
   return {
     cluster,
     leader,
+    other: cluster.machines.find(each => each !== leader && each.node !== null),
     replica: leader.node!.host.group(shard)!,
     key: `{${keyIn(shard, shardCount)}}effects-${name}`,
     newSession: () => ({
@@ -37,8 +41,8 @@ export function sceneOn(cluster: SimCluster, random: Prng, name: string): Scene 
       sequence: 1,
       ackedBelow: 1,
     }),
-    async run(call) {
-      const sent = send(leader, call)
+    async run(call, at = leader) {
+      const sent = send(at, call)
       await settle(cluster, [sent])
       return sent
     },
@@ -47,6 +51,20 @@ export function sceneOn(cluster: SimCluster, random: Prng, name: string): Scene 
 
 export const evalOf = (script: string, key: string, ...args: readonly string[]): Call =>
   callOf('EVAL', script, '1', key, ...args)
+
+/** Sends the calls at once, as a Redis connection does, and waits for their outcomes. */
+export async function sendPipeline(
+  { cluster, newSession }: Scene,
+  at: SimMachine,
+  calls: readonly Call[],
+): Promise<Sent[]> {
+  const [order, session] = [new CallOrder(), newSession()]
+  const sent = calls.map((call, i) =>
+    send(at, { ...call, order, session: { ...session, sequence: i + 1 }, isSessionOwn: true }),
+  )
+  await settle(cluster, sent)
+  return sent
+}
 
 /**
  * Runs `play` while every script of the shard counts as long, and its effects travel one row at a time. `onRun` is called
