@@ -64,6 +64,8 @@ export interface SessionUsage {
 
 /** The feature level that introduced receipts and origins. */
 const isolationLevel = 4
+/** From this feature level, the receipts that a new row adopts count toward the session's limit of replies. */
+const adoptionLimitLevel = 5
 /** The session is included in the count of its origin. */
 const flagCounted = 1
 /** Receipts of the session may have been removed before its row adopted them. */
@@ -112,7 +114,7 @@ export class SessionTable {
     }
     if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost()
     if (row.sequences.length - lowerBound(row.sequences, mark) >= limits.sessionSequencesMax)
-      return full('unacknowledged sequences of this session', limits.sessionSequencesMax)
+      return windowFull()
     return isNew
   }
 
@@ -141,7 +143,15 @@ export class SessionTable {
     if (mayBeReceipted && this.receipts.mayHaveRemoved(id, use.sequence)) return receiptLost()
     if (level < isolationLevel)
       return this.count >= limits.sessionsMax ? full('sessions in this shard', limits.sessionsMax) : isNew
-    return isSingleUse(use) ? this.admitReceipt(aheadMs) : this.admitSession(id)
+    if (isSingleUse(use)) return this.admitReceipt(aheadMs)
+    const isFull = level >= adoptionLimitLevel && this.adoptable(use, id).length >= limits.sessionSequencesMax
+    return isFull ? windowFull() : this.admitSession(id)
+  }
+
+  /** The receipts that become the replies of the session's new row. */
+  private adoptable({ ackedBelow }: SessionUse, id: string): ReturnType<Receipts['of']> {
+    const receipts = this.receipts.count === 0 ? [] : this.receipts.of(id)
+    return receipts.filter(([sequence]) => sequence >= ackedBelow)
   }
 
   /** Receipts from the future are removed last. If they filled the table, the horizon would pass every correct clock. */
@@ -188,8 +198,8 @@ export class SessionTable {
     const isCounted = level >= isolationLevel
     const flags = (isCounted ? flagCounted : 0) | (this.receipts.mayHaveRemoved(id, 1) ? flagReceiptsLost : 0)
     const row = newSession(id, flags, logNowMs + limits.sessionIdleMs)
-    for (const [sequence, result] of this.receipts.count === 0 ? [] : this.receipts.of(id))
-      if (sequence >= use.ackedBelow) this.store.add(row, row.sequences.length, sequence, result)
+    for (const [sequence, result] of this.adoptable(use, id))
+      this.store.add(row, row.sequences.length, sequence, result)
     this.rows.put(dueKey(row.filedMs, 'session', id), emptyRow)
     writeCount(this.rows, systemRows.sessions, this.count + 1)
     if (isCounted) this.addToOrigin(id, 1)
@@ -283,6 +293,10 @@ function stale({ sequence }: SessionUse, ackedBelow: number): SessionCheck {
 
 function full(what: string, max: number): SessionCheck {
   return rejection(new RoundhouseError('SESSION_FULL', { what, max }))
+}
+
+function windowFull(): SessionCheck {
+  return full('unacknowledged sequences of this session', limits.sessionSequencesMax)
 }
 
 function receiptLost(): SessionCheck {

@@ -96,6 +96,26 @@ describe('idempotency keys', () => {
   })
 })
 
+describe('a session whose ID looks like an idempotency key', () => {
+  /** Fills its window with receipts, and then continues with two values of `ackedBelow`. */
+  function continued(level: number): string[] {
+    Object.assign(limits, { sessionSequencesMax: 3 })
+    const shard = new Shard()
+    const write = (sequence: number, ackedBelow: number) =>
+      shard.write(idempotencyKey(start), sequence, ackedBelow, level)
+    for (const sequence of [1, 2, 3, 4]) write(sequence, 1)
+    return [write(5, 2), write(5, 3), write(4, 3)]
+  }
+
+  it('counts its receipts toward the limit of unacknowledged replies', () => {
+    assert.deepEqual(continued(5), ['SESSION_FULL', 'applied 5', 'repeated 4'])
+  })
+
+  it('may exceed that limit in an entry of feature level 4', () => {
+    assert.deepEqual(continued(4), ['applied 5', 'repeated 5', 'repeated 4'])
+  })
+})
+
 describe('sessions at feature level 4', () => {
   it('are limited per origin, so a program that leaks them blocks only itself', () => {
     const shard = new Shard()
