@@ -7,11 +7,14 @@ import { type Calls, type Operation, oneOf, valuesOf } from './calls.ts'
 
 export const accounts = Array.from({ length: 6 }, (_, i) => `account:${i}`)
 
-/** It writes values that it has read, so a lost update or a torn read changes the total. */
+/**
+ * It writes values that it has read, so a lost update or a torn read changes the total. It uses no command that a simulated
+ * older release may lack (`Swarm.newCommand`), because a script on such a node rightly fails.
+ */
 const transferScript = `local from, to, amount = unpack(ARGV)
   redis.call('set', from, (redis.call('get', from) or 0) - amount)
   redis.call('set', to, (redis.call('get', to) or 0) + amount)
-  return redis.call('incr', ARGV[4])`
+  return redis.call('incrby', ARGV[4], 1)`
 const auditScript = `local total = 0
   for _, key in ipairs(ARGV) do total = total + (redis.call('get', key) or 0) end
   return tostring(total)`
