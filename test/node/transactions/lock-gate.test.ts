@@ -1,0 +1,83 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { commands } from '../../../src/commands/table.ts'
+import { hasCode, RoundhouseError } from '../../../src/errors.ts'
+import { Locks } from '../../../src/keyspace/transactions/locks.ts'
+import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import type { Clock } from '../../../src/lib/clock.ts'
+import { type Call, plainCall } from '../../../src/node/ports.ts'
+import { applied, type CallOutcome } from '../../../src/node/routing/call-outcome.ts'
+import { locate } from '../../../src/node/routing/located-call.ts'
+import { LockGate } from '../../../src/node/transactions/lock-gate.ts'
+import type { Replica } from '../../../src/shard/replica.ts'
+
+const timeoutMs = 1_000
+
+/** A call waits at the leader of a busy shard for a locked key, and its deadline has long passed. */
+function overdue(words: readonly string[], changed: Partial<Call> = {}) {
+  let nowMs = 0
+  const clock: Clock = { now: () => nowMs, wall: () => nowMs, after: () => () => {} }
+  const replica = {
+    group: 0,
+    isLeader: true,
+    isBusyLeader: true,
+    raft: { term: 1 },
+    appliedTerm: 1,
+    appliedIndex: 1,
+    locks: new Locks(),
+    notLeader: () => new RoundhouseError('NOT_LEADER', { shard: 0, leader: null, address: null }),
+  }
+  const held = new Map([['k', true]])
+  replica.locks.keys.add('holder', held)
+  const call = { ...plainCall(words[0]!, words.slice(1).map(fromUtf8), timeoutMs), ...changed }
+  const part = { shard: 0, command: commands.get(call.command)!, args: call.args }
+  const gate = new LockGate(clock, commands)
+  const outcomes: CallOutcome[] = []
+  gate.enter(replica as unknown as Replica, {
+    located: locate(part, call, { clock, timeoutMsMax: timeoutMs }),
+    orderKey: undefined,
+    submit: settle => settle(applied({ reply: { kind: 'nil' }, revision: 2, lagMs: 0 })),
+    done: outcome => outcomes.push(outcome),
+  })
+  /** Returns the outcomes so far. */
+  const review = () => {
+    gate.review()
+    return outcomes.map(each =>
+      'error' in each && hasCode(each.error) ? `${each.status} ${each.error.code}` : each.status,
+    )
+  }
+  nowMs = 30 * timeoutMs
+  assert.deepEqual(review(), [])
+  return { replica, review, unlock: () => replica.locks.keys.remove('holder', held) }
+}
+
+describe('a call that waits for a lock in a busy shard', () => {
+  const set = ['SET', 'k', 'v']
+
+  it('outlasts its deadline, and runs when the key is released', () => {
+    for (const words of [set, ['GET', 'k']]) {
+      const { review, unlock } = overdue(words)
+      unlock()
+      assert.deepEqual(review(), ['applied'])
+    }
+  })
+
+  it('times out once the shard is no longer busy', () => {
+    const { replica, review } = overdue(set)
+    replica.isBusyLeader = false
+    assert.deepEqual(review(), ['notSent NOT_READY'])
+  })
+
+  it('ends if its caller has gone', () => {
+    const caller = new AbortController()
+    const { review } = overdue(set, { signal: caller.signal })
+    caller.abort()
+    assert.deepEqual(review(), ['notSent NOT_READY'])
+  })
+
+  it('ends if the term changes', () => {
+    const { replica, review } = overdue(set)
+    replica.raft.term++
+    assert.deepEqual(review(), ['notSent NOT_LEADER'])
+  })
+})
