@@ -3,6 +3,7 @@
  * mirror-partition.ts explains why each record is copied exactly once.
  */
 
+import { setMaxListeners } from 'node:events'
 import { parsePartitioner, partitionerField } from '../../api/streams/partitioner.ts'
 import { authorizationOf } from '../../client/core/tls.ts'
 import { Glob } from '../../commands/shared/glob.ts'
@@ -109,6 +110,8 @@ class Mirror {
     const patterns = [input.options.streams ?? '*'].flat().flatMap(each => String(each).split(','))
     this.wanted = patterns.map(each => new Glob(toLatin1(fromUtf8(each))))
     this.once = input.options.once === true
+    // Each partition has one listener, and a stream can have many more partitions than the default limit of ten.
+    setMaxListeners(0, this.stop.signal)
   }
 
   async run(): Promise<number> {

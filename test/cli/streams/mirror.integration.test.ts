@@ -20,11 +20,19 @@ import { fakeShell } from '../fake-cluster.ts'
 describe('mirror', () => {
   let existing: Harness
   let here: Harness
+  /** Node.js prints its warnings to the user's terminal. */
+  const warnings: string[] = []
+  const onWarning = ({ name }: Error) => warnings.push(name)
   beforeEach(async () => {
+    process.on('warning', onWarning)
     existing = await startServer()
     here = await startServer()
   })
-  afterEach(() => Promise.all([existing.close(), here.close()]))
+  afterEach(async () => {
+    await Promise.all([existing.close(), here.close()])
+    process.off('warning', onWarning)
+    assert.ok(!warnings.splice(0).includes('MaxListenersExceededWarning'))
+  })
 
   const start = (line: string, from = existing.address) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: here.address })
