@@ -30,7 +30,7 @@ export class Arena {
   }
 
   /** A copy of [from, to). */
-  copy(bytes: Bytes, to: number, from = 0): Bytes {
+  copy(bytes: Bytes, from: number, to: number): Bytes {
     if (to - from <= onHeapBytesMax) return copyOf(bytes, from, to)
     const copy = this.take(to - from)
     copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset + from, to - from))

@@ -7,12 +7,18 @@ export class Malformed extends Error {
 
 const scratch = new DataView(new ArrayBuffer(8))
 
+type BufferClass = new (buffer: ArrayBufferLike, offset: number, length: number) => Buffer
+
+/** The class of which `Buffer.prototype.subarray` creates instances. It does not check its arguments twice. */
+const BufferView = (Buffer as unknown as { readonly [Symbol.species]: BufferClass })[Symbol.species]
+
 /**
  * A strict reader for the output of ByteWriter. Every value has exactly one encoding, so equal values have equal bytes.
  * Byte strings are returned as views of the input, or as copies if the input is so short that a view would cost more.
  */
 export class ByteReader {
-  private bytes: Bytes
+  /** The input. Only `reset` changes it. */
+  bytes: Bytes
   private position: number
   /** Lazily caches `bytes.buffer`, because reading that property is a call into the V8 runtime. */
   private buffer: ArrayBufferLike | null = null
@@ -72,11 +78,18 @@ export class ByteReader {
     this.position = from + length
     if (this.bytes.length <= onHeapBytesMax) return copyOf(this.bytes, from, from + length)
     // Buffer's `subarray` is slower, and callers run faster when they see only one array type.
-    if (this.buffer === null) {
-      this.buffer = this.bytes.buffer
-      this.offset = this.bytes.byteOffset
-    }
-    return new Uint8Array(this.buffer, this.offset + from, length)
+    return new Uint8Array(this.buffer ?? this.locate(), this.offset + from, length)
+  }
+
+  /** A view of [from, to) of the input, whatever the position. The caller has checked the range. */
+  bufferOf(from: number, to: number): Buffer {
+    return new BufferView(this.buffer ?? this.locate(), this.offset + from, to - from)
+  }
+
+  private locate(): ArrayBufferLike {
+    this.offset = this.bytes.byteOffset
+    this.buffer = this.bytes.buffer
+    return this.buffer
   }
 
   sized(): Bytes {

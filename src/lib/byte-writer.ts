@@ -102,7 +102,7 @@ export class ByteWriter {
     const isFit = length > spareBytes && length - this.length <= length / 16
     const written = isFit
       ? this.bytes.subarray(0, this.length)
-      : (arena?.copy(this.bytes, this.length) ?? copyOf(this.bytes, 0, this.length))
+      : (arena?.copy(this.bytes, 0, this.length) ?? copyOf(this.bytes, 0, this.length))
     if (length === spareBytes) spare = this.bytes
     this.bytes = nothing
     this.length = 0

@@ -34,7 +34,10 @@ export function crc32Part(bytes: Bytes, from: number, to: number, seed = 0): num
     : crc32(bytes.subarray(from, to), seed)
 }
 
-/** Like `crc32Part`, and faster for short ranges, because a DataView reads four bytes at once. */
+/**
+ * Like `crc32Part`, and faster for short ranges, because a DataView reads four bytes at once. It repeats the step of
+ * `crc32Short`, because a shared function makes both about 2% slower.
+ */
 export function crc32OfView(view: DataView, from: number, to: number, seed = 0): number {
   if (to - from > shortBytesMax)
     return crc32(new Uint8Array(view.buffer, view.byteOffset + from, to - from), seed)

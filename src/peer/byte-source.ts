@@ -3,8 +3,8 @@
  * read checks its bounds and throws INVALID_ARGUMENT.
  */
 import { RoundhouseError } from '../errors.ts'
+import { ByteReader } from '../lib/byte-reader.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import { Views } from '../lib/views.ts'
 
 const varint = 0
 const fixed64 = 1
@@ -14,11 +14,11 @@ const fixed32 = 5
 export class ByteSource {
   at = 0
   private readonly buffer: Bytes
-  private readonly views: Views
+  private readonly views: ByteReader
 
   constructor(buffer: Bytes) {
     this.buffer = buffer
-    this.views = new Views(buffer)
+    this.views = new ByteReader(buffer)
   }
 
   get length(): number {
@@ -69,7 +69,7 @@ export class ByteSource {
   /** Reads a length-prefixed byte string and returns it as a view. */
   bytesWithin(end: number): Bytes {
     const to = this.lengthWithin(end)
-    const bytes = this.views.of(this.at, to)
+    const bytes = this.views.bufferOf(this.at, to)
     this.at = to
     return bytes
   }

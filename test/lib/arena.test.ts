@@ -24,12 +24,12 @@ describe('arena', () => {
     for (const [i, bytes] of taken.entries()) assert.ok(bytes.every(byte => byte === i % 251))
   })
 
-  it('copies a prefix of bytes at any offset in their buffer', () => {
+  it('copies a range of bytes at any offset in their buffer', () => {
     const arena = new Arena()
     const source = Uint8Array.from({ length: 3000 }, (_, i) => i % 251).subarray(7)
-    const lengths = [0, 1, 64, 65, 1024, 1025, source.length]
-    const expected = lengths.map(length => source.slice(0, length))
-    const copies = lengths.map(length => arena.copy(source, length))
+    const lengths = [0, 1, 64, 65, 1024, 1025, source.length - 3]
+    const expected = lengths.map(length => source.slice(3, 3 + length))
+    const copies = lengths.map(length => arena.copy(source, 3, 3 + length))
     source.fill(0)
     assert.deepEqual(copies, expected)
   })

@@ -111,7 +111,7 @@ export function checkedValue(
   arena: Arena | null = null,
 ): Bytes {
   if (stored.length >= checksumBytes && key.length <= keyBytesMax) {
-    const value = arena?.copy(stored, stored.length, checksumBytes) ?? tailOf(stored, checksumBytes)
+    const value = arena?.copy(stored, checksumBytes, stored.length) ?? tailOf(stored, checksumBytes)
     if ((rowChecksum(key, value) ^ salt) >>> 0 === storedChecksum(stored)) return value
   }
   const printable = JSON.stringify(key.length > 64 ? `${key.slice(0, 64)}…` : key)

@@ -2,9 +2,9 @@
 import { tooMany } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
+import { ByteReader } from '../../lib/byte-reader.ts'
 import { toName } from '../../lib/bytes.ts'
 import { PieceReader } from '../../lib/piece-reader.ts'
-import { Views } from '../../lib/views.ts'
 import { splitLine } from './inline.ts'
 import { RespError } from './values.ts'
 
@@ -47,7 +47,7 @@ export class RespParser extends PieceReader {
   /** The number of words of the current command that have arrived. */
   private wordCount = 0
   /** Null between calls of `push`, so that it does not retain a chunk. */
-  private views: Views | null = null
+  private views: ByteReader | null = null
   /** Arguments still expected for the current command. */
   private missing = 0
   private wordsBytes = 0
@@ -117,9 +117,9 @@ export class RespParser extends PieceReader {
       this.needs(from - at + length + 2)
       return at
     }
-    if (this.views?.bytes !== bytes) this.views = new Views(bytes)
+    if (this.views?.bytes !== bytes) this.views = new ByteReader(bytes)
     if (this.wordCount === 0) this.name = toName(bytes, from, from + length)
-    else this.args[this.wordCount - 1] = this.views.of(from, from + length)
+    else this.args[this.wordCount - 1] = this.views.bufferOf(from, from + length)
     this.wordCount++
     this.wordsBytes += length + respLimits.argumentOverheadBytes
     this.commandBytes += length
