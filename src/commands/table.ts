@@ -11,10 +11,11 @@ import { hashCommands } from './hashes/hashes.ts'
 import { hyperLogLogCommands } from './hyperloglog/hyperloglog.ts'
 import { keyCommands } from './keys/keys.ts'
 import { listCommands } from './lists/lists.ts'
-import type { Operation } from './machine/envelope.ts'
+import { packedWrite } from './machine/large-writes.ts'
 import { checkSubcommand } from './redis/subcommands.ts'
 import { redisStreamCommands } from './redis-streams/redis-streams.ts'
 import { scriptCommands } from './scripts/scripts.ts'
+import type { ParsedOperation } from './server/atomic.ts'
 import { serverCommands } from './server/server.ts'
 import { setCommands } from './sets/sets.ts'
 import { usesDatabase } from './shared/databases.ts'
@@ -106,7 +107,9 @@ export function parseSpanningCall(
     if (command.isPacked !== true) checkSize('value', length, largeLimits.valueBytesMax)
     bytes += length
   }
-  checkSize(isTransaction ? 'transaction' : 'command', bytes, max.argumentBytesMax)
+  // The size of a packed write is checked without its framing, when it is unpacked.
+  if (command !== packedWrite)
+    checkSize(isTransaction ? 'transaction' : 'command', bytes, max.argumentBytesMax)
   if (!isChecked) command.check?.(args, database)
   if (command.operations === undefined) return new ResolvedCall(command, args, keyArgs)
   const given = command.operations(args)
@@ -130,12 +133,12 @@ export function checkSlots(call: ResolvedCall): void {
 
 /** Each operation must be a valid call on keys. */
 function parseOperations(
-  operations: readonly Operation[],
+  operations: readonly ParsedOperation[],
   table: CommandTable,
   database: number,
 ): ResolvedCall[] {
-  return operations.map(({ command: name, args }) => {
-    const call = parseSpanningCall(name, args, table, false, database)
+  return operations.map(({ command: name, args, parsed }) => {
+    const call = parsed ?? parseSpanningCall(name, args, table, false, database)
     const { command, keys } = call
     if (keys.length === 0 || command.operations !== undefined || command.mayBeAtomic === false)
       throw new RoundhouseError('INVALID_ARGUMENT', {

@@ -62,7 +62,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     scriptBodiesBytes: share(128, 4),
     recentWritesBytes: share(32, 32),
     busyCallsBytes: share(64),
-    scriptRunsBytes: share(3, 1024),
+    scriptRunsBytes: share(2.5, 1024),
     callsBytes: share(4, 256),
     uncommittedBytes: share(8, 256),
     linkBytes: share(8, 64),

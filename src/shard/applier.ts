@@ -11,6 +11,8 @@ const turnMsMax = 50
 const backlogMsMin = 4
 /** Calls do not time out while they wait for a checkpoint to free memory, unless that takes this long. */
 const heldMsMax = 60_000
+/** The share of the memtables' limit that each replica may use even if the limit is reached. */
+const smallShare = 1 / 1024
 /** A follower applies without delay for this long after a read. Watches and blocked consumers read every second. */
 const readMs = 5_000
 
@@ -83,11 +85,17 @@ export class Applier {
   }
 
   private advance(replica: Replica, untilMs: number, isShortOfMemory: boolean): void {
-    const isHeld =
-      isShortOfMemory && replica.hasCommitted && this.options.freeSpace?.isOfUsers(replica.group) !== false
+    const isHeld = isShortOfMemory && replica.hasCommitted && this.mustWaitForMemory(replica)
     // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
     if (isHeld) this.held.add(replica)
     this.finish(replica, isHeld || this.apply(replica, untilMs, null))
+  }
+
+  /** A shard that holds and adds next to nothing does not wait, because the checkpoint of a large write takes seconds. */
+  private mustWaitForMemory(replica: Replica): boolean {
+    const { freeSpace, memtablesBytesMax = 0 } = this.options
+    const isSmall = replica.unwrittenBytes + replica.gatheredBytes < smallShare * memtablesBytesMax
+    return !isSmall && freeSpace?.isOfUsers(replica.group) !== false
   }
 
   private runBacklog(isShortOfMemory: boolean): void {

@@ -1,6 +1,6 @@
 /** Computes a batch on the main thread from the writes at the front of a replica's queue. leader-runs.ts replicates it. */
 import type { CommandTable } from '../commands/command.ts'
-import { type Effects, effectsLevel, type Job } from '../commands/effects/job.ts'
+import { type Effects, effectsLevel, type Job, onlyResult, rejectionOf } from '../commands/effects/job.ts'
 import { JobRunner } from '../commands/effects/runner.ts'
 import type { Envelope } from '../commands/machine/envelope.ts'
 import { isLargeWrite } from '../commands/machine/large-writes.ts'
@@ -10,7 +10,7 @@ import { Outlasted, shortRun } from '../commands/scripts/supervision.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
-import { type ComputedBatch, mayShareBatch, onlyResult, rejectionOf, runsAtLeader } from './computed-batch.ts'
+import { type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { type Write, withdraw } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 

@@ -6,9 +6,8 @@ import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import { storedBytesMax } from '../commands/machine/operations.ts'
 import { runsScript } from '../commands/scripts/run.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../commands/shared/entry-result.ts'
-import type { RoundhouseError } from '../errors.ts'
 import type { SessionUse } from '../keyspace/sessions.ts'
-import { type Bytes, emptyBytes } from '../lib/bytes.ts'
+import { emptyBytes } from '../lib/bytes.ts'
 import type { Write } from './proposal.ts'
 
 /** Whether only the leader runs the write, and the other replicas store its effects. */
@@ -29,15 +28,6 @@ export function mayShareBatch({ level = 1, operations }: Write, table: CommandTa
       return isOnKeys || runsScript(operation) || command?.isGuard === true
     })
   )
-}
-
-/** The effects of a write that has changed nothing. */
-export function onlyResult(result: Bytes, isFinal: boolean): Effects {
-  return { changes: emptyBytes, result, isFinal, isFreeing: true, needsClock: false }
-}
-
-export function rejectionOf(error: RoundhouseError, revision: number): Bytes {
-  return encodeResult({ kind: 'rejected', error, operation: 0, revision })
 }
 
 export class ComputedBatch implements ComputedWrites {

@@ -53,9 +53,9 @@ export class EntryWriter<Item> {
   }
 
   /** Returns how many bytes the entries grew by, at most `bytesMax`, which must be `envelopeBytes(envelope)`. */
-  add(envelope: Envelope, item: Item, bytesMax = envelopeBytes(envelope)): number {
+  add(envelope: Envelope, item: Item, bytesMax = envelopeBytes(envelope), isAlone = false): number {
     const { writer } = this
-    if (bytesMax > entryLimits.smallBytesMax) {
+    if (isAlone || bytesMax > entryLimits.smallBytesMax) {
       const data = encodeEnvelope(envelope)
       this.drafts.push({ data, from: 0, to: 0, items: [item] })
       this.open = null

@@ -12,6 +12,7 @@
  */
 import { read } from '../commands/command.ts'
 import { entriesOf, piecesMax } from '../commands/effects/entry.ts'
+import { onlyResult, rejectionOf } from '../commands/effects/job.ts'
 import { done } from '../commands/shared/replies.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import {
@@ -21,7 +22,7 @@ import {
   type QueuedWrites,
   rejectForSpace,
 } from './batch-runner.ts'
-import { ComputedBatch, onlyResult, rejectionOf } from './computed-batch.ts'
+import { ComputedBatch } from './computed-batch.ts'
 import type { LongRunner } from './ports.ts'
 import { type Settled, settledOf, type UncommittedBudget, type Write } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'

@@ -175,7 +175,7 @@ export class Replica {
   private readonly applyQueue: ApplyBatch[] = []
   private busyUntilMs = Number.NEGATIVE_INFINITY
   /** Total size of the entries queued since the apply queue was last empty. */
-  private gatheredBytes = 0
+  gatheredBytes = 0
   private marking: number | null = null
   /** Term and vote as they were last handed to the journal. */
   private written: { readonly term: number; readonly vote: number }

@@ -193,7 +193,7 @@ export class Writes {
           this.isWaitingForSpace = true
           break
         }
-        bytes += entries.add(envelope, write, bytesMax)
+        bytes += entries.add(envelope, write, bytesMax, this.options.machine.needsSteps(envelope))
       } catch (error) {
         if (!isError(error)) throw error
         write.settle({ ok: false, error, isDefinite: true })

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { Command, Reply } from '../../src/commands/command.ts'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
-import { commands } from '../../src/commands/table.ts'
+import { commands, parseCall } from '../../src/commands/table.ts'
 import * as steps from '../../src/commands/transactions/commands.ts'
 import {
   committedIn,
@@ -22,9 +22,14 @@ import {
   encodeReplies,
   type Piece,
 } from '../../src/commands/transactions/piece.ts'
+import { Split } from '../../src/commands/transactions/split.ts'
+import { limits } from '../../src/keyspace/limits.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
 import { encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { transactionLimits } from '../../src/keyspace/transactions/limits.ts'
 import { decodeOutcome, outcomeIn } from '../../src/keyspace/transactions/rows.ts'
+import { ChangeRing } from '../../src/keyspace/watch/changes.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { plain, rejection, Shard, sessionId, toBytes } from './shard.ts'
@@ -363,5 +368,82 @@ describe('a piece that was tried before some fields of a hash expired', () => {
   it('may observe them if it locked the hash exclusively before the trial', () => {
     prepareLate('HLEN h; HGET h short', { lock: true })
     assert.throws(() => prepareLate('HLEN h', { lock: false }), conflict)
+  })
+})
+
+describe('a large piece', () => {
+  const many = (line: (i: number) => string) => Array.from({ length: 2_000 }, (_, i) => line(i)).join('; ')
+
+  function stateAfterRequests() {
+    const shard = new Participant()
+    const session = { id: sessionId(shard.nowMs), sequence: 1, ackedBelow: 0 }
+    shard.call('SET', 'old', '1')
+    const { revision, replies } = shard.prepare(`DEL old; ${many(i => `SET key:${i} ${i} PX 50`)}`)
+    assert.throws(() => shard.commit(`${many(i => `INCR counter:${i}`)}; GET key:7`, shard.otherId), locked)
+    shard.finish('commit', revision)
+    assert.throws(() => shard.prepare(`${many(i => `RPUSH list ${i}`)}; LPOP key:7`), rejection('WRONG_TYPE'))
+    const commit = (id: string) =>
+      shard.commit(
+        many(i => `INCR counter:${i % 900}`),
+        id,
+        session,
+      )
+    const commits = [commit(shard.otherId), commit(shard.id)]
+    assert.deepEqual([shard.call('GET', 'key:1999'), shard.call('GET', 'counter:0')], ['1999', '3'])
+    return { replies, commits, rows: hexRows(shard.rows), entries: shard.entries }
+  }
+
+  const hexRows = (rows: MemoryRows) =>
+    [...rows.range('', '\xff')].map(([key, value]) => [key, Buffer.from(value).toString('hex')])
+
+  function replay(entries: readonly Bytes[]) {
+    const [rows, ring] = [new MemoryRows(), new ChangeRing()]
+    const machine = new StateMachine(rows, commands, ring)
+    const changes = () => ring.read(0, 0, { kind: 'prefix', prefix: '' }, Number.POSITIVE_INFINITY).changes
+    let pauses = 0
+    for (const [i, entry] of entries.entries()) {
+      const before = [ring.size, machine.revision]
+      for (machine.applyInBatch(i + 1, entry, 0); machine.isPartial; machine.applyInBatch(i + 1, entry, 0)) {
+        assert.deepEqual([ring.size, machine.revision], before)
+        pauses++
+      }
+    }
+    machine.flush()
+    return { pauses, state: { rows: hexRows(rows), changes: changes() } }
+  }
+
+  it('is applied in steps, with the same replies, rows and changes as at once', t => {
+    const results = stateAfterRequests()
+    const stepwise = replay(results.entries)
+    const { largePieceBytes } = transactionLimits
+    t.after(() => Object.assign(transactionLimits, { largePieceBytes }))
+    transactionLimits.largePieceBytes = Number.POSITIVE_INFINITY
+    assert.deepEqual(stateAfterRequests(), results)
+    assert.deepEqual(replay(results.entries), { pauses: 0, state: stepwise.state })
+    assert.ok(stepwise.pauses > 40, `${stepwise.pauses} pauses`)
+  })
+
+  it('leaves nothing behind if a snapshot replaces the rows during a pause', () => {
+    const source = new Participant()
+    source.commit(many(i => `SET key:${i} ${i}`))
+    const shard = new Participant()
+    shard.machine.applyInBatch(1, source.entries[0]!, 0)
+    assert.equal(shard.machine.isPartial, true)
+    shard.machine.reload()
+    shard.call('SET', 'other', '1')
+    assert.deepEqual([shard.call('GET', 'key:0'), shard.call('DBSIZE')], [null, 1])
+  })
+
+  it('of one command has many operations, whose replies are combined in order', () => {
+    const keys = Array.from({ length: limits.argumentsMax + 1 }, (_, i) => toBytes(`${i}`))
+    const split = new Split([parseCall('MGET', keys)], 2)
+    const echo = ({ args }: { readonly args: readonly Bytes[] }): Reply => {
+      assert.ok(args.length <= transactionLimits.stepItemsMax)
+      return { kind: 'list', items: args.map(value => ({ value })) }
+    }
+    const [reply] = split.combine(
+      new Map([...split.pieces].map(([shard, piece]) => [shard, piece.map(echo)])),
+    )
+    assert.ok(reply?.kind === 'list' && keys.every((key, i) => reply.items[i]?.value === key))
   })
 })

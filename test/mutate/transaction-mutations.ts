@@ -58,8 +58,15 @@ const all: readonly Mutation[] = [
     name: 'finish-at-later-time',
     reason: 'A key expires between PREPARE and FINISH, so the piece does not do what its replies said.',
     file: participant,
-    find: 'runner.run(piece, operation)\n      this.noteTransacted()',
-    replace: 'runner.run({ ...piece, timeMs: this.keyspace.nowMs }, operation)\n      this.noteTransacted()',
+    find: 'runner.run(piece, operation)\n        if (runner.endsStep',
+    replace: 'runner.run({ ...piece, timeMs: this.keyspace.nowMs }, operation)\n        if (runner.endsStep',
+  },
+  {
+    name: 'steps-ignore-session',
+    reason: 'A large COMMIT that its session has already applied is applied again.',
+    file: 'src/commands/machine/machine.ts',
+    find: 'isNew ? yield* runAhead(command, args, this.participant) : command',
+    replace: 'yield* runAhead(command, args, this.participant)',
   },
   {
     name: 'sweep-removes-locked-key',

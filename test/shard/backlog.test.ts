@@ -9,8 +9,9 @@ import { SingleHost } from './single-host.ts'
 const slowMs = 20
 
 /** A host that leads replicas 1 to 3, on which INCR and STRLEN take `slowMs`. */
-async function slowHost() {
+async function slowHost(memtablesBytesMax = Number.POSITIVE_INFINITY) {
   const host = new SingleHost()
+  host.memtablesBytesMax = memtablesBytesMax
   const slowed = (name: string): [string, Command] => {
     const command = commands.get(name)!
     const run: Command['run'] = (...args) => {
@@ -42,10 +43,11 @@ describe('a shard with a backlog', () => {
     assert.ok(outcomes.every(([outcome]) => outcome?.ok))
   })
 
-  it('lets a write wait for a checkpoint that frees memory, but not for ever', async () => {
-    const { host } = await slowHost()
+  it('lets a write wait for a checkpoint that frees memory, but not for ever, and not a shard that needs little', async () => {
+    const { host } = await slowHost(8 * 1024 * 1024)
     Object.defineProperty(host.host.checkpointer, 'holdsUpApply', { value: true })
-    const outcomes = host.propose(1, 'SET', 'k', 'v')
+    const outcomes = host.propose(1, 'SET', 'k', 'v'.repeat(8 * 1024))
+    assert.equal((await host.put(2, 'small', 'v')).ok, true)
     await host.run(50_000)
     assert.equal(outcomes.length, 0)
     await host.run(15_000)

@@ -131,6 +131,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(transactionLimits, timeLimits[swarm.transactions ?? 'usual'])
   // Simulated clusters have few shards.
   transactionLimits.checkedPiecesMin = 2
+  // Half of the runs apply nearly every piece in steps.
+  if (swarm.clients % 4 === 0) Object.assign(transactionLimits, { largePieceBytes: 1, stepItemsMax: 1 })
   let result: RunResult
   try {
     result = await run(seed, swarm, faults, logs)

@@ -12,23 +12,23 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RecordWriter, RowStore } from '../../keyspace/rows/row-store.ts'
 import { numberKey, prefixes, readCount, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
-import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Steps } from '../../lib/steps.ts'
 import type { Applied } from '../machine/operations.ts'
 import { decodeResult } from '../shared/entry-result.ts'
-import { ChangeReader, type ChangeVisitor, isKeyHeader } from './changes.ts'
+import { ChangeReader, type ChangeVisitor, isGeoObjectRow } from './changes.ts'
 import { type ComputedWrite, type EntryHead, readHead, readWrites } from './entry.ts'
 import { effectsLevel } from './job.ts'
-import { WatchedChanges } from './watched-changes.ts'
+import type { WatchedChanges } from './watched-changes.ts'
 
 /** The private parts of a state machine. */
 export interface ApplierOptions {
   readonly base: RowStore
   readonly rows: Overlay
   readonly keyspace: Keyspace
-  readonly rings: readonly ChangeRing[]
+  readonly watched: WatchedChanges
   /** Advances the log clock, and starts an entry in the keyspace. */
   readonly startWrite: (revision: number, timestampMs: number, term: number) => void
   /** Called before a row changes. */
@@ -50,7 +50,6 @@ export interface AppliedEffects {
 
 /** The changes of one step, which takes a millisecond or two. */
 const stepChangesMax = 512
-const geoObjectCode = prefixes.geoObject.charCodeAt(0)
 
 const pieceRow = (number: number) => prefixes.piece + numberKey(number)
 
@@ -60,24 +59,15 @@ function placeholder(effects: 'applied' | 'outdated', revision: number): Applied
 
 export class EffectsApplier implements ChangeVisitor {
   private readonly options: ApplierOptions
-  private readonly watched: WatchedChanges
   /** The number of stored pieces. They are those of the entries just before the next one. */
   private pieces = 0
-  private steps: Generator<void, AppliedEffects> | null = null
 
   constructor(options: ApplierOptions) {
     this.options = options
-    this.watched = new WatchedChanges(options.base, options.rings)
-  }
-
-  get isPartial(): boolean {
-    return this.steps !== null
   }
 
   /** Must be called when the rows were replaced. */
   reload(): void {
-    this.steps = null
-    this.watched.clear()
     this.pieces = readCount(this.options.base, systemRows.pieces)
   }
 
@@ -89,21 +79,17 @@ export class EffectsApplier implements ChangeVisitor {
     base.delete(systemRows.pieces)
   }
 
-  /** Takes one step, and returns null if more remain. `revision` is the lowest that the entry may have. Throws CORRUPT. */
-  apply(entry: Entry, revision: number): AppliedEffects | null {
+  /** `revision` is the lowest that the entry may have. Throws CORRUPT. */
+  *apply(entry: Entry, revision: number): Steps<AppliedEffects> {
     try {
-      this.steps ??= this.stepsOf(entry, revision)
-      const step = this.steps.next()
-      if (step.done !== true) return null
-      this.steps = null
-      return step.value
+      return yield* this.stepsOf(entry, revision)
     } catch (error) {
       if (!(error instanceof Malformed)) throw error
       throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })
     }
   }
 
-  private *stepsOf({ index, term, data }: Entry, revisionMin: number): Generator<void, AppliedEffects> {
+  private *stepsOf({ index, term, data }: Entry, revisionMin: number): Steps<AppliedEffects> {
     const head = readHead(data)
     if (head.pieces !== this.pieces) this.dropPieces()
     // One leader wrote all entries of a term, and an index has one entry in it. So nothing but the pieces came in between.
@@ -156,7 +142,7 @@ export class EffectsApplier implements ChangeVisitor {
   }
 
   /** Leaves the pieces of the result. */
-  private *applyPieces(): Generator<void, void> {
+  private *applyPieces(): Steps<void> {
     for (let number = 0; number < this.pieces; number++) {
       const piece = this.pieceAt(number)
       if (piece === null) throw new Malformed(`piece ${number} is missing`)
@@ -168,8 +154,8 @@ export class EffectsApplier implements ChangeVisitor {
   }
 
   private finishWrite({ session, result }: ComputedWrite, revision: number): void {
-    const { keyspace, rows, noteRow } = this.options
-    this.watched.record(revision, keyspace.nowMs)
+    const { keyspace, rows, watched, noteRow } = this.options
+    watched.record(revision, keyspace.nowMs)
     if (session === null) return
     keyspace.sessions.keep(session, keyspace.nowMs, effectsLevel, this.wholeResult(result))
     rows.commit(noteRow)
@@ -184,13 +170,13 @@ export class EffectsApplier implements ChangeVisitor {
   }
 
   row(key: string, view: Bytes | null, events: string): void {
-    const { rows, keyspace, noteRow } = this.options
+    const { rows, keyspace, watched, noteRow } = this.options
     // A view would keep the whole entry in memory for as long as the row.
-    const value = view === null ? null : view.slice()
-    const isGeoObject = key.charCodeAt(0) === geoObjectCode
+    const value = view === null ? null : keyspace.keys.arena.take(view.length)
+    value?.set(view!)
     // The views of paginated queries are maintained by the commands, which have not run here.
-    if (isGeoObject) keyspace.geoObjects.reload()
-    if (isGeoObject || isKeyHeader(key)) this.watched.add(key, value, events, isGeoObject)
+    if (isGeoObjectRow(key)) keyspace.geoObjects.reload()
+    watched.add(key, value, events)
     noteRow(key, value)
     rows.commitRow(key, value)
   }

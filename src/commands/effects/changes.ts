@@ -21,10 +21,12 @@ import { asPacked } from '../../lib/packed.ts'
 
 const kinds = { put: 0, delete: 1, append: 2, trim: 3, drop: 4 } as const
 const headerCode = prefixes.header.charCodeAt(0)
+const geoObjectCode = prefixes.geoObject.charCodeAt(0)
 /** Storage accepts no other row keys. */
 const rowKeyCharsMax = 1_900
 
 export const isKeyHeader = (row: string): boolean => namespaceOfRow(row) === headerCode
+export const isGeoObjectRow = (row: string): boolean => row.charCodeAt(0) === geoObjectCode
 
 export function encodeChanges(rows: Overlay, events: EventSource): Bytes {
   const writer = new ByteWriter()

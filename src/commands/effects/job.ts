@@ -1,6 +1,8 @@
 /** What a leader needs to run one write by itself, and what the run produces. Both can be sent to another thread. */
-import type { Bytes } from '../../lib/bytes.ts'
+import type { RoundhouseError } from '../../errors.ts'
+import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import type { Operation } from '../machine/envelope.ts'
+import { encodeResult } from '../shared/entry-result.ts'
 
 /** From this feature level on, the leader runs a script once and replicates its effects. */
 export const effectsLevel = 5
@@ -32,4 +34,13 @@ export interface Effects {
   readonly isFreeing: boolean
   /** The write may have seen an expiry after `logClockMs`, which must be committed before it is reported. */
   readonly needsClock: boolean
+}
+
+/** The effects of a write that has changed nothing. */
+export function onlyResult(result: Bytes, isFinal: boolean): Effects {
+  return { changes: emptyBytes, result, isFinal, isFreeing: true, needsClock: false }
+}
+
+export function rejectionOf(error: RoundhouseError, revision: number): Bytes {
+  return encodeResult({ kind: 'rejected', error, operation: 0, revision })
 }

@@ -3,16 +3,21 @@ import { Keyspace } from '../../keyspace/keyspace.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
-import type { Random } from '../../lib/prng.ts'
+import { Prng, type Random } from '../../lib/prng.ts'
 import type { Supervisor } from '../../lua/budget.ts'
-import { type CommandTable, isFreeing } from '../command.ts'
+import { type Command, type CommandTable, isFreeing } from '../command.ts'
+import { type Operation, prepareOperation } from '../machine/envelope.ts'
 import { KeyEvents } from '../machine/key-events.ts'
+import { packedWrite } from '../machine/large-writes.ts'
 import { type Applied, isFinal, OperationRunner } from '../machine/operations.ts'
 import { runsScript } from '../scripts/run.ts'
+import { atomicReply } from '../server/atomic.ts'
 import { encodeResult } from '../shared/entry-result.ts'
 import { Participant } from '../transactions/participant.ts'
+import { isRejection } from '../transactions/piece.ts'
 import { encodeChanges } from './changes.ts'
-import type { Effects, Job } from './job.ts'
+import { type Effects, type Job, onlyResult, rejectionOf } from './job.ts'
+import { unpackWrite } from './packed-write.ts'
 
 /** Throws what the supervisor throws, CORRUPT and STORAGE_FAILED. Any other rejection is the result of the effects. */
 export function runJob(view: RowStore, table: CommandTable, job: Job, supervisor: Supervisor): Effects {
@@ -23,6 +28,7 @@ export function runJob(view: RowStore, table: CommandTable, job: Job, supervisor
 
 /** Runs a batch of jobs. Each sees the changes of the earlier ones that were kept. */
 export class JobRunner {
+  private readonly table: CommandTable
   private readonly batch: Overlay
   private readonly rows: Overlay
   private readonly keyspace: Keyspace
@@ -32,6 +38,7 @@ export class JobRunner {
   private random: Random | null = null
 
   constructor(view: RowStore, table: CommandTable) {
+    this.table = table
     this.batch = new Overlay(view)
     this.rows = new Overlay(this.batch)
     this.keyspace = new Keyspace(this.rows)
@@ -63,6 +70,30 @@ export class JobRunner {
 
   /** See `runJob`. */
   run(job: Job, supervisor: Supervisor): Effects {
+    const [first] = job.operations
+    return first?.command === packedWrite.name
+      ? this.runPacked(job, first, supervisor)
+      : this.runPlain(job, supervisor)
+  }
+
+  /** The only reply of the job is that of the call which was packed. */
+  private runPacked(job: Job, packed: Operation, supervisor: Supervisor): Effects {
+    const context = { wallMs: job.nowMs, random: new Prng(job.nowMs + job.revision) }
+    let call: Command
+    let operations: Operation[]
+    try {
+      const { command, steps } = unpackWrite(packed, this.table, job.database)
+      call = command
+      operations = steps.map(step => prepareOperation(step.command, step.args, context))
+    } catch (error) {
+      if (!isRejection(error)) throw error
+      return onlyResult(rejectionOf(error, job.revision), true)
+    }
+    const unpacked = { ...job, operations, isIndependent: call.isIndependent === true }
+    return this.runPlain(unpacked, supervisor, call.operations !== undefined)
+  }
+
+  private runPlain(job: Job, supervisor: Supervisor, joinsReplies = false): Effects {
     const { rows, operations } = this
     const { inner } = operations
     rows.discard()
@@ -85,6 +116,8 @@ export class JobRunner {
     } finally {
       rows.meter = null
     }
+    if (joinsReplies && applied.kind === 'replies')
+      applied = { ...applied, replies: [atomicReply(applied.replies)] }
     const changes = encodeChanges(rows, this.events)
     const addsData = job.operations.some(
       (each, i) => commands[i]!.access === 'write' && !runsScript(each) && !isFreeing(commands[i], each.args),

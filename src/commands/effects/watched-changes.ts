@@ -1,6 +1,7 @@
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { type ChangeRing, changeLimits } from '../../keyspace/watch/changes.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { isGeoObjectRow, isKeyHeader } from './changes.ts'
 
 interface RowChange {
   readonly row: string
@@ -33,8 +34,9 @@ export class WatchedChanges {
   }
 
   /** Must be called before the row changes. Of a key, a ring needs the old row only for a deletion, and only its start. */
-  add(row: string, value: Bytes | null, events: string, isGeoObject: boolean): void {
-    if (this.rings.length === 0 || this.isOverfull) return
+  add(row: string, value: Bytes | null, events: string): void {
+    const isGeoObject = isGeoObjectRow(row)
+    if (this.rings.length === 0 || this.isOverfull || !(isGeoObject || isKeyHeader(row))) return
     const old = isGeoObject || value === null ? this.base.get(row, !isGeoObject) : undefined
     if (value === null && old === undefined) return
     this.changes.push({ row, value, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) })

@@ -1,15 +1,40 @@
-import { limits } from '../../keyspace/limits.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { largestLimitsLevel, limits } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { write } from '../command.ts'
+
+/**
+ * Carries a large write as one argument. A million separate ones would block the leader's main thread for a second, so
+ * only the thread that runs the write unpacks them (effects/packed-write.ts).
+ */
+export const packedWrite = write({
+  name: 'KEY.PACKED',
+  summary: 'Runs a large write whose arguments are packed into one',
+  usage: 'key command arguments',
+  since: largestLimitsLevel,
+  isInternal: true,
+  isRouted: true,
+  isPacked: true,
+  mayBeAtomic: false,
+  touchesAnyKey: true,
+  takes: true,
+  run() {
+    throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'KEY.PACKED inside an entry' })
+  },
+})
 
 /**
  * Whether a write exceeds what one entry of commands may hold. Every replica would block while it applies such an entry, and
  * it might not fit in a frame. From feature level 5, the leader runs the write and replicates its effects instead.
  */
-export function isLargeWrite(operations: readonly { readonly args?: readonly Bytes[] }[]): boolean {
+export function isLargeWrite(
+  operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],
+): boolean {
   if (operations.length > limits.operationsMax) return true
   let count = 0
   let bytes = 0
-  for (const { args } of operations) {
+  for (const { command, args } of operations) {
+    if (command === packedWrite.name) return true
     if (args === undefined) continue
     count += args.length
     for (const { length } of args) bytes += length

@@ -14,20 +14,24 @@ import {
   writeNumber,
 } from '../../keyspace/rows/rows.ts'
 import type { SessionCheck, SessionUsage, SessionUse } from '../../keyspace/sessions.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { hasNumber } from '../../lib/short-list.ts'
+import type { Steps } from '../../lib/steps.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
 import { effectsLevel } from '../effects/job.ts'
+import { WatchedChanges } from '../effects/watched-changes.ts'
 import type { Supervisor } from '../scripts/supervision.ts'
 import { clock } from '../server/clock.ts'
 import { skipLockedLevel, sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { decodeResult, encodeResult } from '../shared/entry-result.ts'
 import { integerBytes } from '../shared/integer.ts'
+import { isLargeRequest, runAhead } from '../transactions/large-requests.ts'
 import { Participant } from '../transactions/participant.ts'
 import { decodeEntry, type Envelope, isEffectsEntry } from './envelope.ts'
 import { Withdrawal } from './inner-calls.ts'
@@ -73,6 +77,9 @@ export class StateMachine {
   private readonly events = new KeyEvents()
   private readonly operations: OperationRunner
   private readonly effects: EffectsApplier
+  /** The rest of an entry that is applied in steps, and its changes so far. */
+  private steps: Steps<readonly Applied[]> | null = null
+  private readonly watched: WatchedChanges
   /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
   private readonly keyspace: Keyspace
@@ -82,8 +89,6 @@ export class StateMachine {
   private lastIndex = 0
   /** How far revisions are ahead of Raft indexes, because of batches and restores (keyspace/keys.ts). */
   private raised = 0
-  /** The lowest revision that the effects being applied may have. */
-  private entryRevision = 0
   private markedIndex = 0
   private clockMs = 0
   private isInBatch = false
@@ -112,11 +117,15 @@ export class StateMachine {
     this.table = table
     this.participant = new Participant(this.keyspace, this.rows, table, this.events)
     this.operations = new OperationRunner(this.rows, table, this.events, this.participant)
+    this.watched = new WatchedChanges(
+      rows,
+      [changes, movements].filter(ring => ring !== null),
+    )
     this.effects = new EffectsApplier({
       base: rows,
       rows: this.rows,
       keyspace: this.keyspace,
-      rings: [changes, movements].filter(ring => ring !== null),
+      watched: this.watched,
       startWrite: (revision, timestampMs, term) => this.startEffects(revision, timestampMs, term),
       noteRow: (row, value) => this.noteRow(row, value),
     })
@@ -127,6 +136,9 @@ export class StateMachine {
 
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
+    this.steps = null
+    this.watched.clear()
+    this.rows.discard()
     this.rows.forgetGaps()
     this.keyspace.sessions.store.clear()
     const bytes = this.rows.get(systemRows.clock)
@@ -179,9 +191,13 @@ export class StateMachine {
   applyInBatch(index: number, bytes: Bytes, term: number): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
-    if (isEffectsEntry(bytes)) return this.applyEffects(index, bytes, term)
+    if (this.steps !== null) return this.takeStep(this.steps)
+    if (isEffectsEntry(bytes)) return this.takeStep(this.applyEffects(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
     this.effects.dropPieces()
+    // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
+    const only = envelopes.length === 1 ? envelopes[0] : null
+    if (only != null && this.needsSteps(only)) return this.takeStep(this.applyInSteps(index, term, only))
     const results = new Array<Applied>(envelopes.length)
     for (let i = 0; i < envelopes.length; i++)
       results[i] = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
@@ -199,17 +215,50 @@ export class StateMachine {
     this.isInBatch = true
   }
 
-  /** Large effects are only partly in the rows. Until they are complete, the rows must not be read or checkpointed. */
+  /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
   get isPartial(): boolean {
-    return this.effects.isPartial
+    return this.steps !== null
   }
 
-  private applyEffects(index: number, bytes: Bytes, term: number): readonly Applied[] {
-    if (!this.isPartial) this.entryRevision = index + this.raised
-    const done = this.effects.apply({ index, term, data: bytes }, this.entryRevision)
-    if (done === null) return []
-    this.endEntry(index, done.revision - this.entryRevision)
-    return done.results
+  private takeStep(steps: Steps<readonly Applied[]>): readonly Applied[] {
+    this.steps = steps
+    const step = steps.next()
+    if (step.done !== true) return []
+    this.steps = null
+    return step.value
+  }
+
+  private *applyEffects(index: number, data: Bytes, term: number): Steps<readonly Applied[]> {
+    const revisionMin = index + this.raised
+    const { results, revision } = yield* this.effects.apply({ index, term, data }, revisionMin)
+    this.endEntry(index, revision - revisionMin)
+    return results
+  }
+
+  /** Whether the write is applied in steps, provided that it has an entry of its own. */
+  needsSteps({ operations, database = 0 }: Envelope): boolean {
+    return operations.length === 1 && database === 0 && isLargeRequest(operations[0]!, this.locks)
+  }
+
+  /** Does the same as `applyWrite`. */
+  private *applyInSteps(index: number, term: number, envelope: Envelope): Steps<readonly Applied[]> {
+    const { session, level = 1 } = envelope
+    const { command: name, args } = envelope.operations[0]!
+    const revision = index + this.raised
+    const nowMs = this.startWrite(revision, term, envelope)
+    const command = this.operations.commandOf(name)
+    const isNew = session === null || this.keyspace.sessions.check(session, nowMs, level).kind === 'new'
+    const standIn = isNew ? yield* runAhead(command, args, this.participant) : command
+    const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
+    yield
+    yield* this.rows.commitInSteps((row, value) => {
+      this.noteRow(row, value)
+      this.watched.add(row, value, this.events.of(row))
+    }, transactionLimits.stepItemsMax)
+    this.watched.record(revision, nowMs)
+    this.clockMs = nowMs
+    this.endEntry(index, 0)
+    return [applied]
   }
 
   private startEffects(revision: number, timestampMs: number, term: number): void {
@@ -223,16 +272,22 @@ export class StateMachine {
     return this.keyspace.sessions.check(session, nowMs, effectsLevel)
   }
 
-  private applyWrite(index: number, revision: number, term: number, envelope: Envelope | null): Applied {
+  /** Returns the time of the write. */
+  private startWrite(revision: number, term: number, envelope: Envelope | null): number {
     const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
     this.keyspace.startEntry(revision, nowMs, term, envelope?.level)
     this.events.start()
-    const isSweep = envelope?.operations[0]?.command === sweep.name
-    this.participant.start(isSweep ? 'sweep' : 'entry')
+    this.participant.start(isSweepEnvelope(envelope) ? 'sweep' : 'entry')
+    return nowMs
+  }
+
+  private applyWrite(index: number, revision: number, term: number, envelope: Envelope | null): Applied {
+    const nowMs = this.startWrite(revision, term, envelope)
+    const isSweep = isSweepEnvelope(envelope)
     const applied: Applied =
       envelope === null
         ? { kind: 'replies', replies: [], revision, isDuplicate: false }
-        : this.applyEnvelope(index, revision, envelope, nowMs)
+        : this.applyEnvelope(revision, envelope, this.commandsOf(index, envelope), nowMs)
     this.changes?.startOperation(revision, nowMs, isSweep, this.events)
     this.movements?.startOperation(revision, nowMs, isSweep)
     const { rowsWritten } = this
@@ -264,12 +319,16 @@ export class StateMachine {
     return this.keyspace.sessions.store.unwrittenBytes
   }
 
-  private applyEnvelope(index: number, revision: number, envelope: Envelope, nowMs: number): Applied {
-    const { operations, session, isIndependent = false, level = 1, database = 0 } = envelope
-    const keyspace = this.keyspace.inDatabase(database)
+  private commandsOf(index: number, { operations }: Envelope): Command[] {
     const commands = new Array<Command>(operations.length)
     for (let i = 0; i < commands.length; i++) commands[i] = this.operations.commandOf(operations[i]!.command)
     if (commands.some(command => command === verify)) this.markedIndex = index
+    return commands
+  }
+
+  private applyEnvelope(revision: number, envelope: Envelope, commands: Command[], nowMs: number): Applied {
+    const { operations, session, isIndependent = false, level = 1, database = 0 } = envelope
+    const keyspace = this.keyspace.inDatabase(database)
     if (session === null) return this.operations.run(keyspace, revision, commands, operations, isIndependent)
     const check = this.keyspace.sessions.check(session, nowMs, level)
     switch (check.kind) {
@@ -319,6 +378,7 @@ export class StateMachine {
     { wallNowMs, nowMs, database = 0, supervisor }: ReadOptions,
   ): ReadResult {
     assert(command.access === 'read', () => `${command.name} run as a read`)
+    assert(!this.isPartial, 'a read of a partly applied entry')
     this.keyspace.startRead(this.revision, Math.max(this.clockMs, nowMs ?? 0), wallNowMs)
     this.participant.start(wallNowMs === null || nowMs !== undefined ? 'stale read' : 'read')
     const keyspace = this.keyspace.inDatabase(database)
@@ -347,10 +407,15 @@ export class StateMachine {
 
   /** Returns the log time at which a sweep next has work (0 for now), or null if nothing will expire. */
   nextExpiry(): number | null {
-    if (this.knownExpiry === undefined) this.knownExpiry = this.keyspace.nextDueMs()
-    return this.knownExpiry
+    if (this.knownExpiry !== undefined) return this.knownExpiry
+    const dueMs = this.keyspace.nextDueMs()
+    // The result may depend on buffered writes that will be discarded.
+    if (!this.isPartial) this.knownExpiry = dueMs
+    return dueMs
   }
 }
+
+const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.command === sweep.name
 
 /** The entry to propose when `nextExpiry()` has passed. */
 export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax, level = 1): Envelope {

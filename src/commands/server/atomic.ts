@@ -2,11 +2,12 @@ import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, quote, toUpperName } from '../../lib/bytes.ts'
 import { type Reply, write } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
+import type { ResolvedCall } from '../shared/resolved-call.ts'
 
 /**
  * Runs several commands as one transaction: all are applied, or none. A command that fails, or whose
@@ -28,6 +29,11 @@ export const atomic = write({
   },
 })
 
+export interface ParsedOperation extends Operation {
+  /** Present if this node has already checked the operation, for the database of its call. */
+  readonly parsed?: ResolvedCall | undefined
+}
+
 /** Several layers ask for the operations of a call, so those of a long one are kept. */
 const knownOperations = new WeakMap<readonly Bytes[], readonly Operation[]>()
 const keptArgumentsMin = 1_000
@@ -43,7 +49,7 @@ export function operationsOf(args: readonly Bytes[]): readonly Operation[] {
 function splitOperations(args: readonly Bytes[]): Operation[] {
   const operations: Operation[] = []
   for (let at = 1; at < args.length; ) {
-    const command = toLatin1(args[at]!).toUpperCase()
+    const command = toUpperName(args[at]!)
     const text = args[at + 1]
     const count = text === undefined ? undefined : parseSafeInteger(text)
     if (count === undefined || count < 0 || at + 2 + count > args.length)
@@ -68,6 +74,13 @@ export function atomicArgs(key: Bytes, operations: readonly Operation[]): Bytes[
     for (const arg of args) all.push(arg)
   }
   return all
+}
+
+/** Like `atomicArgs`. A long call keeps these operations, so that it is not split and parsed again in one long pass. */
+export function parsedAtomicArgs(key: Bytes, operations: readonly ParsedOperation[]): Bytes[] {
+  const args = atomicArgs(key, operations)
+  if (args.length >= keptArgumentsMin) knownOperations.set(args, operations)
+  return args
 }
 
 /** Builds the reply of an ATOMIC call. */

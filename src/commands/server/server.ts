@@ -5,6 +5,7 @@ import { countExpiring, randomKey } from '../../keyspace/scan.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Plan, type Reply, read, write } from '../command.ts'
+import { packedWrite } from '../machine/large-writes.ts'
 import { rejectSyntax } from '../shared/errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { count, done, nil, valueOrNil } from '../shared/replies.ts'
@@ -180,6 +181,7 @@ export const serverCommands = [
   randomkey,
   atomic,
   exec,
+  packedWrite,
   guard,
   match,
   revision,

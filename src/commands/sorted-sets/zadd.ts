@@ -1,4 +1,4 @@
-import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
+import type { AddRule, ScoredMembers } from '../../keyspace/types/sorted-sets.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { readWrite, writeOnly } from '../rights.ts'
@@ -17,7 +17,7 @@ export const zadd = write({
     since: '1.2.0',
     group: 'sorted-set',
     flags: 'denyoom fast',
-    reply: args => (parse(args).rule.isIncrement ? 'double' : 'integer'),
+    reply: args => (readOptions(args).options.has('INCR') ? 'double' : 'integer'),
   },
   // This includes the scores, which are never long.
   names: args => args.slice(1),
@@ -49,8 +49,8 @@ function readOptions(args: readonly Bytes[]) {
 /** Throws SYNTAX, NOT_FLOAT, TOO_LARGE. */
 function parse(args: readonly Bytes[]) {
   const { options, at } = readOptions(args)
-  const rest = args.slice(at)
-  if (rest.length === 0 || rest.length % 2 !== 0) rejectSyntax('expected pairs of score and member')
+  const length = (args.length - at) / 2
+  if (length === 0 || !Number.isInteger(length)) rejectSyntax('expected pairs of score and member')
   if (options.has('NX') && options.has('XX'))
     rejectOptions('XX and NX options at the same time are not compatible')
   if (
@@ -58,14 +58,22 @@ function parse(args: readonly Bytes[]) {
     (options.has('NX') && (options.has('GT') || options.has('LT')))
   )
     rejectOptions('GT, LT, and/or NX options at the same time are not compatible')
-  if (options.has('INCR') && rest.length > 2)
-    rejectOptions('INCR option supports a single increment-element pair')
-  const pairs: [score: number, member: Bytes][] = []
-  for (let i = 0; i < rest.length; i += 2) pairs.push([readScore(rest[i]!), rest[i + 1]!])
+  if (options.has('INCR') && length > 1) rejectOptions('INCR option supports a single increment-element pair')
+  const scores = new Array<number>(length)
+  for (let i = 0; i < length; i++) scores[i] = readScore(args[at + 2 * i]!)
+  const pairs: ScoredMembers = { length, [Symbol.iterator]: () => pairsOf(scores, args, at + 1) }
   const rule: AddRule = {
     only: options.has('NX') ? 'new' : options.has('XX') ? 'present' : null,
     move: options.has('GT') ? 'up' : options.has('LT') ? 'down' : null,
     isIncrement: options.has('INCR'),
   }
   return { pairs, rule, countsChanges: options.has('CH') }
+}
+
+function* pairsOf(
+  scores: readonly number[],
+  args: readonly Bytes[],
+  first: number,
+): Generator<[number, Bytes]> {
+  for (let i = 0; i < scores.length; i++) yield [scores[i]!, args[first + 2 * i]!]
 }

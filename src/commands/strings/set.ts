@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
-import { type Bytes, equalBytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, equalBytes, fromLatin1, quote, toUpperName } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { hasWord, readWrite, writeOnly } from '../rights.ts'
 import { absoluteMs, expiryUnits, parseExpiry, readAbsoluteMs, type TimeUnit } from '../shared/expiry.ts'
@@ -27,8 +27,9 @@ export const set = write({
     const { expiry } = optionsOf(args)
     if (expiry === null || expiry === 'keep') return args
     const expiresAtMs = absoluteMs('set', expiry.amount, expiry.unit, wallMs)
-    const absolute = [...args]
-    absolute.splice(expiry.position, 2, fromLatin1('PXAT'), integerBytes(expiresAtMs))
+    const absolute = args.slice()
+    absolute[expiry.position] = pxat
+    absolute[expiry.position + 1] = integerBytes(expiresAtMs)
     return absolute
   },
   run(keyspace, args) {
@@ -74,23 +75,17 @@ const none: Options = {
   ifRevision: undefined,
   get: false,
 }
-/** Caches parsed options, because `check`, `prepare` and `run` often receive the same arguments. */
-const parsed = new WeakMap<readonly Bytes[], Options>()
+const pxat = fromLatin1('PXAT')
 
 /** Throws SYNTAX, NOT_INTEGER, INVALID_EXPIRE. */
 function optionsOf(args: readonly Bytes[]): Options {
-  if (args.length <= 2) return none
-  const known = parsed.get(args)
-  if (known !== undefined) return known
-  const options = parseOptions(args)
-  parsed.set(args, options)
-  return options
+  return args.length <= 2 ? none : parseOptions(args)
 }
 
 function parseOptions(args: readonly Bytes[]): Options {
   const options = { ...none }
   for (let i = 2; i < args.length; i++) {
-    const name = toLatin1(args[i]!).toUpperCase()
+    const name = toUpperName(args[i]!)
     const unit = Object.hasOwn(expiryUnits, name) ? expiryUnits[name] : undefined
     if (name === 'GET' && !options.get) options.get = true
     else if (name === 'KEEPTTL' && options.expiry === null) options.expiry = 'keep'

@@ -2,6 +2,7 @@
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
+import { runToEnd } from '../../lib/steps.ts'
 import { type Command, read, write } from '../command.ts'
 import {
   decodeCommit,
@@ -28,7 +29,7 @@ export const prepare = write({
   name: 'TXN.PREPARE',
   summary: 'Runs a piece of a transaction without applying it, and locks its keys',
   freesOf: args => hasFlag(args, 'frees'),
-  run: (keyspace, args) => participantOf(keyspace).prepare(decodePrepare(args)),
+  run: (keyspace, args) => runToEnd(participantOf(keyspace).prepare(decodePrepare(args))),
 })
 
 export const commit = write({
@@ -37,7 +38,7 @@ export const commit = write({
   summary: 'Applies the primary piece of a transaction and records that it has committed',
   freesOf: args => hasFlag(args, 'frees'),
   takesOf: args => hasFlag(args, 'takes'),
-  run: (keyspace, args) => participantOf(keyspace).commit(decodeCommit(args)),
+  run: (keyspace, args) => runToEnd(participantOf(keyspace).commit(decodeCommit(args))),
 })
 
 /** Accepted on a full disk: the piece was admitted by PREPARE, and its locks must not outlast the outage. */
@@ -46,7 +47,7 @@ export const finish = write({
   name: 'TXN.FINISH',
   summary: 'Applies or drops a prepared piece, and releases its locks',
   frees: true,
-  run: (keyspace, args) => participantOf(keyspace).finish(decodeFinish(args)),
+  run: (keyspace, args) => runToEnd(participantOf(keyspace).finish(decodeFinish(args))),
 })
 
 export const resolve = write({

@@ -19,6 +19,7 @@ import { expiresWithin, Removals } from '../../keyspace/transactions/versions.ts
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
+import { runToEnd, type Steps } from '../../lib/steps.ts'
 import type { CommandTable, Reply } from '../command.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { rejectedReply } from '../server/exec.ts'
@@ -120,20 +121,20 @@ export class Participant {
   // --- The protocol -----------------------------------------------------------------------------------------------------
 
   /** Responds with the piece's revision and replies, or with its rejection. Throws LOCKED, CONFLICT, OVERLOADED. */
-  prepare(request: Prepare): Reply {
+  *prepare(request: Prepare): Steps<Reply> {
     const { id, primaryShard, step, isDry, unless } = request
     if (unless !== undefined && this.hasApplied(unless)) return responseOf([0], emptyBytes)
     const held = this.locks.holders.get(id)
     if (held !== undefined && held.step > step) throw conflict('a later step has been prepared')
     const isRepeated = held?.step === step
     // A duplicate must give the replies of the piece that is stored, so it runs at the same time.
-    const storedMs = isRepeated && held.hasWrites ? this.storedPiece(id).timeMs : 0
+    const storedMs = isRepeated && held.writeBytes > 0 ? this.storedPiece(id).timeMs : 0
     const piece = this.timed(request.piece, storedMs)
     for (const [key, isExclusive] of request.locks) this.locks.check(key, isExclusive, id)
     const runner = this.guarded(this.dryRunner(), id, isDry, isRepeated ? null : piece)
     let replies: Bytes
     try {
-      replies = runner.runAll(piece)
+      replies = yield* runner.runAll(piece)
     } catch (error) {
       return replyOf(error)
     }
@@ -143,12 +144,13 @@ export class Participant {
     this.checkCapacity(locks.size)
     const { revision } = this.keyspace
     const writes = isDry ? emptyBytes : this.writesOf(piece)
+    if (writes.length >= transactionLimits.largePieceBytes) yield
     this.rows.put(prefixes.prepared + id, encodePrepared({ primaryShard, revision, step, locks, writes }))
     return responseOf([revision], replies)
   }
 
   /** Throws LOCKED, CONFLICT and the piece's rejection. None of them decides the outcome. */
-  commit(request: Commit): Reply {
+  *commit(request: Commit): Steps<Reply> {
     const { id, note, expected, isDry, participants } = request
     const outcome = outcomeIn(this.rows, id)
     if (outcome?.isCommitted === true) return committedReply({ id, note, replies: emptyBytes })
@@ -156,7 +158,7 @@ export class Participant {
     if (outcome !== undefined || this.isOver(id)) throw conflict('it was aborted')
     const piece = this.timed(request.piece, 0)
     const runner = this.guarded(isDry ? this.dryRunner() : this.runner(), id, isDry, piece)
-    const replies = runner.runAll(piece)
+    const replies = yield* runner.runAll(piece)
     if (expected.length > 0 && !equalBytes(replies, expected)) throw conflict('what it read has changed')
     if (!isDry && [...runner.locks.values()].includes(true)) this.noteTransacted()
     if (this.locks.holders.has(id)) this.rows.delete(prefixes.prepared + id)
@@ -168,14 +170,17 @@ export class Participant {
    * Cannot fail. The piece runs with its own time, seed and level, on keys that have not changed, so it does what it did
    * in PREPARE. The one exception is an append to a stream that was deleted meanwhile, which is dropped with the stream.
    */
-  finish({ id, verdict, revision }: Finish): Reply {
+  *finish({ id, verdict, revision }: Finish): Steps<Reply> {
     const held = this.locks.holders.get(id)
     if (held === undefined || (verdict === 'release' && held.revision !== revision)) return done
     // A duplicate of PREPARE that arrives after FINISH has another revision, so it is never applied.
-    if (verdict === 'commit' && held.revision === revision && held.hasWrites) {
+    if (verdict === 'commit' && held.revision === revision && held.writeBytes > 0) {
       const piece = this.storedPiece(id)
       const runner = this.runner()
-      for (const operation of piece.operations) runner.run(piece, operation)
+      for (const operation of piece.operations) {
+        runner.run(piece, operation)
+        if (runner.endsStep(operation)) yield
+      }
       this.noteTransacted()
     }
     this.rows.delete(prefixes.prepared + id)
@@ -212,7 +217,7 @@ export class Participant {
     try {
       const replies = isLastOnly
         ? encodeReplies(piece.operations.map(operation => runner.run(piece, operation)).slice(-1))
-        : runner.runAll(piece, readLimits.replyBytesMax)
+        : runToEnd(runner.runAll(piece, readLimits.replyBytesMax))
       const isChanged = [...runner.locks.keys()].some(
         key =>
           this.removals.lastChange(rows, key) > sinceRevision || expiresWithin(rows, key, sinceMs, nowMs),

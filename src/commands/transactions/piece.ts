@@ -5,12 +5,13 @@ import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { Prng } from '../../lib/prng.ts'
+import type { Steps } from '../../lib/steps.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
@@ -160,6 +161,7 @@ export class PieceRunner {
   /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
   onLock: ((key: string, isExclusive: boolean, isFirst: boolean) => void) | null = null
   expiryObserver: ExpiryObserver | null = null
+  private stepArguments = 0
   private readonly accessed = new Map<string, boolean>()
   private readonly keyspace: Keyspace
   private readonly rows: Overlay
@@ -191,7 +193,7 @@ export class PieceRunner {
   }
 
   /** Returns the encoded replies. Throws the rejection that fails the piece, and what `onLock` throws. */
-  runAll(piece: Piece, max: number = limits.replyBytesMax): Bytes {
+  *runAll(piece: Piece, max: number = limits.replyBytesMax): Steps<Bytes> {
     const writer = new ByteWriter()
     let elements = 0
     for (const operation of piece.operations) {
@@ -206,8 +208,17 @@ export class PieceRunner {
         })
       elements += elementsOf(reply)
       if (piece.level >= largestLimitsLevel) checkReplyElements(elements, max, 'read less in one transaction')
+      if (this.endsStep(operation)) yield
     }
     return writer.finish()
+  }
+
+  /** Counts an operation that has run, and returns whether it is time for a pause. */
+  endsStep({ args }: Operation): boolean {
+    this.stepArguments += args.length
+    if (this.stepArguments < transactionLimits.stepItemsMax) return false
+    this.stepArguments = 0
+    return true
   }
 
   run(piece: Omit<Piece, 'operations'>, operation: PieceOperation, meter: RowMeter | null = null): Reply {

@@ -1,5 +1,7 @@
 /** Splits a transaction without data flow between shards into one piece per shard, and combines the pieces' replies. */
 import { shardOfSlot } from '../../api/slot.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { Reply } from '../command.ts'
 import { rejectedReply, rejectionIn } from '../server/exec.ts'
 import type { ResolvedCall } from '../shared/resolved-call.ts'
@@ -19,6 +21,19 @@ export function keysByShard({ slots }: Step, shardCount: number): Map<number, nu
     else positions.push(position)
   }
   return byShard
+}
+
+/**
+ * Replicas can pause only between operations, so a command with very many keys becomes several in each shard. Earlier
+ * releases reject such a command, so no session holds the replies of another division.
+ */
+function inSteps(byShard: ReadonlyMap<number, number[]>): [shard: number, positions: number[]][] {
+  const { stepItemsMax: size } = transactionLimits
+  const groups: [number, number[]][] = []
+  for (const [shard, positions] of byShard)
+    for (let from = 0; from < positions.length; from += size)
+      groups.push([shard, positions.slice(from, from + size)])
+  return groups
 }
 
 /** One shard's part of a step: its index in that shard's piece, and the positions of its keys. */
@@ -48,7 +63,8 @@ export class Split {
       const isDivided =
         byShard.size > 1 && command.gather !== undefined && command.preconditions === undefined
       hasDataFlow ||= byShard.size > 1 && !isDivided
-      return [...byShard].map(([shard, positions]) => {
+      const groups = isDivided && step.args.length > limits.argumentsMax ? inSteps(byShard) : [...byShard]
+      return groups.map(([shard, positions]) => {
         const operations = pieces.get(shard) ?? []
         pieces.set(shard, operations)
         const args = isDivided ? argsOfPart(command, step.args, positions) : step.args

@@ -1,10 +1,14 @@
-import type { Bytes } from '../../lib/bytes.ts'
+import { Arena } from '../../lib/arena.ts'
+import { type Bytes, onHeapBytesMax } from '../../lib/bytes.ts'
+import type { Steps } from '../../lib/steps.ts'
 import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
 import { KeyOrder } from './key-order.ts'
 import { getReplaced, type RecordStore, type RecordWriter, type RowStore } from './row-store.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
+/** Beyond this many rows, their memory matters more than the time for a copy. */
+const looseValuesMax = 65_536
 
 export interface Savepoint {
   readonly count: number
@@ -15,6 +19,8 @@ export interface Savepoint {
   /** The indexes of the rows whose earlier values were retained for it by `release`. */
   retained: Set<number> | null
 }
+
+type BeforeCommit = (key: string, value: Bytes | null) => void
 
 /** Counts work in a way that is the same on every replica. */
 export interface RowMeter {
@@ -38,6 +44,7 @@ export class Overlay implements RowStore {
   private count = 0
   /** Index into `keys`, built once there are more than `listedMax`. */
   private indexes: Map<string, number> | null = null
+  private arena: Arena | null = null
   private readonly order = new KeyOrder()
   /** Since the first savepoint: each overwritten value with its index in `values`, in order. */
   private undo: { readonly at: number; readonly value: Bytes | null }[] | null = null
@@ -113,13 +120,23 @@ export class Overlay implements RowStore {
     const at = this.indexOf(key)
     if (at === -1) {
       this.keys[this.count] = key
-      this.values[this.count++] = value
+      this.values[this.count] = this.count < looseValuesMax ? value : this.compact(value)
+      this.count++
       if (this.indexes !== null) this.indexes.set(key, this.count - 1)
       else if (this.count > listedMax) this.indexes = new Map(this.keys.map((each, index) => [each, index]))
       return
     }
     this.undo?.push({ at, value: this.values[at]! })
     this.values[at] = value
+  }
+
+  /** A short array has a buffer object of its own, so a view of an arena takes half the memory. */
+  private compact(value: Bytes | null): Bytes | null {
+    if (value === null || value.length === 0 || value.length > onHeapBytesMax) return value
+    this.arena ??= new Arena()
+    const view = this.arena.take(value.length)
+    view.set(value)
+    return view
   }
 
   /** Savepoints may be nested. They are valid until the writes are committed or discarded. */
@@ -218,15 +235,33 @@ export class Overlay implements RowStore {
    * Applies the writes to the base. Calls `before` once per row, in order of first write, with the new value (null for
    * a deletion) while the base still holds the old one.
    */
-  commit(before: (key: string, value: Bytes | null) => void = noop): void {
-    for (let at = 0; at < this.count; at++) {
+  commit(before: BeforeCommit = noop): void {
+    this.commitFrom(0, before)
+  }
+
+  /** Like `commit`. The base must not be read between the steps, because it has only some of the writes. */
+  *commitInSteps(before: BeforeCommit, stepRowsMax: number): Steps<void> {
+    let from = 0
+    for (; from + stepRowsMax < this.count; from += stepRowsMax) {
+      this.commitRows(from, from + stepRowsMax, before)
+      yield
+    }
+    this.commitFrom(from, before)
+  }
+
+  private commitFrom(from: number, before: BeforeCommit): void {
+    this.commitRows(from, this.count, before)
+    for (const write of this.recordWrites) write(this.base.records)
+    this.discard()
+  }
+
+  private commitRows(from: number, to: number, before: BeforeCommit): void {
+    for (let at = from; at < to; at++) {
       const key = this.keys[at]!
       const value = this.values[at]!
       before(key, value)
       this.commitRow(key, value)
     }
-    for (const write of this.recordWrites) write(this.base.records)
-    this.discard()
   }
 
   /** Writes one row to the base, past the buffer. */

@@ -10,8 +10,11 @@ export const transactionLimits = {
   operationsMax: 200_000,
   /** One shard's commands, with the replies that they must repeat: one maximum-size call and its framing. */
   pieceBytesMax: 9 * 1024 * 1024,
-  /** The arguments of one shard's commands. Its replicas apply them without a pause. */
+  /** The arguments of one shard's commands. */
   pieceArgumentsMax: 200_000,
+  /** Replicas apply a piece of this size in steps, each with this many arguments or rows, which take a few milliseconds. */
+  largePieceBytes: 32 * 1024,
+  stepItemsMax: 512,
   /**
    * From this number on, pieces that only read are checked by reading again instead of being prepared. That saves two entries
    * for each, but costs one at the primary shard and a round of reads.

@@ -4,7 +4,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { decodePrepared, type KeyLocks, type PreparedPiece, preparedIn } from './rows.ts'
 
-export type Holder = Omit<PreparedPiece, 'writes'> & { readonly hasWrites: boolean }
+export type Holder = Omit<PreparedPiece, 'writes'> & { readonly writeBytes: number }
 
 /** The only claim on a key. Most keys have one, and it costs a fraction of a Map. */
 type SoleClaim<Owner> = readonly [owner: Owner, isExclusive: boolean]
@@ -85,7 +85,7 @@ export class Locks {
   }
 
   private add(id: string, { primaryShard, revision, step, locks, writes }: PreparedPiece): void {
-    this.holders.set(id, { primaryShard, revision, step, locks, hasWrites: writes.length > 0 })
+    this.holders.set(id, { primaryShard, revision, step, locks, writeBytes: writes.length })
     this.keys.add(id, locks)
   }
 

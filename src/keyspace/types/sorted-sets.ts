@@ -25,7 +25,12 @@ export interface AddRule {
   readonly isIncrement: boolean
 }
 
-/** The result for one (score, member) pair. The outcome is `refused` if the rule prevented the change. */
+/** A list of pairs. A long one can create them while it is iterated, to save memory. */
+export interface ScoredMembers extends Iterable<readonly [score: number, member: Bytes]> {
+  readonly length: number
+}
+
+/** The result for one (score, member) pair. The outcome is `rejected` if the rule prevented the change. */
 export interface Added {
   readonly outcome: 'added' | 'updated' | 'same' | 'rejected'
   readonly score: number
@@ -41,15 +46,10 @@ export class SortedSets {
   /**
    * Returns one result per pair. Calls `notANumber`, which must throw, if an increment yields NaN. Throws WRONG_TYPE.
    */
-  add(
-    key: Bytes,
-    pairs: readonly (readonly [score: number, member: Bytes])[],
-    rule: AddRule,
-    notANumber: (member: Bytes) => never,
-  ): Added[] {
+  add(key: Bytes, pairs: ScoredMembers, rule: AddRule, notANumber: (member: Bytes) => never): Added[] {
     const name = toLatin1(key)
     if (rule.only === 'present' && this.keys.findTyped(name, 'zset') === undefined)
-      return pairs.map(([score]) => ({ outcome: 'rejected', score }))
+      return Array.from(pairs, ([score]) => ({ outcome: 'rejected', score }))
     const header = this.keys.findOrCreate(name, 'zset', newSortedSet)
     checkGrowth(header, pairs.length)
     const tree = new CountedTree(this.keys.rows, header)

@@ -154,7 +154,7 @@ export class ShardCopies implements CopyService {
 
   private async drainTransactions(): Promise<void> {
     const isPrepared = ({ isLeader, locks }: Replica) =>
-      isLeader && locks.holders.values().some(({ hasWrites }) => hasWrites)
+      isLeader && locks.holders.values().some(({ writeBytes }) => writeBytes > 0)
     if (!(await this.eventually(() => ![...this.options.host.all()].some(isPrepared))))
       throw new RoundhouseError('NOT_READY', { why: 'a transaction did not finish in time for the backup' })
   }

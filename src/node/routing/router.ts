@@ -24,6 +24,7 @@ import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
 import { type CallOutcome, failureOf, mayResend, partlyFailed } from './call-outcome.ts'
 import type { Part } from './located-call.ts'
+import { needsPacking, packedArgumentsMin, runPacked } from './packed-writes.ts'
 import { ShardCalls } from './shard-calls.ts'
 
 /**
@@ -109,6 +110,7 @@ export class Router {
     const shardCount = this.options.shardCount()
     if (command === undefined || !isOnOneKey(command) || shardCount === null) return false
     if ((call.shard ?? 0) >= shardCount || (call.database ?? 0) !== 0) return false
+    if (call.args.length >= packedArgumentsMin) return false
     const [key] = this.parse(call).keys
     const admitted = this.admit(command, call, receiver)
     let { shard } = call
@@ -234,7 +236,7 @@ export class Router {
     for (const slot of slots) this.slotCalls[slot]!++
     const first = shardOfSlot(slots[0]!, shardCount)
     if (slots.every(slot => shardOfSlot(slot, shardCount) === first))
-      return this.shards.run({ shard: first, command, args }, call)
+      return this.runInShard(first, parsed, call)
     if (command.across !== undefined) return this.follow(command, planAcross(command, args, shardCount), call)
     if (isScatteredWrite(command) && retriedSessionOf(call) !== null)
       return this.transactions.execute(parsed, call)
@@ -258,15 +260,23 @@ export class Router {
     for (const { slots } of split.steps) for (const slot of slots) this.slotCalls[slot]!++
     if (split.pieces.size > 1) return this.transactions.execute(parsed, call, split)
     const [shard = shardOfSlot(parsed.slots[0]!, shardCount)] = split.pieces.keys()
-    return this.shards.run({ shard, command: parsed.command, args: parsed.args }, call)
+    return this.runInShard(shard, parsed, call)
+  }
+
+  private runInShard(shard: number, parsed: ResolvedCall, call: Call): Promise<CallResult> {
+    const { clock, metadata } = this.options
+    return needsPacking(parsed, call, metadata()?.level ?? 1)
+      ? runPacked(this.shards, clock, shard, parsed, call)
+      : this.shards.run({ shard, command: parsed.command, args: parsed.args }, call)
   }
 
   /** A database other than 0 has one shard, which runs the whole call. */
   private runInDatabase(
-    { command, args }: ResolvedCall,
+    parsed: ResolvedCall,
     call: Call,
     database: number,
   ): Promise<CallResult> | CallResult {
+    const { command, args } = parsed
     checkDatabase(database)
     const shardCount = requireJoined(this.options.shardCount())
     // A node of an earlier release would ignore the database of a forwarded call and use database 0.
@@ -279,8 +289,7 @@ export class Router {
       })
     const shard = shardOfDatabase(database, shardCount)
     this.slotCalls[slotsOfShard(shard, shardCount).from]!++
-    if (command.plan === undefined || call.shard !== null)
-      return this.shards.run({ shard, command, args }, call)
+    if (command.plan === undefined || call.shard !== null) return this.runInShard(shard, parsed, call)
     return this.follow(command, inShard(command.plan(args, 1, this.options.random), shard), call)
   }
 

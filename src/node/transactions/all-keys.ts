@@ -28,7 +28,7 @@ export function awaitedBy(located: LocatedCall, { holders }: Locks): string[] {
   const isRead = ([key, isExclusive]: readonly [string, boolean]) => isExclusive && key.startsWith(prefix)
   return holders
     .entries()
-    .filter(([, { hasWrites, locks }]) => hasWrites && (prefix === '' || [...locks].some(isRead)))
+    .filter(([, { writeBytes, locks }]) => writeBytes > 0 && (prefix === '' || [...locks].some(isRead)))
     .map(([id]) => id)
 }
 

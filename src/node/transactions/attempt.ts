@@ -68,6 +68,9 @@ export class AppliedInPart extends Error {
 /** With less time than this, another attempt is pointless. */
 const retryMsMin = 200
 
+/** Encoding a piece with this many arguments takes a few milliseconds. */
+const unpausedArgumentsMax = 4_096
+
 /** Sends the requests of a state. */
 type Send = (state: Pending) => Promise<CallOutcome<Verdict>>[]
 
@@ -195,6 +198,7 @@ export class Attempt {
     replies: Map<number, Bytes>,
   ): Promise<CallOutcome<Verdict>> {
     const { id, primary: primaryShard, transactionState } = this
+    if (isLong(piece)) await this.steps.pause()
     const args = encodePrepare({
       id,
       mayWait,
@@ -270,6 +274,10 @@ export class Attempt {
         if (outcome.status === 'applied') await finishAll(outcome.result.isCommitted)
       })
   }
+}
+
+function isLong({ operations }: Piece): boolean {
+  return operations.reduce((sum, { args }) => sum + args.length, 0) > unpausedArgumentsMax
 }
 
 const ok = applied<Verdict>('ok')

@@ -5,6 +5,8 @@ import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
 export interface Queued {
   /** The declared keys. */
   readonly locks: KeyLocks
+  /** It has too many keys to run beside another transaction, so `locks` need not list them. */
+  readonly isSolitary?: boolean
   /** Transactions of the same kind may be committed as one. Null for a transaction that must run alone. */
   readonly batchKind: string | null
   /** The number of operations, or an estimate. */
@@ -33,6 +35,7 @@ export class TransactionQueue<Job extends Queued> {
   private waiting: Job[] = []
   /** A transaction waits because too many keys are in use. Later ones wait behind it, or it could starve. */
   private isFull = false
+  private isSolitaryRunning = false
 
   /** `run` must not reject. */
   constructor(run: (jobs: readonly Job[]) => Promise<void>) {
@@ -56,9 +59,12 @@ export class TransactionQueue<Job extends Queued> {
     if (this.waiting.length < length) this.advance()
   }
 
-  private isBlocked({ locks }: Job, startingKeys = 0): boolean {
+  private isBlocked({ locks, isSolitary }: Job, startingKeys = 0): boolean {
     const keys = this.running.size + startingKeys
-    this.isFull ||= keys > 0 && keys + locks.size > transactionLimits.runningKeysMax
+    const isTooLarge = isSolitary === true || keys + locks.size > transactionLimits.runningKeysMax
+    this.isFull ||= this.isSolitaryRunning || (keys > 0 && isTooLarge)
+    // A solitary transaction that is not blocked starts at once, because it conflicts with no batch.
+    this.isSolitaryRunning ||= isSolitary === true && !this.isFull
     return this.isFull || this.running.excludesAny(locks) || this.wanted.excludesAny(locks)
   }
 
@@ -71,6 +77,7 @@ export class TransactionQueue<Job extends Queued> {
     for (const job of jobs) this.running.add(job, job.locks)
     void this.run(jobs).then(() => {
       for (const job of jobs) this.running.remove(job, job.locks)
+      if (jobs[0]!.isSolitary === true) this.isSolitaryRunning = false
       if (this.isFull || jobs.some(({ locks }) => this.wanted.excludesAny(locks))) this.advance()
     })
   }

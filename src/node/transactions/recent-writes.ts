@@ -17,9 +17,13 @@ const defaultBytesMax = 32 * 1024 * 1024
 /** The estimated size of the object around an argument. */
 const argumentBytes = 128
 
-function bytesOf({ operations }: Piece): number {
+/** Stops counting beyond `bytesMax`. */
+function bytesOf({ operations }: Piece, bytesMax: number): number {
   let bytes = 0
-  for (const { args } of operations) for (const { length } of args) bytes += length + argumentBytes
+  for (const { args } of operations) {
+    for (const { length } of args) bytes += length + argumentBytes
+    if (bytes > bytesMax) break
+  }
   return bytes
 }
 
@@ -40,8 +44,9 @@ export class RecentWrites {
 
   /** Ignores a piece that does not fit. Each of the two generations has half of the space. */
   add(shard: number, { id, revision, piece }: RecentWrite): void {
-    const bytes = bytesOf(piece)
-    if (2 * (this.currentBytes + bytes) > this.bytesMax) return
+    const bytesLeft = this.bytesMax / 2 - this.currentBytes
+    const bytes = bytesOf(piece, bytesLeft)
+    if (bytes > bytesLeft) return
     this.currentBytes += bytes
     const writes = this.current.get(shard) ?? []
     this.current.set(shard, writes)

@@ -57,12 +57,15 @@ export interface Resolution extends Outcome {
 }
 
 const drainPollMs = 10
+/** Checking a request of this size takes a few milliseconds. */
+const unpausedBytesMax = 64 * 1024
 
 export class Steps {
   readonly options: TransactionOptions
   readonly leases: Leases
   private readonly shards: ShardCalls
   private inFlight = 0
+  private lastPause = Promise.resolve()
   private readonly ended = () => void this.inFlight--
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
@@ -107,6 +110,12 @@ export class Steps {
     const outcome = await this.call(shard, command, args, deadline)
     if (outcome.status !== 'unknown') return unwrap(outcome)
     throw new RoundhouseError('NOT_READY', { why: `shard ${shard} did not respond in time` })
+  }
+
+  /** Waits for a later turn of the event loop. Callers resume one per turn, so that their work does not add up to a stall. */
+  pause(): Promise<void> {
+    this.lastPause = this.lastPause.then(() => sleep(this.options.clock, 1))
+    return this.lastPause
   }
 
   /** True if the shard's quorum is known to be unreachable from here. */
@@ -157,8 +166,11 @@ export class Steps {
       })
     if (command === finish) decodeFinish(args)
     const decode = command === prepare ? decodePrepare : command === commit ? decodeCommit : decodeRead
+    const isLarge = args[0]!.length > unpausedBytesMax
+    if (isLarge) await this.pause()
     if (command === prepare || command === commit || command === readPiece)
       for (const operation of decode(args).piece.operations) this.check(operation.command, operation.args)
+    if (isLarge) await this.pause()
     return this.shards.run({ shard, command, args }, call)
   }
 

@@ -10,8 +10,8 @@ import { addLocksOfCall, checkCondition, isWriting } from '../../commands/transa
 import { Split, type Step } from '../../commands/transactions/split.ts'
 import { LimitError, RoundhouseError } from '../../errors.ts'
 import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { noLocks } from '../../keyspace/transactions/rows.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
-import { sleep } from '../../lib/clock.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, changedCall, type Session } from '../ports.ts'
 import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
@@ -118,7 +118,7 @@ export class Transactions {
       // As in one shard, the time behind earlier calls that make progress does not count.
       if (turns.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
         deadline = this.deadlineOf(call)
-      if (call.args.length > unpausedArgumentsMax) await sleep(this.options.clock, 1)
+      if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
       if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
       const run = () => {
         for (const turn of turns) turn.startAttempt()
@@ -129,6 +129,7 @@ export class Transactions {
       const outcome = await (isRead
         ? readInOrder(turns, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
         : run())
+      if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
       return moved(resultOf(parsed.command, split, unwrap(outcome), !isRead && call.session !== null))
     } finally {
       for (const turn of turns) turn.leave()
@@ -202,8 +203,10 @@ export class Transactions {
     const { operations, bytes } = sizeOf(steps, call)
     const read = isRead ? await this.coordinator.readSplit(run) : null
     if (read !== null) return read
-    const locks = this.locksOf(steps)
-    if (call.args.length > unpausedArgumentsMax) await sleep(this.options.clock, 1)
+    const isSolitary =
+      steps.reduce((sum, { keys }) => sum + keys.length, 0) >= transactionLimits.runningKeysMax
+    const locks = isSolitary ? noLocks : this.locksOf(steps)
+    if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
     return await new Promise<CallOutcome<SplitResult>>(settle =>
       this.scheduler.add({
         operations,
@@ -211,6 +214,7 @@ export class Transactions {
         kind: 'split',
         run,
         locks,
+        isSolitary,
         batchKind: mayFail ? null : batchKind,
         call,
         settle,

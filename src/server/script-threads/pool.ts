@@ -5,7 +5,10 @@
  * happens to the thread affects no other call.
  */
 import type { Effects } from '../../commands/effects/job.ts'
+import { nameOfWrite } from '../../commands/effects/packed-write.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
+import { atomic } from '../../commands/server/atomic.ts'
+import { exec } from '../../commands/server/exec.ts'
 import { type FactsOf, RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
@@ -148,7 +151,8 @@ export class ThreadPool implements ScriptThreads {
 
   private exceed(task: Task, limit: FactsOf<'SCRIPT_LIMIT'>['limit']): void {
     const { operations } = task.run.job
-    const what = operations.length === 1 ? operations[0]!.command : 'transaction'
+    const name = operations.length === 1 ? nameOfWrite(operations[0]!) : atomic.name
+    const what = name === atomic.name || name === exec.name ? 'transaction' : name
     this.fail(task, new RoundhouseError('SCRIPT_LIMIT', hasScript(task.run) ? { limit } : { limit, what }))
   }
 

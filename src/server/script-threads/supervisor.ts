@@ -55,8 +55,12 @@ export class ThreadSupervisor implements Supervisor {
   private checkMemory(addedBytes: number): void {
     const { memoryBytesMax } = this.data
     if (!this.isLargestBeyond(memoryBytesMax, addedBytes)) return
-    this.controls.collectGarbage()
-    if (this.isLargestBeyond(liveShareMax * memoryBytesMax, addedBytes)) throw new Stopped('memory')
+    // V8 frees dead buffers in the background, and counts them until the next collection.
+    for (let collections = 0; collections < 2; collections++) {
+      this.controls.collectGarbage()
+      if (!this.isLargestBeyond(liveShareMax * memoryBytesMax, addedBytes)) return
+    }
+    throw new Stopped('memory')
   }
 
   private isLargestBeyond(bytesMax: number, addedBytes: number): boolean {

@@ -5,10 +5,10 @@
  */
 
 import { setImmediate } from 'node:timers/promises'
-import type { Command } from '../../commands/command.ts'
+import type { Command, Reply } from '../../commands/command.ts'
 import { redisValue } from '../../commands/redis/reply.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
-import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
+import { type ParsedOperation, parsedAtomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../commands/server/exec.ts'
 import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { isLimitError } from '../../commands/server/limit-errors.ts'
@@ -208,21 +208,18 @@ export class Transaction {
   ): Promise<boolean> {
     const { client } = this
     const { dispatcher } = client
+    const guards = [...watched].map(([key, token]) => ({ command: guard.name, args: guardArgs(key, token) }))
+    const operations: ParsedOperation[] = [...guards]
     const sound: (Keyed & Queued)[] = []
-    const scans = new Map<Keyed, Keyed>()
     for (const [i, command] of this.commands.entries()) {
       if (endsStep(i)) await setImmediate()
       if (command.kind !== 'keyed') continue
       try {
-        const { name, args } = command
-        if (isScan(name))
-          scans.set(command, {
-            ...command,
-            args: await withPosition(client, name, args),
-            toReply: page => withCursor(client, name, args, page),
-          })
-        const checked = withoutLongKeys(name, (scans.get(command) ?? command).args, table)
-        parseSpanningCall(name, checked, table, false, command.database)
+        const { name, database } = command
+        const args = isScan(name) ? await withPosition(client, name, command.args) : command.args
+        const checked = withoutLongKeys(name, args, table)
+        const parsed = parseSpanningCall(name, checked, table, false, database)
+        operations.push({ command: name, args, parsed: checked === args ? parsed : undefined })
         sound.push(command)
       } catch (error) {
         if (isLimitError(error)) throw error
@@ -230,32 +227,34 @@ export class Transaction {
         responses.set(command, { kind: 'error', text: dispatcher.errorText(error as Error) })
       }
     }
-    const guards = [...watched].map(([key, token]) => ({ command: guard.name, args: guardArgs(key, token) }))
     if (sound.length === 0) return this.areUnchanged(watched)
-    const found = sound.map(each => {
-      const { args, toReply } = scans.get(each) ?? each
-      return { command: table.get(each.name)!, args, toReply }
-    })
-    const operations = found.map(({ command, args }) => ({ command: command.name, args }))
+    const first = operations[guards.length]!
     // The node chooses the shard itself if there is a script, which may have no keys.
-    const [key = emptyBytes] = keysOf(found[0]!.command, found[0]!.args)
+    const [key = emptyBytes] = keysOf(table.get(first.command)!, first.args)
     try {
-      const reply = await dispatcher.call(client, exec, atomicArgs(key, [...guards, ...operations]))
-      const replies = repliesOf(reply).slice(guards.length)
-      for (const [i, { command, args, toReply }] of found.entries()) {
+      const args = parsedAtomicArgs(key, operations)
+      if (sound.length > stepCommandsMax) await setImmediate()
+      const replies = repliesOf(await dispatcher.call(client, exec, args))
+      for (const [i, command] of sound.entries()) {
         if (endsStep(i)) await setImmediate()
-        const rejection = rejectionIn(replies[i]!)
-        const value: RedisValue =
-          rejection === undefined
-            ? toReply(redisValue(command, args, replies[i]!))
-            : { kind: 'error', text: dispatcher.errorText(rejection) }
-        responses.set(sound[i]!, value)
+        responses.set(
+          command,
+          this.valueOf(command, operations[guards.length + i]!, replies[guards.length + i]!),
+        )
       }
       return true
     } catch (error) {
       if (hasCode(error, 'CONDITION_NOT_MET')) return false
       throw error
     }
+  }
+
+  private valueOf({ name, args, toReply }: Keyed, sent: ParsedOperation, reply: Reply): RedisValue {
+    const { client } = this
+    const rejection = rejectionIn(reply)
+    if (rejection !== undefined) return { kind: 'error', text: client.dispatcher.errorText(rejection) }
+    const value = redisValue(table.get(name)!, sent.args, reply)
+    return isScan(name) ? withCursor(client, name, args, value) : toReply(value)
   }
 
   private async areUnchanged(watched: ReadonlyMap<string, number>): Promise<boolean> {

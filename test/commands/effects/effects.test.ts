@@ -1,14 +1,17 @@
 /** Effects must leave a replica exactly as running the commands on it would. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { Reply } from '../../../src/commands/command.ts'
 import { entriesOf, headOf, piecesMax } from '../../../src/commands/effects/entry.ts'
 import type { Effects, Job } from '../../../src/commands/effects/job.ts'
+import { packWrite } from '../../../src/commands/effects/packed-write.ts'
 import { JobRunner, runJob } from '../../../src/commands/effects/runner.ts'
 import { encodeEnvelope, type Operation } from '../../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../../src/commands/machine/machine.ts'
 import { requestArgs } from '../../../src/commands/scripts/request.ts'
+import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { decodeResult } from '../../../src/commands/shared/entry-result.ts'
-import { commands } from '../../../src/commands/table.ts'
+import { commands, parseCall } from '../../../src/commands/table.ts'
 import { MovementRing } from '../../../src/keyspace/geo/movements.ts'
 import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { prefixes, systemRows } from '../../../src/keyspace/rows/rows.ts'
@@ -16,6 +19,7 @@ import type { SessionUse } from '../../../src/keyspace/sessions.ts'
 import { encodeRecord } from '../../../src/keyspace/streams/record.ts'
 import { ChangeRing, changeLimits } from '../../../src/keyspace/watch/changes.ts'
 import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
+import { runToEnd } from '../../../src/lib/steps.ts'
 import { plain, rejection, sessionId, toBytes } from '../shard.ts'
 
 const nowMs = 1_700_000_000_000
@@ -232,5 +236,49 @@ describe('effects', () => {
       revision: 2,
       replies: [{ kind: 'nil' }],
     })
+  })
+})
+
+describe('a packed write', () => {
+  const key = fromUtf8('k')
+  const packed = ({ command, args }: Operation) =>
+    op('KEY.PACKED', ...runToEnd(packWrite(parseCall(command, args))))
+  const transaction = (command: string, ...operations: Operation[]) => ({
+    command,
+    args: atomicArgs(key, operations),
+  })
+  const resultOf = (operation: Operation) => {
+    const { result, changes } = new Replica().compute([operation], { isIndependent: false })
+    return { result: decodeResult(result), changes }
+  }
+
+  it('has the effects and the reply of the call that it carries', () => {
+    const add = op('SADD', 'k', 'a', 'b')
+    assert.deepEqual(resultOf(packed(add)), resultOf(add))
+    const expiring = (unit: string, ms: number) => [op('SET', 'k', 'v', unit, `${ms}`), add, op('PTTL', 'k')]
+    const { result, changes } = resultOf(packed(transaction('KEY.EXEC', ...expiring('PX', 50))))
+    const expected = new Replica().compute(expiring('PXAT', nowMs + 50))
+    const { replies } = decodeResult(expected.result) as { readonly replies: readonly Reply[] }
+    assert.deepEqual(changes, expected.changes)
+    assert.deepEqual(result.kind === 'replies' && repliesOf(result.replies[0]!), replies)
+  })
+
+  it('changes nothing if it is rejected, damaged or not made of Redis commands', () => {
+    const whole = packed(op('SET', 'k', 'v')).args[2]!
+    const cases: [Operation, string][] = [
+      [packed(transaction('ATOMIC', op('SET', 'k', 'v'), op('SADD', 'k', 'a'))), 'WRONG_TYPE'],
+      [packed(op('SET', 'k', 'v', 'EX', `${2n ** 62n}`)), 'INVALID_EXPIRE'],
+      [op('KEY.PACKED', 'k', 'HSET', whole), 'WRONG_ARITY'],
+      [op('KEY.PACKED', 'k', 'MGET', whole), 'INVALID_ARGUMENT'],
+      [op('KEY.PACKED', 'k', 'TXN.PREPARE', whole), 'UNKNOWN_COMMAND'],
+      ...Array.from(whole, (_, length): [Operation, string] => [
+        op('KEY.PACKED', 'k', 'SET', whole.subarray(0, length)),
+        'INVALID_ARGUMENT',
+      ]),
+    ]
+    for (const [operation, code] of cases) {
+      const { result, changes } = resultOf(operation)
+      assert.deepEqual([result.kind === 'rejected' && result.error.code, changes.length], [code, 0])
+    }
   })
 })

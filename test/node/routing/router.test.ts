@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { type ErrorCode, type FactsOf, RoundhouseError } from '../../../src/errors.ts'
+import { limits } from '../../../src/keyspace/limits.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { Clock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
@@ -859,6 +861,38 @@ describe('the calls of one stream', () => {
     const calls = ['1', '2', '3', '4'].map(value => bench.run('SET', [key, value], { order }))
     await Promise.all(calls)
     assert.deepEqual(seen, ['1', '2', '3', '4'])
+  })
+})
+
+describe('a write with very many arguments', () => {
+  const members = new Array<Bytes>(limits.argumentsMax).fill(fromUtf8('m'))
+
+  it('travels packed, and keeps its position in its stream', async () => {
+    const bench = new Bench().lead(0, () => responded('OK'))
+    bench.level = 5
+    const [key, order] = [keyOn(0), new CallOrder()]
+    await Promise.all([bench.run('SADD', [key, ...members], { order }), bench.run('DEL', [key], { order })])
+    const sent = bench.here.map(({ caller }) => (caller as Write).operations[0]!)
+    assert.deepEqual(
+      sent.map(({ command, args }) => [command, args.length]),
+      [
+        ['KEY.PACKED', 3],
+        ['DEL', 1],
+      ],
+    )
+  })
+
+  it('has one reply for each command of a transaction, even if a session has stored none', async () => {
+    const bench = new Bench()
+    bench.level = 5
+    bench.forwarded = async () => ({ reply: { kind: 'success', success: true }, revision: 1, lagMs: 0 })
+    const key = fromUtf8('k')
+    const operations = [
+      { command: 'SADD', args: [key, ...members] },
+      { command: 'GET', args: [key] },
+    ]
+    const { reply } = await bench.run('KEY.EXEC', atomicArgs(key, operations))
+    assert.equal(repliesOf(reply).length, 2)
   })
 })
 

@@ -38,4 +38,20 @@ describe('the queue of a coordinator', () => {
     transactionLimits.runningKeysMax = 3
     assert.deepEqual(await batchesOf(job('AB'), job('CDEF'), job('G')), ['AB', 'CDEF', 'G'])
   })
+
+  it('runs a solitary transaction after all earlier ones and before all later ones', async () => {
+    const events: string[] = []
+    const queue = new TransactionQueue<Job>(async ([first]) => {
+      events.push(`start ${first!.name}`)
+      await Promise.resolve()
+      events.push(`end ${first!.name}`)
+    })
+    const solitary = (name: string): Job => ({ ...job(''), name, isSolitary: true })
+    for (const each of [job('A'), solitary('1'), solitary('2'), job('B')]) queue.add(each)
+    await new Promise(setImmediate)
+    assert.deepEqual(
+      events,
+      ['A', '1', '2', 'B'].flatMap(name => [`start ${name}`, `end ${name}`]),
+    )
+  })
 })

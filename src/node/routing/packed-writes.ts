@@ -1,0 +1,45 @@
+/** Sends a write with very many arguments to its shard as KEY.PACKED, without blocking this node or the leader. */
+import { mayBePacked, packWrite } from '../../commands/effects/packed-write.ts'
+import { isLargeWrite, packedWrite } from '../../commands/machine/large-writes.ts'
+import { atomicReply } from '../../commands/server/atomic.ts'
+import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
+import { largestLimitsLevel, limits } from '../../keyspace/limits.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { runWithPauses } from '../../lib/steps.ts'
+import { type Call, type CallResult, changedCall } from '../ports.ts'
+import type { ShardCalls } from './shard-calls.ts'
+
+/** A write with fewer arguments is cheap to pass on, even if they are large. */
+export const packedArgumentsMin = limits.operationsMax
+
+/** Earlier feature levels reject a large write, so no session can hold the result of an attempt that was not packed. */
+export function needsPacking(parsed: ResolvedCall, { hops }: Call, level: number): boolean {
+  const { command, args } = parsed
+  if (args.length < packedArgumentsMin || hops > 0 || level < largestLimitsLevel) return false
+  const operations = command.operations?.(args) ?? [{ command: command.name, args }]
+  return command.access === 'write' && isLargeWrite(operations) && mayBePacked(parsed)
+}
+
+export async function runPacked(
+  shards: ShardCalls,
+  clock: Clock,
+  shard: number,
+  parsed: ResolvedCall,
+  call: Call,
+): Promise<CallResult> {
+  // The call takes its position among the calls of its connection before the first pause.
+  const turn = call.order?.enter(shard, null)
+  try {
+    const args = await runWithPauses(packWrite(parsed), clock)
+    await turn?.previous
+    const { order: _, ...unordered } = changedCall(call, {})
+    const result = await shards.run({ shard, command: packedWrite, args }, unordered)
+    // The calls that have waited behind this one get a new deadline.
+    shards.busy.note(shard)
+    // A retry gets a plain success if the replies were too long for the session.
+    const isAbridged = parsed.command.operations !== undefined && result.reply.kind === 'success'
+    return isAbridged ? { ...result, reply: atomicReply(parsed.steps.map(() => result.reply)) } : result
+  } finally {
+    turn?.leave()
+  }
+}
