@@ -102,6 +102,10 @@ export class Writes {
     return this.runs.isRunning
   }
 
+  get isRunningOrSending(): boolean {
+    return this.runs.isBusy
+  }
+
   /** Sweeps and clock entries would delay a batch that is about to start, and outdate one that is running. */
   get holdsOwnEntries(): boolean {
     return this.isBatchNext || this.runs.isBusy

@@ -46,7 +46,7 @@ export function instructionsByFunction(dump: string, perfMap: string): Profile {
       const [address, cost] = line.split(' ').map(Number) as [number, number]
       const generated = native.startsWith('0x') ? generatedAt(address) : null
       if (!isCall) add(generated ?? native, cost)
-      else if (generated !== null && !/^0x|Call|Interpreter|Construct/.test(callee))
+      else if (generated !== null && !/^0x|Call|Interpreter|Construct|Prologue/.test(callee))
         add(`${generated} → ${callee}`, cost)
       isCall = false
     }

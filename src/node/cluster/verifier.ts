@@ -60,7 +60,8 @@ export class Verifier {
       const dueMs = this.due.get(replica.group)
       // The time of the last verification is not stored, so the first one is at a random point in the interval.
       if (dueMs === undefined) this.due.set(replica.group, now + random.next() * intervalMs)
-      else if (dueMs <= now) {
+      // The entry would outdate a long script, which could then start over after every verification.
+      else if (dueMs <= now && !replica.writes.isRunningOrSending) {
         this.due.set(replica.group, now + intervalMs)
         this.isBusy = true
         this.verifyLocally(replica)
