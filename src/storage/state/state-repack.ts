@@ -43,6 +43,8 @@ export class StateRepacker {
   private readonly space: StateSpace
   /** By database name: the most rows seen since it was last sampled. */
   private peaks = new Map<string, number>()
+  /** The transaction in which a complete search found nothing. That holds until the next commit. */
+  private denseAt: number | null = null
 
   constructor(root: Root, directory: Rows, space: StateSpace) {
     this.root = root
@@ -53,6 +55,7 @@ export class StateRepacker {
   /** Returns a replica whose pages are mostly empty, or null if this search found none. */
   findSparse(): RepackJob | null {
     return this.space.locked(pages => {
+      if (pages.transaction === this.denseAt) return null
       const before = this.peaks
       const databases = [...pages.databases()]
       this.peaks = new Map()
@@ -66,8 +69,9 @@ export class StateRepacker {
         if (tree.entries > (this.peaks.get(name) ?? Number.POSITIVE_INFINITY) * (1 - lostShare)) continue
         this.peaks.set(name, tree.entries)
         if (pages.leafFill(tree) < sparseFill) return { ...owner, from: '\x00' }
-        if (++sampled === sampledMax) break
+        if (++sampled === sampledMax) return null
       }
+      this.denseAt = pages.transaction
       return null
     })
   }
