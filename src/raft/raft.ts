@@ -180,6 +180,8 @@ export class Raft {
   private ownRemovalIndex = 0
   /** Bytes of this leader's proposals that are not committed yet. */
   uncommittedBytes = 0
+  /** The term of a committed entry. Once it equals the current term, all later commits of this term have it too. */
+  private committedTerm: number | undefined = undefined
   private readonly readOnly = new ReadOnly()
   /** Reads that arrived before this leader's first commit. */
   private postponedReads: ReadRequest[] = []
@@ -1228,7 +1230,8 @@ export class Raft {
   }
 
   private hasCommittedInTerm(): boolean {
-    return this.log.term(this.log.committed) === this.term
+    if (this.committedTerm !== this.term) this.committedTerm = this.log.term(this.log.committed)
+    return this.committedTerm === this.term
   }
 
   private releasePostponedReads(): void {

@@ -33,7 +33,7 @@ export class ReadyHandler {
   /** Outgoing frames by node. Replaced after each send, since a cleared Map retains its messages (lib/busy-map.ts). */
   private frames = new Map<string, Frame>()
   /** Responses to idle heartbeats, by node. They wait for another frame, which halves the frames of an idle node. */
-  private readonly postponed = new Map<string, Map<Replica, Message>>()
+  private readonly postponed = new Map<string, PeerMessage[]>()
 
   constructor(options: ReadyOptions) {
     this.options = options
@@ -148,14 +148,21 @@ export class ReadyHandler {
     }
     const node = replica.nodeOf(message.to)
     if (node === null) return
-    if (message.kind === 'MsgHeartbeatResp' && message.index > 0) {
-      this.postponed.set(node, (this.postponed.get(node) ?? new Map()).set(replica, message))
-      return
-    }
+    const sent = { group: replica.group, message }
+    if (message.kind === 'MsgHeartbeatResp' && message.index > 0 && this.postpone(node, sent)) return
     const frame = this.frameTo(node)
     const trafficClass =
       message.kind === 'MsgApp' || message.kind === 'MsgSnap' ? frame.appends : frame.control
-    trafficClass.push({ group: replica.group, message })
+    trafficClass.push(sent)
+  }
+
+  /** Returns false if too many responses wait. A replica gets up to two heartbeats per interval, and more after a stall. */
+  private postpone(node: string, response: PeerMessage): boolean {
+    const responses = this.postponed.get(node)
+    if (responses === undefined) this.postponed.set(node, [response])
+    else if (responses.length < 2 * this.options.replicas.size) responses.push(response)
+    else return false
+    return true
   }
 
   private frameTo(node: string): Frame {
@@ -179,9 +186,9 @@ export class ReadyHandler {
     for (const [node, responses] of this.postponed) {
       if (!isHeartbeat && !this.frames.has(node)) continue
       this.postponed.delete(node)
-      for (const [replica, message] of responses)
-        if (replica.halted === null && this.options.replicas.get(replica.id) === replica)
-          this.frameTo(node).control.push({ group: replica.group, message })
+      const { control } = this.frameTo(node)
+      for (const response of responses)
+        if (this.options.replicas.get(response.message.from)?.halted === null) control.push(response)
     }
     if (this.frames.size === 0) return
     const { outbox } = this.options.host

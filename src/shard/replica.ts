@@ -238,9 +238,10 @@ export class Replica {
     )
     this.raft = new RawNode(
       {
+        // With a spread in first place, V8 would give each replica's configuration a hidden class of its own.
+        id: options.id,
         ...productionConfig,
         ...options.raft.limits,
-        id: options.id,
         electionTick: options.raft.electionTicks,
         heartbeatTick: options.raft.heartbeatTicks,
         applied: options.applied.index,

@@ -44,8 +44,9 @@ export class SweepScheduler {
   /** Leaders whose last sweep was not full. They wait for a tick, or a steady trickle of expiries would cost a commit each. */
   private readonly resting = new Map<Replica, Plan>()
   /** The time that sweeps have taken beyond their share, as of `paidMs`. Negative if some is left. */
-  private owedMs = 0
-  private paidMs = 0
+  private owedMs = Number.NEGATIVE_INFINITY
+  /** Neither starts as an integer, or V8 would discard the optimized loop of the host at the first sweep. */
+  private paidMs = Number.NEGATIVE_INFINITY
   private isWaking = false
 
   constructor(clock: Clock, loop: Pick<Loop, 'dirty' | 'wake'>) {
