@@ -6,13 +6,21 @@ interface Task {
   dueMs: number
 }
 
+interface Timer {
+  readonly ms: number
+  readonly tasks: Task[]
+  /** The time of the next round, unless `waitUntil` has delayed it. */
+  dueMs: number
+  cancel: () => void
+}
+
 /**
  * Runs periodic tasks. A task shares the timer of an earlier one whose interval divides its own, because waking an idle
  * process costs more than most tasks.
  */
 export class Intervals {
   private readonly clock: Clock
-  private readonly timers: { readonly ms: number; readonly tasks: Task[]; cancel: () => void }[] = []
+  private readonly timers: Timer[] = []
   private isStopped = false
 
   constructor(clock: Clock) {
@@ -27,27 +35,40 @@ export class Intervals {
       known.tasks.push(task)
       return
     }
-    const timer = { ms, tasks: [task], cancel: () => {} }
-    const wait = () => {
-      if (!this.isStopped) timer.cancel = this.clock.after(ms, round)
-    }
-    const round = () => {
-      // A longer task runs in the round that is nearest to its time, so late rounds do not stretch its interval.
-      const nowMs = this.clock.now()
-      for (const each of timer.tasks) {
-        if (this.isStopped || (each.ms > ms && each.dueMs > nowMs + ms / 2)) continue
-        each.dueMs = (nowMs - each.dueMs > ms ? nowMs : each.dueMs) + each.ms
-        each.run()
-      }
-      wait()
-    }
+    const timer = { ms, tasks: [task], dueMs: task.dueMs, cancel: () => {} }
     this.timers.push(timer)
-    wait()
+    this.wait(timer, ms)
+  }
+
+  /** Runs no task before `atMs`. It replaces the time of an earlier call. A task must not call it. */
+  waitUntil(atMs: number): void {
+    const nowMs = this.clock.now()
+    for (const timer of this.timers) {
+      timer.cancel()
+      this.wait(timer, Math.max(0, Math.ceil(Math.max(atMs, timer.dueMs) - nowMs)))
+    }
   }
 
   /** Stops all tasks permanently. */
   stop(): void {
     this.isStopped = true
     for (const { cancel } of this.timers) cancel()
+  }
+
+  private wait(timer: Timer, ms: number): void {
+    if (!this.isStopped) timer.cancel = this.clock.after(ms, () => this.runRound(timer))
+  }
+
+  private runRound(timer: Timer): void {
+    const { ms, tasks } = timer
+    // A longer task runs in the round that is nearest to its time, so late rounds do not stretch its interval.
+    const nowMs = this.clock.now()
+    for (const each of tasks) {
+      if (this.isStopped || (each.ms > ms && each.dueMs > nowMs + ms / 2)) continue
+      each.dueMs = (nowMs - each.dueMs > ms ? nowMs : each.dueMs) + each.ms
+      each.run()
+    }
+    timer.dueMs = nowMs + ms
+    this.wait(timer, ms)
   }
 }

@@ -56,12 +56,15 @@ import { ScriptKill } from './scripts/kill.ts'
 import { Scripts } from './scripts/scripts.ts'
 import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
+import { Ticker } from './ticker.ts'
 import { Tracking } from './tracking/tracking.ts'
 import { Transactions } from './transactions/transactions.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
 const pollIntervalMs = 50
+/** The longest time for which an idle node delays its periodic tasks (ticker.ts). */
+const restMsMax = 250
 const requestTimeoutMs = 3_000
 /** The longest delay of a snapshot chunk while the journal is slow. */
 const chunkPauseMsMax = 100
@@ -96,6 +99,8 @@ export class Node implements Service, PeerService {
   readonly metrics: MetricsSampler
   readonly replication: Replication
   readonly scanCursors: ScanCursors
+  /** They run from `start` until the node stops. */
+  readonly intervals: Intervals
   /** Resolves when the node has left the cluster or failed. */
   readonly ended: Promise<NodeEnd>
   private readonly options: NodeOptions
@@ -110,7 +115,7 @@ export class Node implements Service, PeerService {
   private readonly verifier: Verifier
   private readonly sessionPressure: SessionPressure
   private readonly clusterClock: ClusterClock
-  private readonly intervals: Intervals
+  private readonly ticker: Ticker
   private isStopping = false
   private isReady = false
 
@@ -149,6 +154,15 @@ export class Node implements Service, PeerService {
       hasOthers: () => nodes.others.length > 0,
       ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
     })
+    this.ticker = new Ticker({
+      clock,
+      tickMs: options.tickMs,
+      intervals: this.intervals,
+      // A rest must not delay gossip or sweeps by more than a fraction of their interval.
+      restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
+      host: () => this.host,
+      isBusy: () => this.router.callsInFlight > 0 || this.controller.hasOpenWork,
+    })
     const { memory } = options
     const host = new Host({
       nodeId,
@@ -164,6 +178,7 @@ export class Node implements Service, PeerService {
       memtablesBytesMax: memory?.memtablesBytes,
       longRunner: options.scriptThreads,
       schedule: options.schedule,
+      ticker: this.ticker,
       tableOf: group => (group === metaGroup ? metaCommands : commands),
       clusterMs: voters => this.clusterClock.nowMs(voters),
       level: () => this.controller.metadata?.level ?? 1,
@@ -366,12 +381,7 @@ export class Node implements Service, PeerService {
     const { options, controller, membership, intervals } = this
     this.host.recover(options.recovered)
     if (options.clusterId !== null) void membership.checkSeeds()
-    let tickedMs = options.clock.now()
-    intervals.every(options.tickMs, () => {
-      const nowMs = options.clock.now()
-      this.host.tick(Math.floor((nowMs - tickedMs) / options.tickMs) - 1)
-      tickedMs = nowMs
-    })
+    this.ticker.start()
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
     intervals.every(pollIntervalMs, () => controller.tick())
     intervals.every(pollIntervalMs, () => this.router.shards.forwarded.review())
@@ -487,6 +497,7 @@ export class Node implements Service, PeerService {
 
   execute(call: Call): Promise<CallResult> {
     if (this.isStopping) return Promise.reject(new RoundhouseError('SHUTTING_DOWN', {}))
+    this.ticker.resume()
     try {
       // Forwarded calls were admitted by another node.
       if (call.hops === 0) rejectWhileRestoring(this.controller.metadata, call.command)
@@ -501,6 +512,7 @@ export class Node implements Service, PeerService {
 
   submit(call: Call, receiver: CallReceiver): boolean {
     if (this.isStopping) return false
+    this.ticker.resume()
     if (call.hops === 0) rejectWhileRestoring(this.controller.metadata, call.command)
     return this.router.submit(this.withoutLongKeys(call), receiver)
   }

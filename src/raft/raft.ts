@@ -234,6 +234,24 @@ export class Raft {
     return true
   }
 
+  /**
+   * The number of ticks that a host may pass to `skipTicks`. A leader sends no heartbeat in them. Any other replica keeps
+   * one tick in reserve, so that it does not campaign in the first tick after a stall of its process.
+   */
+  get quietTicks(): number {
+    if (this.role !== 'leader') return Math.max(0, this.config.electionTick - 2 - this.electionElapsed)
+    return this.leadTransferee === none ? this.config.heartbeatTick - 1 - this.heartbeatElapsed : 0
+  }
+
+  /** Advances the timers. A leader's CheckQuorum that falls into these ticks waits for the next `tick`. */
+  skipTicks(count: number): void {
+    this.electionElapsed += count
+    if (this.role !== 'leader') return
+    this.heartbeatElapsed += count
+    // Until that check, the leader keeps ignoring candidates.
+    this.electionElapsed = Math.min(this.electionElapsed, this.config.electionTick - 1)
+  }
+
   private onElectionTimeout(): void {
     this.electionElapsed = 0
     if (!this.isPromotable()) {

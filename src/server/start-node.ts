@@ -436,6 +436,7 @@ async function bind(
     // Start scrubbing only now, so that it does not compete with startup.
     scrubber.start()
     reclaimer.start()
+    space.checkWith(node.intervals)
     backups?.start()
   })
 }

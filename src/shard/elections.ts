@@ -68,6 +68,11 @@ export class Elections {
     }
   }
 
+  /** Whether `tick` has nothing to do, and all election timers run. */
+  get isIdle(): boolean {
+    return this.campaigns.size === 0 && !this.journal.isWriting && !this.isStandingDown
+  }
+
   /** Whether election timers may run. They pause while the disk hangs, since a candidate must persist its vote. */
   get mayCampaign(): boolean {
     return !this.journal.isHung && !this.isStandingDown

@@ -25,6 +25,8 @@ export interface HostOptions {
   readonly limits?: Partial<HostLimits>
   /** Calls `run` soon but not synchronously, like setImmediate. */
   readonly schedule: (run: () => void) => void
+  /** If absent, the host gets every tick on time. */
+  readonly ticker?: TickSource
   readonly tableOf: (group: number) => CommandTable
   readonly clusterMs: (voters: readonly string[]) => number
   /** The cluster's feature level as far as this node knows it. */
@@ -44,6 +46,16 @@ export interface HostOptions {
   readonly onProgress: (replicas: ReadonlySet<Replica>) => void
 }
 
+/** What calls `Host.tick`. It may leave out the ticks of an idle host (node/ticker.ts). */
+export interface TickSource {
+  /** Called after a tick if the next `quietTicks` ticks would only advance timers. */
+  rest(quietTicks: number): void
+  /** Called before each turn. Passes the ticks that were left out so far to `Host.skipTicks`. */
+  catchUp(): void
+  /** Ends a rest. */
+  resume(): void
+}
+
 export interface HostLimits {
   /** A replica is checkpointed when its memtable holds this much. */
   readonly memtableBytesMax: number
@@ -60,7 +72,7 @@ export interface HostLimits {
   readonly entriesRetained: number
   /** The most messages that may wait for a turn. Further ones are dropped, and Raft resends them. */
   readonly inboxMax: number
-  /** The most undecided read rounds. Beyond this, reads use Raft's heartbeats or are forwarded. */
+  /** The most read rounds since the oldest undecided one. Beyond this, reads use Raft's heartbeats or are forwarded. */
   readonly readRoundsMax: number
 }
 

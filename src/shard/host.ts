@@ -38,6 +38,7 @@ const lateCommitMs = 20
  *
  * Timers and idle heartbeats do not make a replica dirty unless they cause work. One that has not been dirty for a heartbeat
  * interval is *idle*: its Raft node gets every tick and message, but ticks do not search it for deadlines or deferred work.
+ * While all replicas are idle, only the ticks that send heartbeats need a turn.
  */
 export class Host implements Loop {
   readonly snapshotter: Snapshotter
@@ -264,6 +265,12 @@ export class Host implements Loop {
     this.wake()
   }
 
+  /** Accounts for ticks that the ticker has left out. */
+  skipTicks(count: number): void {
+    this.ticks += count
+    for (const replica of this.all()) if (replica.halted === null) replica.raft.raft.skipTicks(count)
+  }
+
   touch(replica: Replica): void {
     this.dirty.add(replica)
     this.wake()
@@ -368,7 +375,10 @@ export class Host implements Loop {
   // --- A turn -------------------------------------------------------------------------------------------------------
 
   private turn(): void {
+    const { ticker } = this.options
     this.counters.turns++
+    // The ticks of a rest came before this turn's messages.
+    ticker?.catchUp()
     this.background.startTurn()
     this.stepInbox()
     this.rounds.stepInbox()
@@ -413,6 +423,21 @@ export class Host implements Loop {
       this.progressed = new Set()
       this.options.onProgress(progressed)
     }
+    if (dirty.length > 0 || this.journal.isWriting) ticker?.resume()
+    else if (isTick) ticker?.rest(this.quietTicks())
+  }
+
+  /** The number of following ticks that would only advance timers, if no replica gets any work meanwhile. */
+  private quietTicks(): number {
+    if (this.isScheduled || !this.elections.isIdle) return 0
+    const { heartbeatTicks } = this.options.raft
+    let ticks = heartbeatTicks - 1 - (this.ticks % heartbeatTicks)
+    for (const replica of this.all()) {
+      if (replica.halted !== null) continue
+      if (!this.isIdle(replica)) return 0
+      ticks = Math.min(ticks, replica.raft.raft.quietTicks)
+    }
+    return ticks
   }
 
   private runCompletions(): void {

@@ -1,5 +1,6 @@
 import { randomFillSync } from 'node:crypto'
 import type { Clock } from '../lib/clock.ts'
+import type { Intervals } from '../lib/intervals.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Disk, File } from '../log/ports.ts'
 
@@ -76,7 +77,7 @@ export class DiskSpace {
       this.heldBytes = file.size()
       file.close()
     }
-    this.check()
+    this.keepChecking()
   }
 
   get state(): SpaceState {
@@ -111,12 +112,22 @@ export class DiskSpace {
     if (!this.isFileBusy) this.closeFile()
   }
 
+  /** Moves the periodic check to a shared timer, so that it does not wake an idle process by itself. */
+  checkWith(intervals: Intervals): void {
+    this.cancelCheck()
+    intervals.every(checkIntervalMs, () => this.check())
+  }
+
+  private keepChecking(): void {
+    this.check()
+    if (!this.isClosed)
+      this.cancelCheck = this.options.clock.after(checkIntervalMs, () => this.keepChecking())
+  }
+
   private check(): void {
+    if (this.isClosed) return
     this.free = this.options.disk.freeBytes()
     this.updateState()
-    this.cancelCheck = this.options.clock.after(checkIntervalMs, () => {
-      if (!this.isClosed) this.check()
-    })
   }
 
   private updateState(): void {

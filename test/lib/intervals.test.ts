@@ -30,6 +30,19 @@ describe('intervals', () => {
     assert.deepEqual(ran, [990, 1_980, 3_025, 4_015, 5_005])
   })
 
+  it('wait until a given time, which a later call can bring forward', async () => {
+    const clock = new ManualClock()
+    const intervals = new Intervals(clock)
+    const ran: string[] = []
+    for (const [name, ms] of Object.entries({ a: 50, b: 230 }))
+      intervals.every(ms, () => ran.push(`${name}${clock.now()}`))
+    intervals.waitUntil(500)
+    await clock.pass(120)
+    intervals.waitUntil(150)
+    await clock.pass(130)
+    assert.equal(ran.join(' '), 'a150 a200 b230 a250')
+  })
+
   it('run nothing once they are stopped, not even the rest of a round, and leave no timer', async () => {
     const clock = new ManualClock()
     const intervals = new Intervals(clock)

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { deflateSync } from 'node:zlib'
+import { Intervals } from '../../src/lib/intervals.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { DiskSpace } from '../../src/storage/disk-space.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
@@ -17,7 +18,7 @@ function create(freeBytes: number, dataBytes?: () => number, reusableBytes = () 
   const size = dataBytes === undefined ? { reserveBytes } : { reserveBytes: 4 * reserveBytes, dataBytes }
   const open = () => new DiskSpace({ disk, clock, log: silentLogger, reusableBytes, ...size })
   const run = (ms: number, isDone?: () => boolean) => world.run(world.nowMs + ms, isDone)
-  return { disk, open, run }
+  return { clock, disk, open, run }
 }
 
 describe('disk space', () => {
@@ -33,6 +34,13 @@ describe('disk space', () => {
     assert.equal(space.freeBytes, 22 * mebibyte)
     space.close()
     assert.equal(open().reservedBytes, reserveBytes, 'the next start has it already')
+  })
+
+  it('is still checked after it has moved to a shared timer', async () => {
+    const { clock, open, run } = create(30 * mebibyte)
+    const space = open()
+    space.checkWith(new Intervals(clock))
+    assert.ok(await run(60_000, () => space.freeBytes === 22 * mebibyte))
   })
 
   it('has a reserve of incompressible bytes that grows with the data', async () => {

@@ -59,7 +59,8 @@ const planningMsMax = 2 * metaTimeoutMs
 /** The maximum number of leadership transfers per round. */
 const transfersMax = 8
 const transferPauseMs = 1_000
-const roundsSkippedMax = 10
+/** The time between rounds while no work is in progress. */
+const idleRoundMs = 450
 const saveRetryMs = 30_000
 
 export class Controller {
@@ -67,7 +68,7 @@ export class Controller {
   private reader = new MetadataReader()
   private known: ClusterMetadata | null = null
   /** Whether that metadata has an open operation, or a node that is joining or leaving. */
-  private hasOpenWork = false
+  hasOpenWork = false
   /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
   private lastPlan: {
     readonly metadata: ClusterMetadata
@@ -83,7 +84,7 @@ export class Controller {
   private readonly busy = new Set<string>()
   /** When the planning round in progress started. */
   private planningSinceMs = Number.NEGATIVE_INFINITY
-  private roundsSkipped = 0
+  private lastRoundMs = Number.NEGATIVE_INFINITY
   private lastTransferMs = Number.NEGATIVE_INFINITY
   /**
    * The shard at which the next round of transfers starts, so that shards that cannot move do not starve the others.
@@ -145,14 +146,14 @@ export class Controller {
 
   /** Called every few ticks. It runs a round every time while work is in progress, and rarely otherwise. */
   tick(): void {
-    if (this.hasOpenWork || ++this.roundsSkipped >= roundsSkippedMax) this.runRound()
+    if (this.hasOpenWork || this.options.clock.now() - this.lastRoundMs > idleRoundMs) this.runRound()
   }
 
   /** Runs one round of all three roles. */
   runRound(): void {
     const metadata = this.known
     if (metadata === null) return
-    this.roundsSkipped = 0
+    this.lastRoundMs = this.options.clock.now()
     this.reconcile(metadata)
     for (const replica of this.options.host.all()) if (replica.isLeader) this.drive(metadata, replica)
     if (this.options.host.group(metaGroup)?.isLeader) void this.lead(metadata)

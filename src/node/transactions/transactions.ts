@@ -39,7 +39,7 @@ export interface Interaction {
 
 /** A procedure is assumed to run this many commands. */
 const operationsPerProcedure = 16
-/** A key counts as contended for one to two seconds after a conflict. */
+/** A key counts as contended for one to two seconds after a conflict, or a few more on an idle node. */
 const reviewsPerContention = 10
 /** A call with many arguments gets this much more time for each, within the lifetime of an attempt. */
 const msPerArgument = 0.05

@@ -1,0 +1,71 @@
+/**
+ * Turns time into the ticks of the host. Waking an idle process costs more than the tick itself, so the node *rests*
+ * through the ticks at which nothing would happen, and adds them to Raft's timers before the host's next turn. Raft sees
+ * the same order of ticks and messages as without the rest, so elections start neither earlier nor later.
+ */
+import type { Clock } from '../lib/clock.ts'
+import type { Intervals } from '../lib/intervals.ts'
+import type { Host } from '../shard/host.ts'
+import type { TickSource } from '../shard/host-options.ts'
+
+export interface TickerOptions {
+  readonly clock: Clock
+  readonly tickMs: number
+  /** All of its tasks wait during a rest. */
+  readonly intervals: Intervals
+  /** The longest time from one tick that wakes the node to the next. */
+  readonly restMsMax: number
+  readonly host: () => Pick<Host, 'tick' | 'skipTicks'>
+  /** Whether something other than the host needs its periodic tasks on time. */
+  readonly isBusy: () => boolean
+}
+
+export class Ticker implements TickSource {
+  private readonly options: TickerOptions
+  /** The time of the last tick, whether it ran or was skipped. */
+  private tickedMs = 0
+  /** The ticks of the current rest that the host has not been told about. */
+  private ticksToSkip = 0
+
+  constructor(options: TickerOptions) {
+    this.options = options
+  }
+
+  start(): void {
+    const { clock, tickMs, intervals, host } = this.options
+    this.tickedMs = clock.now()
+    intervals.every(tickMs, () => {
+      this.catchUp()
+      this.ticksToSkip = 0
+      const nowMs = clock.now()
+      host().tick(Math.floor((nowMs - this.tickedMs) / tickMs) - 1)
+      this.tickedMs = nowMs
+    })
+  }
+
+  rest(quietTicks: number): void {
+    const { tickMs, intervals, restMsMax, isBusy } = this.options
+    const ticks = Math.min(quietTicks, Math.floor(restMsMax / tickMs) - 1)
+    if (ticks <= 0 || isBusy()) return
+    this.ticksToSkip = ticks
+    intervals.waitUntil(this.tickedMs + (ticks + 1) * tickMs)
+  }
+
+  catchUp(): void {
+    if (this.ticksToSkip === 0) return
+    const { clock, tickMs, host } = this.options
+    // Ticks beyond the rest were missed during a stall, and are dropped.
+    const ticks = Math.min(this.ticksToSkip, Math.floor((clock.now() - this.tickedMs) / tickMs))
+    if (ticks === 0) return
+    this.ticksToSkip -= ticks
+    this.tickedMs += ticks * tickMs
+    host().skipTicks(ticks)
+  }
+
+  resume(): void {
+    this.catchUp()
+    if (this.ticksToSkip === 0) return
+    this.ticksToSkip = 0
+    this.options.intervals.waitUntil(this.tickedMs + this.options.tickMs)
+  }
+}
