@@ -36,10 +36,14 @@ export interface EncodedFrame {
   readonly messages: number
 }
 
-/**
- * Packs messages, in order, into as few frames as the limit allows. `tooLarge` counts the messages that were dropped.
- */
-export function encodeFrames(messages: readonly PeerMessage[]): { frames: EncodedFrame[]; tooLarge: number } {
+export interface EncodedFrames {
+  readonly frames: readonly EncodedFrame[]
+  /** The number of messages that were dropped. */
+  readonly tooLarge: number
+}
+
+/** Packs messages, in order, into as few frames as the limit allows. */
+export function encodeFrames(messages: readonly PeerMessage[]): EncodedFrames {
   const frames: EncodedFrame[] = []
   const sizes = new Array<number>(messages.length)
   let tooLarge = 0

@@ -24,14 +24,9 @@ import type { Stream } from '../net/http2/stream.ts'
 import type { Identity } from '../node/ports.ts'
 import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import type { Channels } from './channel.ts'
-import {
-  type EncodedFrame,
-  encodeFrames,
-  encodeHandshake,
-  type TrafficClass,
-  trafficClasses,
-} from './frames.ts'
+import { type EncodedFrame, encodeHandshake, type TrafficClass, trafficClasses } from './frames.ts'
 import { callOn } from './link-call.ts'
+import { FrameEncoder } from './repeated-frames.ts'
 import { encodeRound } from './round-codec.ts'
 
 export const linkLimits = {
@@ -106,6 +101,7 @@ export class Link {
   readonly address: string
   private readonly options: LinkOptions
   private readonly headersByPath = new Map<string, Buffer>()
+  private readonly encoder = new FrameEncoder()
   private open: Open | null = null
   /** Frames queued during a dial, or null if no dial is in progress. */
   private early: Early[] | null = null
@@ -132,7 +128,7 @@ export class Link {
       counters.messagesDropped += messages.length
       return
     }
-    const { frames, tooLarge } = encodeFrames(messages)
+    const { frames, tooLarge } = this.encoder.encode(messages)
     counters.messagesDropped += tooLarge
     for (const frame of frames) this.offer(trafficClass, frame)
   }
@@ -177,8 +173,9 @@ export class Link {
       // The bytes of an abandoned connection are no longer counted.
       if (this.open === open) this.queuedBytes -= bytes
     }
-    if (parts.length === 1) writeMessage(open.streams[trafficClass], parts[0]!, taken)
-    else writeParts(open.streams[trafficClass], parts, taken)
+    const stream = trafficClass === 'control' ? open.streams.control : open.streams.appends
+    if (parts.length === 1) writeMessage(stream, parts[0]!, taken)
+    else writeParts(stream, parts, taken)
   }
 
   private dial(): void {

@@ -12,7 +12,8 @@ import { decodeMessage, encodeMessage } from '../net/grpc/proto-io.ts'
 import type { Respond, ServerCall, ServerMethod } from '../net/grpc/server-call.ts'
 import type { GrpcStatus } from '../net/grpc/status.ts'
 import { malformedFrame } from './byte-source.ts'
-import { decodeFrame, identityOf, readHandshake } from './frames.ts'
+import { identityOf, readHandshake } from './frames.ts'
+import { FrameDecoder } from './repeated-frames.ts'
 import { decodeRound, isRoundFrame } from './round-codec.ts'
 
 /** Leaves messages undecoded, so that the handler can report what is wrong with a malformed one. */
@@ -106,6 +107,7 @@ export class PeerHandlers {
       longest(overloaded)
     }
     const memory = stream.memory
+    const decoder = new FrameDecoder()
     let from: string | null = null
     let isOver = false
     const close = () => {
@@ -141,7 +143,7 @@ export class PeerHandlers {
           // Early response headers tell the sender that it was admitted.
           stream.sendHeaders()
         } else if (isRoundFrame(bytes)) service.receiveRound(from, decodeRound(bytes))
-        else service.receive(from, decodeFrame(bytes))
+        else service.receive(from, decoder.decode(bytes))
       } catch (error) {
         end(error)
       }
