@@ -1,4 +1,4 @@
-/** Searches in lists of a few items. V8 inlines these loops, whereas `indexOf` and `includes` cost a call of their own. */
+/** Operations on lists of a few items. V8 inlines these loops, whereas `indexOf` and `includes` cost a call of their own. */
 
 export function indexIn<Item>(list: readonly Item[], item: Item): number {
   for (let i = 0; i < list.length; i++) if (list[i] === item) return i
@@ -9,4 +9,11 @@ export function indexIn<Item>(list: readonly Item[], item: Item): number {
 export function hasNumber(list: readonly number[], number: number): boolean {
   for (let i = 0; i < list.length; i++) if (list[i] === number) return true
   return false
+}
+
+/** Like `push`, for a list of objects that often gets only one. The first `push` would reserve space for 17. */
+export function appended<Item extends object>(list: Item[], item: Item): Item[] {
+  if (list.length === 0) return [item]
+  list.push(item)
+  return list
 }

@@ -43,18 +43,18 @@ export class ByteSource {
 
   private longNumber(): number {
     const { buffer } = this
-    let value = 0
-    let scale = 1
-    // Eight bytes carry 56 bits, so a value that needs a ninth byte is never a safe integer.
-    for (let i = 0; i < 8; i++) {
-      if (this.at >= buffer.length) throw malformedFrame('a complete varint')
-      const byte = buffer[this.at++]!
-      value += (byte & 0x7f) * scale
-      if (byte < 0x80) {
-        if (value > Number.MAX_SAFE_INTEGER) break
-        return value
-      }
-      scale *= 0x80
+    // Each half has 28 bits, so a value that needs a ninth byte is never a safe integer.
+    let low = 0
+    let high = 0
+    for (let shift = 0, { at } = this; shift < 56; shift += 7) {
+      if (at >= buffer.length) throw malformedFrame('a complete varint')
+      const byte = buffer[at++]!
+      if (shift < 28) low |= (byte & 0x7f) << shift
+      else high |= (byte & 0x7f) << (shift - 28)
+      if (byte >= 0x80) continue
+      if (high >= 2 ** 25) break
+      this.at = at
+      return high === 0 ? low : high * 2 ** 28 + low
     }
     throw malformedFrame('numbers from 0 to 2^53 - 1')
   }

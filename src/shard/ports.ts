@@ -196,20 +196,27 @@ export interface PeerMessage {
   readonly message: Message
 }
 
-/** The frames of a read round (read-rounds.ts). Their `cells` are rows of numbers, one after another. */
+/** The frames of a read round (read-rounds.ts). */
 export type RoundFrame = RoundRequest | RoundResponse
 
 /** A query is the queried replica, the querying replica, and the term. */
 export const queryCells = 3
-/** A confirmation is the position of its query, and the leader's commit index, configuration index and clock. */
-export const confirmationCells = 4
+
+/** What a leader adds to its response, so that a follower can serve the reads. */
+export interface Confirmation {
+  /** The position of the query in its request. */
+  readonly position: number
+  readonly commit: number
+  readonly configurationIndex: number
+  readonly stampMs: number
+}
 
 export interface RoundRequest {
   readonly kind: 'request'
   /** Together, these two never repeat. The response echoes them. */
   readonly epoch: number
   readonly number: number
-  /** The queries. */
+  /** The queries, one after another. */
   readonly cells: readonly number[]
 }
 
@@ -217,10 +224,9 @@ export interface RoundResponse {
   readonly kind: 'response'
   readonly epoch: number
   readonly number: number
-  /** One bit per query, lowest bit first: whether the replica is in that term. */
-  readonly agreed: Bytes
-  /** The confirmations. */
-  readonly cells: readonly number[]
+  /** Bytes with one bit per query, lowest bit first: whether the replica is in that term. */
+  readonly agreed: readonly number[]
+  readonly confirmations: readonly Confirmation[]
 }
 
 /** Sends frames to other nodes without blocking. Frames that do not fit in the queue are dropped and counted. */

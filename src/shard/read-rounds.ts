@@ -9,11 +9,11 @@
  *
  * Rounds are not retransmitted. Reads that a round fails to confirm fall back to Raft or to forwarding (reads.ts).
  */
-import { hasNumber } from '../lib/short-list.ts'
+import { appended, hasNumber } from '../lib/short-list.ts'
 import { isJointQuorum } from '../raft/quorum.ts'
 import type { HostLimits, HostOptions, Loop } from './host-options.ts'
 import {
-  confirmationCells,
+  type Confirmation,
   queryCells,
   type RoundFrame,
   type RoundRequest,
@@ -21,6 +21,7 @@ import {
 } from './ports.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
+import { RoundTable } from './round-table.ts'
 
 /** Nodes below this feature level close a stream that carries a round. */
 const roundsLevel = 4
@@ -39,8 +40,8 @@ interface ReadQuery {
   readonly agreed: number[]
   /** The leader's commit index, or 0 until its confirmation arrives. */
   index: number
-  /** On a follower, the leader's clock and configuration index from the confirmation. */
-  confirmation: { readonly stampMs: number; readonly configurationIndex: number } | null
+  /** Only a follower gets one. */
+  confirmation: Confirmation | null
   /** The number of outstanding responses, or 0 once the query is decided. */
   awaited: number
 }
@@ -54,10 +55,9 @@ interface NodeRequest {
 }
 
 interface Round {
-  readonly requests: NodeRequest[]
+  requests: NodeRequest[]
   /** The number of queries that wait for responses. */
   undecided: number
-  ticks: number
 }
 
 export class ReadRounds {
@@ -67,8 +67,7 @@ export class ReadRounds {
   private readonly replicas: Replicas
   /** Identifies this process, so that a response to an earlier one cannot match a round with the same number. */
   private epoch: number | null = null
-  private lastNumber = 0
-  private readonly rounds = new Map<number, Round>()
+  private readonly rounds: RoundTable<Round>
   /** The round that this turn fills. */
   private next: Round | null = null
   private inbox: { readonly from: string; readonly frame: RoundFrame }[] = []
@@ -79,17 +78,18 @@ export class ReadRounds {
     this.limits = limits
     this.loop = loop
     this.replicas = replicas
+    this.rounds = new RoundTable(limits.readRoundsMax, roundTicksMax)
   }
 
   get isAvailable(): boolean {
-    return this.rounds.size < this.limits.readRoundsMax && this.options.level() >= roundsLevel
+    return !this.rounds.isFull && this.options.level() >= roundsLevel
   }
 
   /** Takes the replica's queued reads. They join the round of this turn, never one that has already been sent. */
   add(replica: Replica): void {
     if (!replica.reads.closeBatch()) return
     if (this.isAvailable && !replica.raft.isSoleVoter) {
-      this.next ??= { requests: [], undecided: 0, ticks: 0 }
+      this.next ??= { requests: [], undecided: 0 }
       this.enqueue(this.next, replica)
     } else replica.reads.fallBack()
   }
@@ -100,8 +100,7 @@ export class ReadRounds {
     this.next = null
     if (round === null || round.undecided === 0) return
     this.epoch ??= this.options.random.bytes(7).reduce((sum, byte) => (sum % 2 ** 44) * 256 + byte, 0)
-    const number = ++this.lastNumber
-    this.rounds.set(number, round)
+    const number = this.rounds.add(round)
     for (const { node, cells } of round.requests)
       this.options.outbox.sendRound(node, { kind: 'request', epoch: this.epoch, number, cells })
   }
@@ -129,7 +128,12 @@ export class ReadRounds {
         if (to === id || !isAsked) continue
         const request = round.requests.find(each => each.node === node)
         if (request === undefined)
-          round.requests.push({ node, queries: [query], cells: [to, id, raft.term], hasResponse: false })
+          round.requests = appended(round.requests, {
+            node,
+            queries: [query],
+            cells: [to, id, raft.term],
+            hasResponse: false,
+          })
         else {
           request.queries.push(query)
           request.cells.push(to, id, raft.term)
@@ -141,13 +145,12 @@ export class ReadRounds {
     else reads.fallBack()
   }
 
-  /** Queues a frame for the next turn. Returns false if it ends within a row or the queue is full. */
+  /** Queues a frame for the next turn. Returns false if it ends within a query or the queue is full. */
   receive(from: string, frame: RoundFrame): boolean {
-    if (frame.cells.length % (frame.kind === 'request' ? queryCells : confirmationCells) !== 0) return false
+    if (frame.kind === 'request' && frame.cells.length % queryCells !== 0) return false
     if (this.inboxCells >= queryCells * this.limits.inboxMax) return false
-    this.inboxCells += queryCells + frame.cells.length
-    if (frame.kind === 'response') this.inboxCells += frame.agreed.length
-    this.inbox.push({ from, frame })
+    this.inboxCells += queryCells + cellsOf(frame)
+    this.inbox = appended(this.inbox, { from, frame })
     return true
   }
 
@@ -164,9 +167,10 @@ export class ReadRounds {
 
   private respond({ epoch, number, cells: queries }: RoundRequest): RoundResponse {
     const count = queries.length / queryCells
-    const agreed = new Uint8Array(Math.ceil(count / 8))
-    const cells: number[] = []
+    const agreed = new Array<number>(Math.ceil(count / 8))
+    let confirmations: Confirmation[] = []
     for (let position = 0; position < count; position++) {
+      if (position % 8 === 0) agreed[position >> 3] = 0
       const at = position * queryCells
       // Replica IDs are unique in the cluster, so a request that reaches the wrong node after a change of address gets no bit.
       const replica = this.replicas.get(queries[at]!)
@@ -182,22 +186,24 @@ export class ReadRounds {
       const progress = raft.progressOf(queries[at + 1]!)
       if (progress?.state !== 'replicate' || progress.match + lagEntriesMax < commit) continue
       const stampMs = replica.stampMs()
-      if (stampMs !== null) cells.push(position, commit, replica.configuration.index, stampMs)
+      if (stampMs === null) continue
+      const configurationIndex = replica.configuration.index
+      confirmations = appended(confirmations, { position, commit, configurationIndex, stampMs })
     }
-    return { kind: 'response', epoch, number, agreed, cells }
+    return { kind: 'response', epoch, number, agreed, confirmations }
   }
 
-  private count(from: string, { epoch, number, agreed, cells: confirmations }: RoundResponse): void {
+  private count(from: string, { epoch, number, agreed, confirmations }: RoundResponse): void {
     const round = epoch === this.epoch ? this.rounds.get(number) : undefined
     const request = round?.requests.find(each => each.node === from)
     if (round === undefined || request === undefined || request.hasResponse) return
     request.hasResponse = true
     const { queries, cells } = request
-    for (let at = 0; at < confirmations.length; at += confirmationCells) {
-      const query = queries[confirmations[at]!]
+    for (const confirmation of confirmations) {
+      const query = queries[confirmation.position]
       if (query === undefined || query.index > 0) continue
-      query.index = confirmations[at + 1]!
-      query.confirmation = { configurationIndex: confirmations[at + 2]!, stampMs: confirmations[at + 3]! }
+      query.index = confirmation.commit
+      query.confirmation = confirmation
       // The leader may announce this commit late. A complete commit index names an entry of the leader's own term.
       query.replica.raft.raft.commitPosition({ index: query.index, term: query.term })
       this.loop.dirty.add(query.replica)
@@ -226,8 +232,13 @@ export class ReadRounds {
   }
 
   tick(): void {
-    for (const [number, round] of this.rounds) if (++round.ticks >= roundTicksMax) this.rounds.delete(number)
+    this.rounds.tick()
   }
+}
+
+/** The size of a frame in numbers. */
+function cellsOf(frame: RoundFrame): number {
+  return frame.kind === 'request' ? frame.cells.length : frame.agreed.length + 4 * frame.confirmations.length
 }
 
 function isConfirmed({ replica, agreed, index, confirmation }: ReadQuery): boolean {

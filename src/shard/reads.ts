@@ -4,6 +4,7 @@ import { shortRun } from '../commands/scripts/supervision.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
+import { appended } from '../lib/short-list.ts'
 import type { Read, Settled, Write } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 
@@ -88,13 +89,14 @@ export class Reads {
   }
 
   enqueue(read: Read): void {
-    this.queued.push(read)
+    this.queued = appended(this.queued, read)
   }
 
   /** Turns the queued reads into a batch. Returns false if there are none. */
   closeBatch(): boolean {
     if (this.queued.length === 0) return false
-    this.requested.push({ number: ++this.lastBatch, reads: this.queued, ticks: 0, index: 0, leaderMs: null })
+    const batch = { number: ++this.lastBatch, reads: this.queued, ticks: 0, index: 0, leaderMs: null }
+    this.requested = appended(this.requested, batch)
     this.queued = []
     return true
   }
@@ -120,7 +122,7 @@ export class Reads {
       const batch = this.requested.shift()!
       batch.index = index
       batch.leaderMs = leaderMs
-      this.confirmed.push(batch)
+      this.confirmed = appended(this.confirmed, batch)
     }
   }
 

@@ -136,7 +136,12 @@ function rounds(random: Prng): Buffer[] {
   const head = { epoch: random.below(2 ** 52), number: 300 }
   return [
     encodeRound({ kind: 'request', ...head, cells: [1, 2, 3, 400, 500, 6] }),
-    encodeRound({ kind: 'response', ...head, agreed: random.bytes(2), cells: [1, 90_000, 7, 2 ** 40] }),
+    encodeRound({
+      kind: 'response',
+      ...head,
+      agreed: [...random.bytes(2)],
+      confirmations: [{ position: 1, commit: 90_000, configurationIndex: 7, stampMs: 2 ** 40 }],
+    }),
   ]
 }
 
@@ -149,7 +154,9 @@ const readRounds: Family = {
     return {
       run: each =>
         decodes(['INVALID_ARGUMENT'], () => {
-          const { kind, epoch, number, cells } = decodeRound(mutator.next(each))
+          const frame = decodeRound(mutator.next(each))
+          const { kind, epoch, number } = frame
+          const cells = kind === 'request' ? frame.cells : frame.confirmations.flatMap(Object.values)
           if (![epoch, number, ...cells].every(Number.isSafeInteger))
             throw new Error(`a ${kind} with ${epoch}, ${number} and ${cells}`)
         }),

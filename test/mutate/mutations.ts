@@ -684,7 +684,7 @@ export const mutations: readonly Mutation[] = [
     name: 'follower-reads-at-own-commit',
     reason: 'A follower serves a read at the commit index that it knows instead of that of the leader.',
     file: 'src/shard/read-rounds.ts',
-    find: 'query.index = confirmations[at + 1]!',
+    find: 'query.index = confirmation.commit',
     replace: 'query.index = query.replica.raft.raft.log.committed',
   },
   {

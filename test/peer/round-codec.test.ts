@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Frame } from '../../src/gen/roundhouse/v1/peer.ts'
-import { decodeMessage } from '../../src/net/grpc/proto-io.ts'
+import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
 import { decodeRound, encodeRound, isRoundFrame } from '../../src/peer/round-codec.ts'
 import type { RoundFrame } from '../../src/shard/ports.ts'
 
 const head = { epoch: 2 ** 52 - 1, number: 300 }
+const confirmation = { position: 1, commit: 90_000, configurationIndex: 0, stampMs: 1_800_000_000_000 }
 const frames: readonly RoundFrame[] = [
   { kind: 'request', ...head, cells: [1, 2, 3, 400, 500, 6] },
-  { kind: 'response', ...head, agreed: Buffer.of(2), cells: [1, 90_000, 0, 1_800_000_000_000] },
-  { kind: 'response', ...head, agreed: Buffer.of(0), cells: [] },
+  { kind: 'response', ...head, agreed: [2, 255], confirmations: [confirmation, confirmation] },
+  { kind: 'response', ...head, agreed: [0], confirmations: [] },
 ]
 
 describe('the frame of a read round', () => {
@@ -19,9 +20,16 @@ describe('the frame of a read round', () => {
       assert.ok(isRoundFrame(bytes))
       assert.deepEqual(decodeRound(bytes), frame)
       const { epoch, number, cells, agreed } = decodeMessage(Frame, bytes).round!
-      assert.deepEqual([epoch, number, ...cells].map(Number), [frame.epoch, frame.number, ...frame.cells])
-      assert.equal(agreed !== undefined, frame.kind === 'response')
+      const sent = frame.kind === 'request' ? frame.cells : frame.confirmations.flatMap(Object.values)
+      assert.deepEqual([epoch, number, ...cells].map(Number), [frame.epoch, frame.number, ...sent])
+      assert.deepEqual(agreed && [...agreed], frame.kind === 'response' ? frame.agreed : undefined)
     }
+  })
+
+  it('is rejected if its cells end within a confirmation', () => {
+    const round = { epoch: 1n, number: 1n, cells: [0n, 5n, 0n], agreed: Buffer.of(1) }
+    const bytes = encodeMessage(Frame, { handshake: undefined, messages: [], round })
+    assert.throws(() => decodeRound(bytes), { code: 'INVALID_ARGUMENT' })
   })
 
   it('is rejected if it is truncated or is followed by other bytes', () => {

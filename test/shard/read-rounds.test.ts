@@ -58,7 +58,7 @@ describe('a read round', () => {
     ])
       leader.node!.receiveRound(follower.nodeId, { kind: 'request', ...head, cells })
     await world.run(world.nowMs + 10)
-    assert.deepEqual(responses, [{ kind: 'response', ...head, agreed: Uint8Array.of(0), cells: [] }])
+    assert.deepEqual(responses, [{ kind: 'response', ...head, agreed: [0], confirmations: [] }])
   })
 
   it('is not sent below feature level 4, where a peer may not know it', async () => {

@@ -12,7 +12,7 @@ import type { StateMachine } from '../../src/commands/machine/machine.ts'
 import { toLatin1 } from '../../src/lib/bytes.ts'
 import type { Node } from '../../src/node/node.ts'
 import type { ConfState, Message } from '../../src/raft/types.ts'
-import { confirmationCells, queryCells, type RoundFrame } from '../../src/shard/ports.ts'
+import { queryCells, type RoundFrame } from '../../src/shard/ports.ts'
 import type { Read, Write } from '../../src/shard/proposal.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { isQuorum } from './ledger.ts'
@@ -96,10 +96,11 @@ export class ResultChecks {
     const receive = node.receiveRound.bind(node)
     node.receiveRound = (from, frame) => {
       const route = `${from}>${node.nodeId} ${frame.epoch} ${frame.number}`
-      // After a change of addresses, a node can also receive the request that the same round sent to another node.
-      const isForNode = frame.cells.some((id, at) => at % queryCells === 0 && node.host.knows(id))
-      if (frame.kind === 'request' && (isForNode || !this.queries.has(route)))
-        this.queries.set(route, frame.cells)
+      if (frame.kind === 'request') {
+        // After a change of addresses, a node can also receive the request that the same round sent to another node.
+        const isForNode = frame.cells.some((id, at) => at % queryCells === 0 && node.host.knows(id))
+        if (isForNode || !this.queries.has(route)) this.queries.set(route, frame.cells)
+      }
       for (const prove of this.proofs.get(frame) ?? []) prove()
       receive(from, frame)
     }
@@ -121,7 +122,7 @@ export class ResultChecks {
       }
       const { log, tracker } = replica.raft.raft
       const { config } = tracker
-      const isConfirmation = frame.cells.some((cell, at) => at % confirmationCells === 0 && cell === position)
+      const isConfirmation = frame.confirmations.some(each => each.position === position)
       if (isConfirmation && (!replica.isLeader || log.term(log.committed) !== term))
         this.ledgers.violated(
           `${nodeId}: replica ${id} grants a read, and has not committed as leader of ${term}`,
