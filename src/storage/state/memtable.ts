@@ -40,7 +40,8 @@ export class Memtable {
 
   /** Returns null for a tombstone, and undefined if the layer below must be checked. */
   get(key: string): Bytes | null | undefined {
-    return this.rows.get(key)
+    // Even an empty Map would hash the key.
+    return this.rows.size === 0 ? undefined : this.rows.get(key)
   }
 
   set(key: string, value: Bytes | null): void {

@@ -82,6 +82,9 @@ const plainStandIn = encodeHeader({ type: 'string', revision: 1, expiresAtMs: nu
  */
 const scanStep = { rowsMax: 80, bytesMax: 128 * 1024, lookupsMin: 16, bytesPerLookup: 1024 } as const
 
+/** The key index saves only the lookups of missing keys. After this many keys in a row that exist, reads bypass it. */
+const indexedHitsMax = 64
+
 interface Layers {
   /** Null if there is no checkpoint. */
   readonly generation: number | null
@@ -100,6 +103,8 @@ class LayeredState implements ReplicaState {
   private readonly indexBudget: IndexBudget
   private keys: KeyIndex
   private lookupsUntilScan: number = scanStep.lookupsMin
+  /** The header rows that reads have found in the base since one was missing. */
+  private hits = 0
   private record: CheckpointRecord | null
   /** The checkpoint or install in progress. Never rejects. */
   private running: Promise<void> | null = null
@@ -155,7 +160,14 @@ class LayeredState implements ReplicaState {
     const frozen = this.frozen?.get(key)
     if (frozen !== undefined) return frozen ?? undefined
     if (this.isBeyondBase(key)) return undefined
-    if (isHeaderRow(key) && this.keys.shapeOf(key) === shapes.missing) return undefined
+    if (!isHeaderRow(key)) return this.getBelow(key, isHeaderOnly)
+    const isMissing = this.hits < indexedHitsMax && this.keys.shapeOf(key) === shapes.missing
+    const found = isMissing ? undefined : this.getBelow(key, isHeaderOnly)
+    this.hits = found === undefined ? 0 : Math.min(indexedHitsMax, this.hits + 1)
+    return found
+  }
+
+  private getBelow(key: string, isHeaderOnly: boolean): Bytes | undefined {
     return (
       (isHeaderOnly ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isHeaderOnly)
     )
