@@ -58,6 +58,18 @@ export function copyOf(bytes: Bytes, from: number, to: number): Bytes {
   return copy
 }
 
+/** Reads a big-endian number without the argument checks of `readUInt32BE`. */
+export function readUint32(bytes: Bytes, at: number): number {
+  return ((bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!) >>> 0
+}
+
+export function writeUint32(bytes: Bytes, at: number, value: number): void {
+  bytes[at] = value >>> 24
+  bytes[at + 1] = value >>> 16
+  bytes[at + 2] = value >>> 8
+  bytes[at + 3] = value
+}
+
 /** `text` must contain only characters 0–255. */
 export function fromLatin1(text: string): Bytes {
   return Buffer.from(text, 'latin1')

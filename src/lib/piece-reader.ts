@@ -1,3 +1,5 @@
+import { appended } from './short-list.ts'
+
 /**
  * Base class for parsers that read items from socket chunks. An incomplete item is buffered and concatenated only when
  * it can be parsed, so a long value takes linear instead of quadratic time.
@@ -14,7 +16,7 @@ export abstract class PieceReader {
   }
 
   push(chunk: Buffer): void {
-    this.parts.push(chunk)
+    this.parts = appended(this.parts, chunk)
     this.heldBytes += chunk.length
     if (this.heldBytes < this.neededBytes) return
     const bytes = this.parts.length === 1 ? this.parts[0]! : Buffer.concat(this.parts)

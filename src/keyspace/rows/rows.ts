@@ -1,6 +1,6 @@
 import type { Arena } from '../../lib/arena.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
-import { type Bytes, latin1Of, tailOf, writeLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, latin1Of, readUint32, tailOf, writeLatin1, writeUint32 } from '../../lib/bytes.ts'
 import type { RowStore } from './row-store.ts'
 
 /**
@@ -153,20 +153,6 @@ export function readNumberKey(key: string, position: number): number {
   let value = 0
   for (let i = 0; i < 8; i++) value = value * 256 + key.charCodeAt(position + i)
   return value
-}
-
-export function writeUint32(bytes: Uint8Array, position: number, value: number): void {
-  bytes[position] = value >>> 24
-  bytes[position + 1] = value >>> 16
-  bytes[position + 2] = value >>> 8
-  bytes[position + 3] = value
-}
-
-export function readUint32(bytes: Bytes, position: number): number {
-  return (
-    bytes[position]! * 2 ** 24 +
-    ((bytes[position + 1]! << 16) | (bytes[position + 2]! << 8) | bytes[position + 3]!)
-  )
 }
 
 /** A safe integer ≥ 0 in eight bytes, big-endian. */

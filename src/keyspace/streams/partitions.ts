@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import { type Bytes, fromLatin1, toLatin1, toUtf8 } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, readUint32, toLatin1, toUtf8, writeUint32 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
 import { type Packed, PackedWalk, pack } from '../../lib/packed.ts'
 import { Slices } from '../../lib/slices.ts'
@@ -12,10 +12,8 @@ import {
   prefixes,
   readNumber,
   readNumberKey,
-  readUint32,
   systemRows,
   writeNumber,
-  writeUint32,
 } from '../rows/rows.ts'
 import { type CompactedPart, CompactedRows, lastOfKeys } from './compacted.ts'
 import { ProducerTimes } from './producer-times.ts'

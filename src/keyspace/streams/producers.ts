@@ -1,16 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, readUint32, writeUint32 } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
-import {
-  dueKey,
-  emptyRow,
-  numberKey,
-  prefixes,
-  readNumber,
-  readUint32,
-  writeNumber,
-  writeUint32,
-} from '../rows/rows.ts'
+import { dueKey, emptyRow, numberKey, prefixes, readNumber, writeNumber } from '../rows/rows.ts'
 import type { PartitionId } from './partitions.ts'
 
 /**

@@ -1,4 +1,4 @@
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, writeUint32 } from '../../lib/bytes.ts'
 
 /** Size of the prefix of a gRPC message: a compression flag (0) and a 4-byte big-endian length. */
 export const framePrefixBytes = 5
@@ -19,7 +19,7 @@ const sharedPrefix = Buffer.alloc(framePrefixBytes)
 
 /** Writes a message with its prefix. */
 export function writeMessage(stream: Writable, message: Bytes, onTaken?: () => void): void {
-  sharedPrefix.writeUInt32BE(message.length, 1)
+  writeUint32(sharedPrefix, 1, message.length)
   if (stream.writeCopied(sharedPrefix, message, onTaken)) return
   if (message.length < apartBytes) stream.write(grpcFrame(message), onTaken)
   else writeParts(stream, [message], onTaken)

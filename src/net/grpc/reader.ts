@@ -6,6 +6,8 @@
  * ```
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md)
  */
+import { ByteReader } from '../../lib/byte-reader.ts'
+import { readUint32 } from '../../lib/bytes.ts'
 import { framePrefixBytes } from './frame.ts'
 
 const smallBytes = 512
@@ -42,7 +44,8 @@ export class GrpcReader {
   push(chunk: Buffer): void {
     this.bytes += chunk.length
     if (chunk.length >= smallBytes || this.parts.length === 0) {
-      this.parts.push(this.parts.length === 0 ? chunk : detached(chunk))
+      if (this.parts.length === 0) this.parts = [chunk]
+      else this.parts.push(detached(chunk))
       this.blockBytes = blockBytes
       return
     }
@@ -69,16 +72,17 @@ export class GrpcReader {
     if (first.length < framePrefixBytes) first = this.joined()
     this.isCompressed = first[0] === 1
     if (first[0] !== 0 && !(this.isCompressed && this.mayCompress)) throw this.errorFor('compressed')
-    const bytes = first.readUInt32BE(1)
+    const bytes = readUint32(first, 1)
     if (bytes > this.bytesMax) throw this.errorFor({ bytes, max: this.bytesMax })
     const end = framePrefixBytes + bytes
     if (this.bytes < end) return this.keep()
     this.blockBytes = blockBytes
     if (first.length < end) first = this.joined()
     this.bytes -= end
+    const views = new ByteReader(first)
     if (first.length === end) this.parts.shift()
-    else this.parts[0] = first.subarray(end)
-    return first.subarray(framePrefixBytes, end)
+    else this.parts[0] = views.bufferOf(end, first.length)
+    return views.bufferOf(framePrefixBytes, end)
   }
 
   /** Retains an incomplete message until the rest arrives. */

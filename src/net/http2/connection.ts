@@ -296,17 +296,18 @@ export abstract class Connection {
 
   private readonly takeFrame: FrameHandler = (type, flag, stream, payload) => {
     if (this.isClosed) return
-    const { length } = payload
     if (!this.hasSettings && type !== frameTypes.settings) throw protocol('the first frame is not SETTINGS')
     if (this.continued !== null && type !== frameTypes.continuation)
       throw protocol('a header block was interrupted by another frame')
+    if (type === frameTypes.data) this.takeData(stream, flag, payload)
+    else if (type === frameTypes.headers) this.takeHeaders(stream, flag, payload)
+    else this.takeOther(type, flag, stream, payload)
+  }
+
+  /** These frames are rare. In `takeFrame`, the first one of each type would make V8 discard its optimized code. */
+  private takeOther(type: number, flag: number, stream: number, payload: Buffer): void {
+    const { length } = payload
     switch (type) {
-      case frameTypes.data:
-        this.takeData(stream, flag, payload)
-        return
-      case frameTypes.headers:
-        this.takeHeaders(stream, flag, payload)
-        return
       case frameTypes.priority:
         expect(stream !== 0, 'PRIORITY on stream 0')
         expectLength(length === 5, 'PRIORITY')

@@ -5,6 +5,8 @@
  *  length (3 bytes) · type (1) · flags (1) · stream (4, the first bit is reserved) · payload
  * ```
  */
+import { ByteReader } from '../../lib/byte-reader.ts'
+import { readUint32 } from '../../lib/bytes.ts'
 
 export const frameHeaderBytes = 9
 /** The default SETTINGS_MAX_FRAME_SIZE, which every peer accepts. We never send or accept larger frames. */
@@ -126,10 +128,11 @@ export class FrameReader {
   /** Calls `take` for each complete frame. Throws ConnectionError. */
   read(chunk: Buffer, take: FrameHandler): void {
     let at = this.filled === 0 ? 0 : this.complete(chunk, take)
+    const views = new ByteReader(chunk)
     while (chunk.length - at >= frameHeaderBytes) {
       const end = at + frameBytes(chunk, at)
       if (end > chunk.length) break
-      deliver(chunk, at, end, take)
+      deliver(views, at, end, take)
       at = end
     }
     if (at === chunk.length) return
@@ -143,7 +146,7 @@ export class FrameReader {
     const at = this.fill(chunk, 0)
     if (this.filled < this.partial.length || this.filled < frameBytes(this.partial, 0)) return at
     this.filled = 0
-    deliver(this.partial, 0, this.partial.length, take)
+    deliver(new ByteReader(this.partial), 0, this.partial.length, take)
     return at
   }
 
@@ -166,14 +169,15 @@ export class FrameReader {
   }
 }
 
-function deliver(bytes: Buffer, from: number, to: number, take: FrameHandler): void {
-  const stream = bytes.readUInt32BE(from + 5) & 0x7fffffff
-  take(bytes[from + 3]!, bytes[from + 4]!, stream, bytes.subarray(from + frameHeaderBytes, to))
+function deliver(views: ByteReader, from: number, to: number, take: FrameHandler): void {
+  const { bytes } = views
+  const stream = readUint32(bytes, from + 5) & 0x7fffffff
+  take(bytes[from + 3]!, bytes[from + 4]!, stream, views.bufferOf(from + frameHeaderBytes, to))
 }
 
 /** Returns the size of the frame that starts at `at`, including its header. */
 function frameBytes(bytes: Buffer, at: number): number {
-  const length = bytes.readUIntBE(at, 3)
+  const length = readUint32(bytes, at) >>> 8
   if (length > framePayloadMax)
     throw new ConnectionError(
       errorCodes.frameSize,

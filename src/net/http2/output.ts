@@ -3,6 +3,8 @@
  * into a shared block; large ones are passed to the socket without a copy.
  */
 import type { Duplex } from 'node:stream'
+import { ByteReader } from '../../lib/byte-reader.ts'
+import { appended } from '../../lib/short-list.ts'
 import { writeAtOnce } from '../socket-write.ts'
 import { frameHeaderBytes, writeFrameHeader } from './frame.ts'
 
@@ -13,11 +15,13 @@ const blockBytesMax = 64 * 1024
 export const largeBytes = 8 * 1024
 
 const noBytes = Buffer.alloc(0)
+const noBlock = new ByteReader(noBytes)
 
 export class Output {
   private readonly socket: Duplex
   private readonly onTaken: () => void
-  private block = noBytes
+  /** Its reader only creates the views that are written to the socket. */
+  private block = noBlock
   /** The range [from, at) of the block is filled but not yet queued in `parts`. */
   private from = 0
   private at = 0
@@ -54,12 +58,14 @@ export class Output {
     const { length } = payload
     const headBytes = head?.length ?? 0
     this.reserve(frameHeaderBytes + headBytes + (length < largeBytes ? length : 0))
-    writeFrameHeader(this.block, this.at, headBytes + length, type, flag, stream)
-    this.at += frameHeaderBytes
-    for (let i = 0; i < headBytes; i++) this.block[this.at++] = head![i]!
+    const block = this.block.bytes
+    writeFrameHeader(block, this.at, headBytes + length, type, flag, stream)
+    const headAt = this.at + frameHeaderBytes
+    for (let i = 0; i < headBytes; i++) block[headAt + i] = head![i]!
+    this.at = headAt + headBytes
     this.count(frameHeaderBytes + headBytes + length)
     if (length < largeBytes) {
-      this.block.set(payload, this.at)
+      block.set(payload, this.at)
       this.at += length
       return
     }
@@ -72,7 +78,7 @@ export class Output {
     this.count(bytes.length)
     if (bytes.length < largeBytes) {
       this.reserve(bytes.length)
-      this.block.set(bytes, this.at)
+      this.block.bytes.set(bytes, this.at)
       this.at += bytes.length
       return
     }
@@ -83,14 +89,14 @@ export class Output {
 
   /** Calls `run` when the OS has accepted all output so far. It is never called if the socket closes first. */
   whenTaken(run: () => void): void {
-    this.waiting.push(run)
+    this.waiting = appended(this.waiting, run)
     this.schedule()
   }
 
   /** Releases the block of an idle connection. */
   rest(): void {
     if (this.from < this.at) return
-    this.block = noBytes
+    this.block = noBlock
     this.from = 0
     this.at = 0
     this.copiedBefore = 0
@@ -154,18 +160,18 @@ export class Output {
   private reserve(bytes: number): void {
     this.schedule()
     this.copied += bytes
-    if (this.block.length - this.at >= bytes) return
+    if (this.block.bytes.length - this.at >= bytes) return
     this.seal()
     const usual = 2 * Math.max(this.copied, this.copiedBefore)
     const length = Math.max(blockBytesMin, Math.min(blockBytesMax, usual))
-    this.block = Buffer.allocUnsafeSlow(Math.max(length, bytes))
+    this.block = new ByteReader(Buffer.allocUnsafeSlow(Math.max(length, bytes)))
     this.from = 0
     this.at = 0
   }
 
   private seal(): void {
     if (this.from === this.at) return
-    this.parts.push(this.block.subarray(this.from, this.at))
+    this.parts = appended(this.parts, this.block.bufferOf(this.from, this.at))
     this.from = this.at
   }
 }

@@ -16,6 +16,7 @@ import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
+import { appended } from '../../lib/short-list.ts'
 import { rejectEarlyDatabase, requireLevel } from '../../metadata/feature-level.ts'
 import type { Call, CallReceiver, CallResult } from '../ports.ts'
 import { requireJoined } from '../require.ts'
@@ -111,11 +112,11 @@ export class Router {
     if (command === undefined || !isOnOneKey(command) || shardCount === null) return false
     if ((call.shard ?? 0) >= shardCount || (call.database ?? 0) !== 0) return false
     if (call.args.length >= packedArgumentsMin) return false
-    const [key] = this.parse(call).keys
+    const { keys } = this.parse(call)
     const admitted = this.admit(command, call, receiver)
     let { shard } = call
     if (shard === null) {
-      const slot = slotOf(key!)
+      const slot = slotOf(keys[0]!)
       this.slotCalls[slot]!++
       shard = shardOfSlot(slot, shardCount)
     }
@@ -123,7 +124,8 @@ export class Router {
       if (admitted.outcome !== null) return
       admitted.outcome = outcome.status === 'applied' ? outcome.result : outcome.error
       // A receiver must not run inside the replica that settled its call.
-      if (this.finished.push(admitted) === 1) void Promise.resolve().then(() => this.deliver())
+      this.finished = appended(this.finished, admitted)
+      if (this.finished.length === 1) void Promise.resolve().then(() => this.deliver())
     }
     try {
       this.shards.start({ shard, command, args: call.args }, call, done)

@@ -72,6 +72,7 @@ export class RespParser extends PieceReader {
   }
 
   protected read(bytes: Buffer, at: number): number {
+    if (at === bytes.length) return at
     if (this.skippedBytes > 0) return this.skip(bytes, at)
     const end = lineFeedFrom(bytes, at)
     if (end < 0) {

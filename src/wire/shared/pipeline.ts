@@ -8,6 +8,7 @@
  */
 import type { Clock } from '../../lib/clock.ts'
 import { Fifo } from '../../lib/fifo.ts'
+import { appended } from '../../lib/short-list.ts'
 import { writeAtOnce } from '../../net/socket-write.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Session } from './listener.ts'
@@ -214,6 +215,10 @@ export class Pipeline<Request> implements Session {
     return this.state === 'open' && !this.connection.isForceClosed && !this.connection.socket.destroyed
   }
 
+  private get hasInput(): boolean {
+    return this.backlog.length > 0 || this.input.length > 0 || this.inputState === 'ended'
+  }
+
   private received(chunk: Buffer): void {
     // Input is still read, and discarded: closing a socket that has unread input would reset it and lose responses.
     if (this.state !== 'open') return
@@ -227,7 +232,7 @@ export class Pipeline<Request> implements Session {
   private advance(): void {
     if (this.isAdvancing) return
     this.isAdvancing = true
-    while (this.isOpen && (this.backlog.length > 0 ? this.startNext() : this.parseNext()));
+    while (this.hasInput && this.isOpen && (this.backlog.length > 0 ? this.startNext() : this.parseNext()));
     this.isAdvancing = false
     this.pace()
     this.endIfDone()
@@ -315,7 +320,7 @@ export class Pipeline<Request> implements Session {
   }
 
   private flush(mayCallBack = false): void {
-    const responses: Buffer[] = []
+    let responses: Buffer[] = []
     let bytes = 0
     let requestBytes = 0
     let callbacks: (() => void)[] | null = null
@@ -325,7 +330,7 @@ export class Pipeline<Request> implements Session {
         callbacks ??= []
         callbacks.push(slot.onWritten)
       }
-      responses.push(slot.response!)
+      responses = appended(responses, slot.response!)
       bytes += slot.response!.length
       requestBytes += slot.requestBytes
     }
@@ -350,7 +355,7 @@ export class Pipeline<Request> implements Session {
     return true
   }
 
-  /** With `mayCallBack`, further requests may start before it returns. */
+  /** With `mayCallBack`, the write may finish before it returns, and the caller must then `advance`. */
   private write(bytes: Buffer, onSent: (() => void) | null, mayCallBack = false): void {
     const { socket } = this.connection
     if (bytes.length === 0 || !socket.writable) {
@@ -360,16 +365,20 @@ export class Pipeline<Request> implements Session {
     this.writes++
     this.unsentBytes += bytes.length
     this.memory.add(bytes.length)
-    const taken = () => {
-      this.unsentBytes -= bytes.length
-      this.memory.add(-bytes.length)
-      this.cancelTimers()
-      this.isStalled = false
-      onSent?.()
+    const takenLater = () => {
+      this.taken(bytes, onSent)
       this.advance()
     }
-    if (!mayCallBack) socket.write(bytes, taken)
-    else if (writeAtOnce(socket, bytes, taken)) taken()
+    if (!mayCallBack) socket.write(bytes, takenLater)
+    else if (writeAtOnce(socket, bytes, takenLater)) this.taken(bytes, onSent)
+  }
+
+  private taken({ length }: Buffer, onSent: (() => void) | null): void {
+    this.unsentBytes -= length
+    this.memory.add(-length)
+    this.cancelTimers()
+    this.isStalled = false
+    onSent?.()
   }
 
   /**
