@@ -40,13 +40,11 @@ export class Intervals {
     this.wait(timer, ms)
   }
 
-  /** Runs no task before `atMs`. It replaces the time of an earlier call. A task must not call it. */
+  /** Runs no task before `atMs`. It replaces the time of an earlier call. */
   waitUntil(atMs: number): void {
     const nowMs = this.clock.now()
-    for (const timer of this.timers) {
-      timer.cancel()
+    for (const timer of this.timers)
       this.wait(timer, Math.max(0, Math.ceil(Math.max(atMs, timer.dueMs) - nowMs)))
-    }
   }
 
   /** Stops all tasks permanently. */
@@ -56,6 +54,7 @@ export class Intervals {
   }
 
   private wait(timer: Timer, ms: number): void {
+    timer.cancel()
     if (!this.isStopped) timer.cancel = this.clock.after(ms, () => this.runRound(timer))
   }
 
