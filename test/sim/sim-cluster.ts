@@ -333,6 +333,11 @@ export class SimMachine {
       if (this.node !== node) return
       this.end(end.kind === 'left' ? 'left' : end.error.message)
     })
+    const skipTicks = node.host.skipTicks.bind(node.host)
+    node.host.skipTicks = count => {
+      cluster.coverage.see('ticksSkipped')
+      skipTicks(count)
+    }
     const started = node.start()
     // The caller handles a rejected start, but a bug in the program fails the whole run.
     started.catch((error: Error) => {

@@ -72,6 +72,7 @@ export const sometimes = {
   readByHeartbeat: 'Raft heartbeats confirmed a read',
   readAtFollower: 'a follower served a linearizable read',
   followerAbandonedRead: 'a follower left a read that it had accepted to the leader',
+  ticksSkipped: 'an idle node slept through ticks',
   copyCrashed: 'a node crashed after entries were carried forward',
   entryNotUnderstood: 'a replica of an older release encountered an unknown entry',
   upgraded: 'a replica that had stopped at an unknown entry resumed after the upgrade',
