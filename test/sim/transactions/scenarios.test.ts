@@ -87,7 +87,9 @@ describe('a pipeline whose first read waits for a lock', () => {
 describe('a write whose attempts fall on both sides of the switch to transactions', () => {
   it('is applied once, and every attempt gets its reply', async () => {
     const { cluster, finished, call, first, mset, read } = await start(3)
-    const behind = cluster.machines[1]!.node!
+    // A leader that stays at level 3 would reject the steps of the other node's transactions.
+    const leads = (node: Node) => [0, 1].some(shard => node.host.group(shard)!.isLeader)
+    const behind = cluster.machines.map(({ node }) => node!).find(node => node !== first && !leads(node))!
     const { options } = behind.router.transactions.steps
     const { metadata } = options
     const [a, b] = keys as [string, string]
