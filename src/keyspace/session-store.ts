@@ -13,7 +13,7 @@
  */
 import { ByteReader } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
-import { type Bytes, toLatin1 } from '../lib/bytes.ts'
+import { type Bytes, toLatin1, writeLatin1 } from '../lib/bytes.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { numberKey, prefixes } from './rows/rows.ts'
 
@@ -23,6 +23,23 @@ export const unwrittenBytesMax = 256 * 1024
 const sessionOverheadBytes = 512
 const replyOverheadBytes = 224
 const shiftedMax = 4
+const recentMax = 4
+const idBytes = 16
+
+/** An encoded reply, or the revision of a write whose reply is a plain success. Most are, and are never needed again. */
+export type SessionReply = Bytes | number
+
+/** A success has the format of commands/shared/entry-result.ts: one reply, of the kind `success`, which is true. */
+export function replyBytes(reply: SessionReply): Bytes {
+  if (typeof reply !== 'number') return reply
+  const writer = new ByteWriter()
+  writer.varint(reply)
+  writer.raw(oneSuccess)
+  return writer.finish()
+}
+
+const oneSuccess = Uint8Array.of(0, 1, 2, 1)
+const memoryOf = (reply: SessionReply) => replyOverheadBytes + (typeof reply === 'number' ? 0 : reply.length)
 
 export interface Session {
   readonly id: string
@@ -33,7 +50,7 @@ export interface Session {
   /** Ascending, all ≥ mark. */
   readonly sequences: number[]
   /** The reply to each of `sequences`, or null if it is in a row. */
-  readonly replies: (Bytes | null)[]
+  readonly replies: (SessionReply | null)[]
   /** Sequences that are no longer kept but still have a row. */
   readonly dropped: number[]
   isChanged: boolean
@@ -56,8 +73,11 @@ export function newSession(id: string, flags: number, filedMs: number): Session 
 export class SessionStore {
   private readonly rows: RowStore
   private readonly changed = new Map<string, Session>()
-  /** The session that was used last, because consecutive writes usually share one. */
-  private recent: Session | null = null
+  /** The sessions that were used last. Most writes come from one session of each node. */
+  private readonly recent = new Array<Session | null>(recentMax).fill(null)
+  /** Their IDs, because comparing bytes with a string is slow. */
+  private readonly recentIds = new Uint8Array(recentMax * idBytes)
+  private nextRecent = 0
   private bytes = 0
 
   constructor(rows: RowStore) {
@@ -69,19 +89,26 @@ export class SessionStore {
     return this.bytes
   }
 
-  /** Converts an ID to latin1, without allocating if it is that of the last session. */
+  /** Converts an ID to latin1, without allocating if it is that of a recent session. */
   idOf(bytes: Bytes): string {
-    const id = this.recent?.id
-    if (id === undefined) return toLatin1(bytes)
-    for (let i = id.length - 1; i >= 0; i--) if (id.charCodeAt(i) !== bytes[i]) return toLatin1(bytes)
-    return id
+    const { recent, recentIds } = this
+    for (let i = 0; i < recentMax; i++) {
+      // The end of an ID is random.
+      let at = idBytes - 1
+      while (at >= 0 && recentIds[i * idBytes + at] === bytes[at]) at--
+      if (at < 0 && recent[i] !== null) return recent[i]!.id
+    }
+    return toLatin1(bytes)
   }
 
   /** A caller that modifies the session must then call `add`. */
   get(id: string): Session | undefined {
-    if (this.recent?.id === id) return this.recent
+    for (let i = 0; i < recentMax; i++) if (this.recent[i]?.id === id) return this.recent[i]!
     const session = this.changed.get(id) ?? this.read(id)
-    if (session !== undefined) this.recent = session
+    if (session === undefined) return undefined
+    this.nextRecent = (this.nextRecent + 1) % recentMax
+    this.recent[this.nextRecent] = session
+    writeLatin1(id, this.recentIds, this.nextRecent * idBytes)
     return session
   }
 
@@ -93,11 +120,12 @@ export class SessionStore {
 
   /** Returns the reply at a position of `session.sequences`. */
   replyAt({ id, sequences, replies }: Session, position: number): Bytes | undefined {
-    return replies[position] ?? this.rows.get(replyRow(id, sequences[position]!))
+    const reply = replies[position]!
+    return reply === null ? this.rows.get(replyRow(id, sequences[position]!)) : replyBytes(reply)
   }
 
   /** Inserts a reply at a position of `session.sequences`. */
-  add(session: Session, position: number, sequence: number, reply: Bytes): void {
+  add(session: Session, position: number, sequence: number, reply: SessionReply): void {
     const { sequences, replies } = session
     if (position === sequences.length) {
       sequences.push(sequence)
@@ -106,7 +134,7 @@ export class SessionStore {
       sequences.splice(position, 0, sequence)
       replies.splice(position, 0, reply)
     }
-    this.bytes += replyOverheadBytes + reply.length
+    this.bytes += memoryOf(reply)
     if (session.isChanged) return
     session.isChanged = true
     this.changed.set(session.id, session)
@@ -118,7 +146,7 @@ export class SessionStore {
     for (let i = 0; i < count; i++) {
       const reply = replies[i]!
       if (reply === null) dropped.push(sequences[i]!)
-      else this.bytes -= replyOverheadBytes + reply.length
+      else this.bytes -= memoryOf(reply)
     }
     // Usually one or two are dropped, and `splice` would allocate an array for them.
     if (count > shiftedMax) {
@@ -138,7 +166,7 @@ export class SessionStore {
       const { id, sequences, replies, dropped } = session
       for (const sequence of dropped) visit(replyRow(id, sequence), null)
       for (const [i, reply] of replies.entries())
-        if (reply !== null) visit(replyRow(id, sequences[i]!), reply)
+        if (reply !== null) visit(replyRow(id, sequences[i]!), replyBytes(reply))
       visit(prefixes.session + id, encodeSession(session))
     }
   }
@@ -153,7 +181,7 @@ export class SessionStore {
   /** Discards the cache, including the changes that are not in rows. */
   clear(): void {
     if (this.changed.size > 0) this.changed.clear()
-    this.recent = null
+    this.recent.fill(null)
     this.bytes = 0
   }
 }

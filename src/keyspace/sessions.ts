@@ -7,8 +7,10 @@ import { dueKey, emptyRow, prefixes, readCount, systemRows, writeCount } from '.
 import {
   encodeSession,
   newSession,
+  replyBytes,
   replyRow,
   type Session,
+  type SessionReply,
   SessionStore,
   unwrittenBytesMax,
 } from './session-store.ts'
@@ -177,12 +179,12 @@ export class SessionTable {
    * Records a write for which `check` returned `new`: stores the reply, advances the mark and drops the replies below it.
    * This cannot be rolled back, so the entry must be committed afterward.
    */
-  keep(use: SessionUse, logNowMs: number, level: number, result: Bytes): void {
+  keep(use: SessionUse, logNowMs: number, level: number, result: SessionReply): void {
     const { store } = this
     const id = store.idOf(use.id)
     const known = store.get(id)
     if (known === undefined && level >= isolationLevel && isSingleUse(use)) {
-      this.receipts.add(id, use.sequence, result)
+      this.receipts.add(id, use.sequence, replyBytes(result))
       return
     }
     const row = known ?? this.create(use, id, logNowMs, level)

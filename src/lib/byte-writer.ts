@@ -1,6 +1,6 @@
 import type { Arena } from './arena.ts'
 import { BrokenInvariant } from './assert.ts'
-import { type Bytes, copyOf } from './bytes.ts'
+import { type Bytes, copyOf, writeLatin1 } from './bytes.ts'
 import { writeVarint } from './varint.ts'
 
 /**
@@ -25,7 +25,11 @@ export class ByteWriter {
   }
 
   private reserve(bytes: number): void {
-    if (this.length + bytes <= this.bytes.length) return
+    // This part is small enough to be inlined.
+    if (this.length + bytes > this.bytes.length) this.grow(bytes)
+  }
+
+  private grow(bytes: number): void {
     const grown = unzeroed(Math.max(this.bytes.length * 2, this.length + bytes))
     grown.set(this.bytes.subarray(0, this.length))
     if (this.bytes.length === spareBytes) spare = this.bytes
@@ -86,7 +90,7 @@ export class ByteWriter {
 
   latin1(text: string): void {
     this.reserve(text.length)
-    for (let i = 0; i < text.length; i++) this.bytes[this.length++] = text.charCodeAt(i)
+    this.length = writeLatin1(text, this.bytes, this.length)
   }
 
   /** Writes a varint length, then the bytes. */
@@ -103,10 +107,20 @@ export class ByteWriter {
     const written = isFit
       ? this.bytes.subarray(0, this.length)
       : (arena?.copy(this.bytes, 0, this.length) ?? copyOf(this.bytes, 0, this.length))
-    if (length === spareBytes) spare = this.bytes
+    this.release()
+    return written
+  }
+
+  /** Like `finish`, but copies the output to a position in `target`. */
+  finishInto(target: Bytes, at: number): void {
+    target.set(this.bytes.subarray(0, this.length), at)
+    this.release()
+  }
+
+  private release(): void {
+    if (this.bytes.length === spareBytes) spare = this.bytes
     this.bytes = nothing
     this.length = 0
-    return written
   }
 }
 

@@ -5,6 +5,12 @@ export function indexIn<Item>(list: readonly Item[], item: Item): number {
   return -1
 }
 
+/** An empty list of objects with space for four. The first `push` to `[]` calls into V8, and reserves space for 17. */
+export function shortList<Item extends object>(): Item[] {
+  // biome-ignore lint/style/useArrayLiterals: a literal has no spare capacity
+  return new Array<Item>()
+}
+
 /** It is separate from `indexIn`, so that V8 compiles it for numbers only. */
 export function hasNumber(list: readonly number[], number: number): boolean {
   for (let i = 0; i < list.length; i++) if (list[i] === number) return true

@@ -39,7 +39,10 @@ export class ByteSink {
   tagged(tag: number, value: number): void {
     const { buffer, at } = this
     buffer[at] = tag
-    this.at = writeVarint(buffer, at + 1, value)
+    if (value < 0x80) {
+      buffer[at + 1] = value
+      this.at = at + 2
+    } else this.at = writeVarint(buffer, at + 1, value)
   }
 
   bytes(value: Bytes): void {

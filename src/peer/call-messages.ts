@@ -8,6 +8,7 @@
  *  from the leader   varint id · outcome
  * ```
  */
+
 import {
   type Outcome,
   readCall,
@@ -18,9 +19,9 @@ import {
 import { ByteReader, Malformed } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import { varintBytes } from '../lib/varint.ts'
+import { shortList } from '../lib/short-list.ts'
+import { varintBytes, writeVarint } from '../lib/varint.ts'
 import type { Call } from '../node/ports.ts'
-import { ByteSink } from './byte-sink.ts'
 import { malformedFrame } from './byte-source.ts'
 
 /** Limit on in-flight calls per stream. It equals the limit on concurrent gRPC calls per connection. */
@@ -54,11 +55,11 @@ export class PackedWriter {
   }
 
   finish(): Buffer {
-    const packed = this.writer.finish()
-    const sink = new ByteSink(1 + varintBytes(packed.length) + packed.length)
-    sink.byte(packedTag)
-    sink.bytes(packed)
-    return sink.finish()
+    const { written } = this.writer
+    const message = Buffer.allocUnsafe(1 + varintBytes(written) + written)
+    message[0] = packedTag
+    this.writer.finishInto(message, writeVarint(message, 1, written))
+    return message
   }
 }
 
@@ -75,9 +76,9 @@ export function decodeResponses(message: Bytes): { id: number; outcome: Outcome 
   return decodeAll(message, reader => ({ id: reader.varint(), outcome: readOutcome(reader) }))
 }
 
-function decodeAll<Item>(message: Bytes, read: (reader: ByteReader) => Item): Item[] {
+function decodeAll<Item extends object>(message: Bytes, read: (reader: ByteReader) => Item): Item[] {
   const reader = new ByteReader(message)
-  const items: Item[] = []
+  const items: Item[] = shortList()
   try {
     if (reader.byte() !== packedTag || reader.varint() !== reader.remaining) throw new Malformed('no Packed')
     while (!reader.isAtEnd && items.length < inFlightCallsMax) items.push(read(reader))

@@ -83,7 +83,7 @@ export function messageBytes({ group, message: m }: PeerMessage): number {
     numberBytes(m.rejectHint) +
     blobBytes(m.context) +
     numberBytes(m.leaderCommit)
-  for (const entry of m.entries) bytes += lengthed(entryBytes(entry))
+  for (let i = 0; i < m.entries.length; i++) bytes += lengthed(entryBytes(m.entries[i]!))
   if (m.snapshot !== null) bytes += lengthed(snapshotBytes(m.snapshot))
   return bytes
 }
@@ -91,7 +91,7 @@ export function messageBytes({ group, message: m }: PeerMessage): number {
 /** Number of bytes in a message that a gathering sink references instead of copying. */
 export function apartBytes({ message }: PeerMessage): number {
   let bytes = apartOf(message.context) + (message.snapshot === null ? 0 : apartOf(message.snapshot.data))
-  for (const { data } of message.entries) bytes += apartOf(data)
+  for (let i = 0; i < message.entries.length; i++) bytes += apartOf(message.entries[i]!.data)
   return bytes
 }
 
@@ -163,18 +163,20 @@ export function writeMessage(sink: ByteSink, { group, message: m }: PeerMessage)
   putNumber(sink, 10, m.reject ? 1 : 0)
   putNumber(sink, 11, m.rejectHint)
   putBlob(sink, 12, m.context)
-  for (const entry of m.entries) {
-    putLength(sink, 13, entryBytes(entry))
-    putNumber(sink, 1, entry.term)
-    putNumber(sink, 2, entry.index)
-    putNumber(sink, 3, entry.kind === 'confChange' ? 1 : 0)
-    putBlob(sink, 4, entry.data)
-  }
+  for (let i = 0; i < m.entries.length; i++) writeEntry(sink, m.entries[i]!)
   if (m.snapshot !== null) {
     putLength(sink, 14, snapshotBytes(m.snapshot))
     writeSnapshot(sink, m.snapshot)
   }
   putNumber(sink, 15, m.leaderCommit)
+}
+
+function writeEntry(sink: ByteSink, entry: Entry): void {
+  putLength(sink, 13, entryBytes(entry))
+  putNumber(sink, 1, entry.term)
+  putNumber(sink, 2, entry.index)
+  putNumber(sink, 3, entry.kind === 'confChange' ? 1 : 0)
+  putBlob(sink, 4, entry.data)
 }
 
 function writeSnapshot(sink: ByteSink, { meta, data }: Snapshot): void {

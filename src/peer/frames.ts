@@ -5,8 +5,10 @@
  *
  *   Frame { 1 handshake · 2 messages repeated GroupMessage · 3 round, in a frame of its own (round-codec.ts) }
  */
+
 import { Frame, type Handshake } from '../gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import { shortList } from '../lib/short-list.ts'
 import { varintBytes } from '../lib/varint.ts'
 import { decodeMessage, encodeMessage } from '../net/grpc/proto-io.ts'
 import type { Identity } from '../node/ports.ts'
@@ -44,7 +46,7 @@ export interface EncodedFrames {
 
 /** Packs messages, in order, into as few frames as the limit allows. */
 export function encodeFrames(messages: readonly PeerMessage[]): EncodedFrames {
-  const frames: EncodedFrame[] = []
+  const frames: EncodedFrame[] = shortList()
   const sizes = new Array<number>(messages.length)
   let tooLarge = 0
   let from = 0
@@ -83,8 +85,7 @@ function encodeFrame(
   for (let i = from; i < to; i++) {
     // No message is empty, so size 0 marks one that was too large.
     if (sizes[i] === 0) continue
-    sink.byte(messagesTag)
-    sink.varint(sizes[i]!)
+    sink.tagged(messagesTag, sizes[i]!)
     writeMessage(sink, messages[i]!)
     count++
   }
@@ -126,7 +127,7 @@ export function identityOf({ clusterId, nodeId, storeId }: Handshake): Identity 
 /** Decodes a frame after the handshake. The messages hold views of `bytes`. Throws INVALID_ARGUMENT. */
 export function decodeFrame(bytes: Bytes): PeerMessage[] {
   const source = new ByteSource(bytes)
-  const messages: PeerMessage[] = []
+  const messages: PeerMessage[] = shortList()
   while (source.at < source.length) {
     if (source.number() !== messagesTag) throw malformedFrame('only messages after the handshake')
     // A small message takes many times its encoded size in memory, so an oversized frame may hold only one message.

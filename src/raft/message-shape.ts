@@ -10,7 +10,7 @@ import type { ConfState, Entry, Message } from './types.ts'
 /** Far below 2^53, so that values derived from a message remain safe integers. */
 const numberMax = 2 ** 52
 
-const isCount = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value <= numberMax
+const isCount = (value: number): boolean => value >= 0 && value <= numberMax && Number.isInteger(value)
 
 /** Validates a message between replicas. Responses from a replica's own storage are trusted. */
 export function isWellFormed(message: Message): boolean {

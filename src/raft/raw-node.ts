@@ -23,7 +23,9 @@
  *
  * A change of leader, role or term drops all pending reads. The host must retry them.
  */
+
 import { assert } from '../lib/assert.ts'
+import { shortList } from '../lib/short-list.ts'
 import { decodeConfChange, encodeConfChange } from './conf-change.ts'
 import { isWellFormed } from './message-shape.ts'
 import { type Config, type ProposeResult, Raft, type ReadIndexResult, type StepResult } from './raft.ts'
@@ -211,13 +213,13 @@ export class RawNode {
     const committedEntries = raft.log.nextCommitted()
     const hardState = this.isHardStateNew() ? raft.hardState() : null
     const { messages, messagesAfterAppend, readStates } = raft
-    raft.messages = []
+    raft.messages = shortList()
     if (readStates.length > 0) raft.readStates = []
 
     const hasWork =
       entries.length > 0 || hardState !== null || snapshot !== null || messagesAfterAppend.length > 0
     if (hasWork) {
-      raft.messagesAfterAppend = []
+      raft.messagesAfterAppend = shortList()
       const appendResponse = this.storageAppendResponse(snapshot)
       if (appendResponse !== null) messagesAfterAppend.push(appendResponse)
       const append = draft('MsgStorageAppend', localAppendThread, raft.id, 0)

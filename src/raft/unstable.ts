@@ -43,7 +43,7 @@ export class Unstable {
   }
 
   nextEntries(): readonly Entry[] {
-    return this.entries.slice(this.offsetInProgress - this.offset)
+    return this.copy(this.offsetInProgress - this.offset, this.entries.length)
   }
 
   nextSnapshot(): Snapshot | null {
@@ -65,7 +65,7 @@ export class Unstable {
     if (index < this.offset || this.term(index) !== term) return
     const count = index + 1 - this.offset
     if (count === this.entries.length) this.entries = []
-    else this.entries.splice(0, count)
+    else this.entries = this.copy(count, this.entries.length)
     this.offset = index + 1
     this.offsetInProgress = Math.max(this.offsetInProgress, this.offset)
   }
@@ -89,7 +89,7 @@ export class Unstable {
     const from = entries[0]!.index
     if (from <= this.offset) {
       // Stable entries are overwritten too. Storage truncates them when it receives the new ones.
-      this.entries = entries.slice()
+      this.entries = entries.length === 1 ? [entries[0]!] : entries.slice()
       this.offset = from
       this.offsetInProgress = from
       return
@@ -109,6 +109,11 @@ export class Unstable {
       bytes += entryBytes(this.entries[i]!)
       if (bytes > bytesMax && i > start) return this.entries.slice(start, i)
     }
-    return this.entries.slice(start, end)
+    return this.copy(start, end)
+  }
+
+  /** Most ranges have one entry, for which a literal is several times cheaper. */
+  private copy(start: number, end: number): Entry[] {
+    return end - start === 1 ? [this.entries[start]!] : this.entries.slice(start, end)
   }
 }

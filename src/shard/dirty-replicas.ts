@@ -1,3 +1,4 @@
+import { shortList } from '../lib/short-list.ts'
 import type { Replica } from './replica.ts'
 
 /** The replicas that the next turn processes, in the order in which they were added. A Set would cost ten times as much. */
@@ -17,7 +18,7 @@ export class DirtyReplicas {
   /** Empties the list, and returns the replicas that still exist. A checkpoint may finish after its replica was destroyed. */
   take(existing: { get(id: number): Replica | undefined }): readonly Replica[] {
     const { replicas } = this
-    this.replicas = []
+    this.replicas = shortList()
     let count = 0
     for (const replica of replicas) {
       replica.isDirty = false

@@ -11,6 +11,7 @@ import { runsScript } from '../commands/scripts/run.ts'
 import type { Arena } from '../lib/arena.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import { shortList } from '../lib/short-list.ts'
 import { isBackground } from './background.ts'
 
 export const entryLimits = {
@@ -41,7 +42,7 @@ interface Draft<Item> {
  */
 export class EntryWriter<Item> {
   private readonly writer = new ByteWriter(spareBytes)
-  private readonly drafts: Draft<Item>[] = []
+  private readonly drafts: Draft<Item>[] = shortList()
   /** The last entry, if further writes may join it. */
   private open: Draft<Item> | null = null
   private readonly arena: Arena

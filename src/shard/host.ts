@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../errors.ts'
 import { Durations, longDurationBoundsMs } from '../lib/durations.ts'
+import { shortList } from '../lib/short-list.ts'
 import { isIdleHeartbeat, type Message } from '../raft/types.ts'
 import { Applier } from './applier.ts'
 import { BackgroundBudget } from './background.ts'
@@ -443,7 +444,7 @@ export class Host implements Loop {
   private runCompletions(): void {
     const { completions } = this
     if (completions.length === 0) return
-    this.completions = []
+    this.completions = shortList()
     for (const work of completions) work()
   }
 
@@ -474,7 +475,7 @@ export class Host implements Loop {
     if (this.inbox.length === 0) return
     const { freeSpace, tableOf } = this.options
     const inbox = this.inbox
-    this.inbox = []
+    this.inbox = shortList()
     this.counters.messagesIn += inbox.length
     const isFull = freeSpace?.isFull() === true
     const nowMs = this.options.clock.now()

@@ -6,8 +6,9 @@ import type { JournalRecord } from './ports.ts'
  * previous write, and the messages to send once it is durable.
  */
 export class JournalBatch {
-  private readonly records = new Map<number, JournalRecord>()
-  /** A list, because it is filled on every write and rarely searched. */
+  private readonly records: JournalRecord[] = []
+  /** The replica of each record. Most batches have a few, for which a search is cheaper than a Map. */
+  private readonly replicas: number[] = []
   private readonly waited: number[] = []
   private readonly waiting: { readonly replica: number; readonly responses: readonly Message[] }[] = []
 
@@ -15,7 +16,7 @@ export class JournalBatch {
   isUrgent = false
 
   get size(): number {
-    return this.records.size
+    return this.records.length
   }
 
   /** Adds a record. Its `responses` depend on it, and may be sent only once the batch is durable. */
@@ -23,8 +24,11 @@ export class JournalBatch {
     this.isUrgent ||= isUrgent
     const { replica } = record
     if (isUrgent) this.waited.push(replica)
-    const earlier = this.records.get(replica)
-    this.records.set(replica, earlier === undefined ? record : merge(earlier, record))
+    const at = this.replicas.indexOf(replica)
+    if (at === -1) {
+      this.replicas.push(replica)
+      this.records.push(record)
+    } else this.records[at] = merge(this.records[at]!, record)
     if (responses.length > 0) this.waiting.push({ replica, responses })
   }
 
@@ -35,11 +39,14 @@ export class JournalBatch {
 
   /** Discards the replica's pending record. */
   drop(replica: number): void {
-    this.records.delete(replica)
+    const at = this.replicas.indexOf(replica)
+    if (at === -1) return
+    this.replicas.splice(at, 1)
+    this.records.splice(at, 1)
   }
 
-  allRecords(): JournalRecord[] {
-    return Array.from(this.records.values())
+  allRecords(): readonly JournalRecord[] {
+    return this.records
   }
 
   responses(): readonly { readonly replica: number; readonly responses: readonly Message[] }[] {
@@ -48,20 +55,14 @@ export class JournalBatch {
 }
 
 function merge(earlier: JournalRecord, later: JournalRecord): JournalRecord {
-  const configuration = later.configuration ?? earlier.configuration
-  const reset = later.reset ?? earlier.reset
   // A reset empties the log, including the entries that were about to be written.
   const retained = later.reset === undefined ? earlier.entries : []
-  const record = {
+  return {
     replica: later.replica,
     hardState: later.hardState ?? earlier.hardState,
     entries: join(retained, later.entries),
-  }
-  if (configuration === undefined && reset === undefined) return record
-  return {
-    ...record,
-    ...(configuration === undefined ? {} : { configuration }),
-    ...(reset === undefined ? {} : { reset }),
+    configuration: later.configuration ?? earlier.configuration,
+    reset: later.reset ?? earlier.reset,
   }
 }
 

@@ -20,9 +20,9 @@ export interface JournalRecord {
   /** These replace any entries at and after their first index. */
   readonly entries: readonly Entry[]
   /** The group's encoded configuration, opaque to the journal. Replaces the previous one. */
-  readonly configuration?: Bytes
+  readonly configuration?: Bytes | undefined
   /** Set after a snapshot install: the log is emptied and continues after (index, term). */
-  readonly reset?: { readonly index: number; readonly term: number }
+  readonly reset?: { readonly index: number; readonly term: number } | undefined
 }
 
 export interface Journal {

@@ -1,5 +1,6 @@
 import { isError } from '../errors.ts'
 import { toLatin1 } from '../lib/bytes.ts'
+import { shortList } from '../lib/short-list.ts'
 import type { Entry, Message, Snapshot } from '../raft/types.ts'
 import { type HostOptions, type Loop, noSpaceRetryMs } from './host-options.ts'
 import type { JournalBatch } from './journal-batch.ts'
@@ -73,7 +74,7 @@ export class ReadyHandler {
     const { entries, responses, snapshot } = message
     if (hardState !== null) replica.unwritten = hardState
     if (snapshot !== null) {
-      const record = { ...recordOf(replica, entries), reset: snapshot.meta }
+      const record = recordOf(replica, entries, snapshot.meta)
       this.install(replica, snapshot, () => journal.add(record, responses))
       return
     }
@@ -168,7 +169,7 @@ export class ReadyHandler {
   private frameTo(node: string): Frame {
     let frame = this.frames.get(node)
     if (frame === undefined) {
-      frame = { appends: [], control: [] }
+      frame = { appends: shortList(), control: shortList() }
       this.frames.set(node, frame)
     }
     return frame
@@ -204,8 +205,12 @@ export class ReadyHandler {
  * Every record carries the latest hard state, so no entry reaches the disk without the commit index that accompanied or
  * preceded it. A stored configuration change thus always comes with proof that the previous one is committed.
  */
-function recordOf(replica: Replica, entries: readonly Entry[]): JournalRecord {
+function recordOf(
+  replica: Replica,
+  entries: readonly Entry[],
+  reset?: JournalRecord['reset'],
+): JournalRecord {
   const hardState = replica.unwritten
   replica.unwritten = null
-  return { replica: replica.id, hardState, entries }
+  return { replica: replica.id, hardState, entries, configuration: undefined, reset }
 }

@@ -14,6 +14,7 @@ import { Arena } from '../lib/arena.ts'
 import { BrokenInvariant } from '../lib/assert.ts'
 import { BusyMap } from '../lib/busy-map.ts'
 import type { Random } from '../lib/prng.ts'
+import { shortList } from '../lib/short-list.ts'
 import type { Entry } from '../raft/types.ts'
 import { mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { EntryWriter } from './entry-writer.ts'
@@ -143,7 +144,7 @@ export class Writes {
     while (count < queued.length && !runsAtLeader(queued[count]!, table)) count++
     this.isBatchNext = count < queued.length
     if (!this.isBatchNext) {
-      this.queued = []
+      this.queued = shortList()
       return queued
     }
     const mayJoin = count <= leadingWritesMax && this.runs.mayStart

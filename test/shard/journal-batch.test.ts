@@ -13,6 +13,8 @@ const record = (changed: Partial<JournalRecord>): JournalRecord => ({
   replica: 7,
   hardState: null,
   entries: [],
+  configuration: undefined,
+  reset: undefined,
   ...changed,
 })
 const hardState = (term: number) => ({ term, vote: 1, commit: 3 })

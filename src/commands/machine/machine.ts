@@ -19,7 +19,7 @@ import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { hasNumber } from '../../lib/short-list.ts'
+import { hasNumber, indexIn } from '../../lib/short-list.ts'
 import type { Steps } from '../../lib/steps.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
@@ -29,7 +29,7 @@ import type { Supervisor } from '../scripts/supervision.ts'
 import { clock } from '../server/clock.ts'
 import { skipLockedLevel, sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
-import { decodeResult, encodeResult } from '../shared/entry-result.ts'
+import { decodeResult, encodeResult, isPlainSuccess } from '../shared/entry-result.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { isLargeRequest, runAhead } from '../transactions/large-requests.ts'
 import { Participant } from '../transactions/participant.ts'
@@ -322,7 +322,7 @@ export class StateMachine {
   private commandsOf(index: number, { operations }: Envelope): Command[] {
     const commands = new Array<Command>(operations.length)
     for (let i = 0; i < commands.length; i++) commands[i] = this.operations.commandOf(operations[i]!.command)
-    if (commands.some(command => command === verify)) this.markedIndex = index
+    if (indexIn(commands, verify) !== -1) this.markedIndex = index
     return commands
   }
 
@@ -339,7 +339,9 @@ export class StateMachine {
       case 'new': {
         const applied = this.operations.run(keyspace, revision, commands, operations, isIndependent)
         if (!isFinal(applied)) return applied
-        const response = encodeResult(applied, storedBytesMax(operations, this.table, level))
+        const response = isPlainSuccess(applied)
+          ? revision
+          : encodeResult(applied, storedBytesMax(operations, this.table, level))
         this.keyspace.sessions.keep(session, nowMs, level, response)
         return applied
       }

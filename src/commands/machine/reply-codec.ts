@@ -1,8 +1,10 @@
 import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
+import { indexIn } from '../../lib/short-list.ts'
 import type { ListItem, Reply } from '../command.ts'
 import { readNested, writeNested } from '../redis/nested.ts'
 import { countOf } from '../shared/integer.ts'
+import { done } from '../shared/replies.ts'
 
 /**
  * Replies as bytes, for a session's rows and for other nodes.
@@ -21,7 +23,7 @@ import { countOf } from '../shared/integer.ts'
 const kinds = ['nil', 'value', 'success', 'count', 'list', 'nested'] as const
 
 export function writeReply(writer: ByteWriter, reply: Reply): void {
-  writer.byte(kinds.indexOf(reply.kind))
+  writer.byte(indexIn(kinds, reply.kind))
   switch (reply.kind) {
     case 'nil':
       return
@@ -61,6 +63,7 @@ export function readReply(reader: ByteReader): Reply {
       return { kind, value: reader.sized() }
     case 'success': {
       const flags = readFlags(reader, 3)
+      if (flags === 1) return done
       const success = (flags & 1) !== 0
       return (flags & 2) === 0 ? { kind, success } : { kind, success, integer: reader.varint() }
     }

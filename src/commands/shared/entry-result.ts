@@ -5,6 +5,7 @@ import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
+import { done } from './replies.ts'
 
 /** The result of an entry: one reply per operation, or one error for all of them. */
 export type EntryResult = { readonly revision: number } & (
@@ -52,6 +53,11 @@ export function encodeResult(result: EntryResult, bytesMax: number = limits.sess
   applied.byte(2)
   applied.varint(result.replies.length)
   return applied.finish()
+}
+
+/** Whether a session needs only the revision to encode the result (keyspace/session-store.ts). */
+export function isPlainSuccess(result: EntryResult): boolean {
+  return result.kind === 'replies' && result.replies.length === 1 && result.replies[0] === done
 }
 
 /** A reply that was not stored is decoded as `success`. Throws CORRUPT. */

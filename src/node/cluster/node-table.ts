@@ -103,6 +103,7 @@ export class NodeTable {
   }
 
   isDiskFull(node: string): boolean {
-    return ['nearly_full', 'full'].includes(this.diskOf(node))
+    const disk = this.diskOf(node)
+    return disk === 'nearly_full' || disk === 'full'
   }
 }

@@ -24,7 +24,7 @@
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { crc32, crc32OfView } from '../../lib/crc.ts'
-import { indexIn } from '../../lib/short-list.ts'
+import { indexIn, shortList } from '../../lib/short-list.ts'
 import type { Entry, HardState } from '../../raft/types.ts'
 
 export const frameAlignment = 512
@@ -339,7 +339,7 @@ class ChunkList {
   /** The length of the frame so far. */
   length: number
   private readonly buffer: Buffer
-  private readonly chunks: Bytes[] = []
+  private readonly chunks: Bytes[] = shortList()
   /** The range [from, to) of the buffer is filled and not yet in `chunks`. */
   private from = 0
   private to: number

@@ -32,11 +32,23 @@ type Copy<E> = Extract<FrameRecord<E>, { kind: 'copy' }>
 export class ReplicaLogs extends Map<number, ReplicaLog> {
   readonly pins: SegmentReferences
   readonly cache: JournalCache
+  private recent: ReplicaLog | undefined
 
   constructor(pins: SegmentReferences, cache: JournalCache) {
     super()
     this.pins = pins
     this.cache = cache
+  }
+
+  /** Raft asks several questions about one log in a row. */
+  override get(replica: number): ReplicaLog | undefined {
+    if (this.recent?.replica !== replica) this.recent = super.get(replica)
+    return this.recent
+  }
+
+  override delete(replica: number): boolean {
+    this.recent = undefined
+    return super.delete(replica)
   }
 
   /** Returns the replica's log, creating it if needed. */

@@ -10,13 +10,15 @@
  * - A failed sync is fatal. So is a failed write, unless the disk was full: nothing was acknowledged or lost then, so
  *   the same write is retried at the same position while its callers wait.
  */
+
 import { setImmediate } from 'node:timers/promises'
 import { isError, RoundhouseError } from '../../errors.ts'
-import { assert } from '../../lib/assert.ts'
+import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { Durations } from '../../lib/durations.ts'
 import type { Random } from '../../lib/prng.ts'
+import { shortList } from '../../lib/short-list.ts'
 import type { Disk } from '../../log/ports.ts'
 import type { Entry } from '../../raft/types.ts'
 import type { JournalRecord, ReplicaRecovery } from '../../shard/ports.ts'
@@ -416,9 +418,9 @@ export class Journal {
       first > starts.index && first <= lastIndex + 1,
       () => `journal: replica ${replica} appends ${first} to a log of [${starts.index + 1}, ${lastIndex}]`,
     )
-    for (let i = 1; i < entries.length; i++) {
-      assert(entries[i]!.index === first + i, () => `journal: replica ${replica} skips entry ${first + i}`)
-    }
+    for (let i = 1; i < entries.length; i++)
+      if (entries[i]!.index !== first + i)
+        throw new BrokenInvariant(`journal: replica ${replica} skips entry ${first + i}`)
     const previousTerm = first - 1 === starts.index ? starts.term : log!.term(first - 1)
     // A record without entries, such as a quarantine, does not depend on earlier entries and may follow damage.
     assert(
@@ -715,7 +717,7 @@ export class Journal {
   // --- Reading ---
 
   private read(log: ReplicaLog, from: number, to: number): Entry[] {
-    const entries: Entry[] = []
+    const entries: Entry[] = shortList()
     for (let index = from; index < to; ) {
       const cached = log.cached.get(index)
       if (cached !== undefined) {

@@ -3,10 +3,12 @@
  * connection and waits for space like any other call. The stream ends when the sender has ended it and every call has
  * its response.
  */
+
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { shortList } from '../../lib/short-list.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
-import type { Call } from '../../node/ports.ts'
+import type { Call, CallReceiver } from '../../node/ports.ts'
 import { decodeCalls, inFlightCallsMax, PackedWriter } from '../../peer/call-messages.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -16,16 +18,23 @@ import type { Call as GrpcCall } from './call.ts'
 type CallsStream = GrpcCall<Buffer>
 
 /** A call whose response has not been sent. */
-interface HeldCall {
+class HeldCall implements CallReceiver {
+  readonly id: number
   readonly memory: CallMemory
   /** Its index in `held`. */
-  at: number
-}
+  at = 0
+  outcome: Outcome | null = null
+  private readonly onEnded: (call: HeldCall, outcome: Outcome) => void
 
-interface Response {
-  readonly id: number
-  readonly outcome: Outcome
-  readonly call: HeldCall
+  constructor(id: number, memory: CallMemory, onEnded: HeldCall['onEnded']) {
+    this.id = id
+    this.memory = memory
+    this.onEnded = onEnded
+  }
+
+  receive(outcome: Outcome): void {
+    this.onEnded(this, outcome)
+  }
 }
 
 export class PeerCalls {
@@ -34,7 +43,7 @@ export class PeerCalls {
   /** In no order. A Set would keep finished calls from being collected (lib/busy-map.ts). */
   private readonly held: HeldCall[] = []
   private pending = 0
-  private responses: Response[] = []
+  private responses: HeldCall[] = []
   private isEnding = false
 
   constructor(stream: CallsStream, options: ProtocolOptions) {
@@ -73,44 +82,48 @@ export class PeerCalls {
   }
 
   private start(id: number, call: Call, bytes: number): void {
-    const { messageTimeoutMs, onUnexpected } = this.options
     const { service } = this.stream.principal
     const memory = this.stream.memory.sibling()
     memory.add(bytes)
-    const held = { memory, at: this.held.length }
-    this.held.push(held)
+    const held = new HeldCall(id, memory, this.ended)
+    held.at = this.held.push(held) - 1
     this.pending++
-    const respond = (outcome: Outcome) => {
-      // The responses of one turn leave together: a tick runs after all promises that are settled now.
-      if (this.responses.push({ id, outcome, call: held }) === 1) process.nextTick(() => this.flush())
-    }
-    const ended = (outcome: Outcome) => {
-      memory.ended()
-      if (outcome instanceof Error && !isExpected(outcome)) onUnexpected(outcome)
-      respond(outcome)
-    }
     const run = () => {
       memory.markRunning()
       try {
-        startCall(service, call, { receive: ended })
+        startCall(service, call, held)
       } catch (error) {
-        ended(error as Error)
+        held.receive(error as Error)
       }
     }
-    memory.admit(Math.min(call.timeoutMs, messageTimeoutMs), run, respond)
+    const timeoutMs = Math.min(call.timeoutMs, this.options.messageTimeoutMs)
+    memory.admit(timeoutMs, run, error => this.respond(held, error))
+  }
+
+  private readonly ended = (call: HeldCall, outcome: Outcome) => {
+    call.memory.ended()
+    if (outcome instanceof Error && !isExpected(outcome)) this.options.onUnexpected(outcome)
+    this.respond(call, outcome)
+  }
+
+  private respond(call: HeldCall, outcome: Outcome): void {
+    call.outcome = outcome
+    // The responses of one turn leave together: a tick runs after all promises that are settled now.
+    if (this.responses.push(call) === 1) process.nextTick(() => this.flush())
   }
 
   private flush(): void {
     const { responses, stream } = this
-    this.responses = []
+    this.responses = shortList()
     this.pending -= responses.length
     for (let next = 0; next < responses.length && !stream.isCanceled; ) {
       const message = new PackedWriter()
-      const calls: HeldCall[] = []
+      const calls: HeldCall[] = shortList()
       while (next < responses.length && !message.isFull) {
-        const { id, outcome, call } = responses[next++]!
+        const call = responses[next++]!
         const before = message.bytes
-        message.outcome(id, outcome)
+        message.outcome(call.id, call.outcome!)
+        call.outcome = null
         call.memory.responded(message.bytes - before)
         calls.push(call)
       }
