@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { encodeResult, isPlainSuccess } from '../../src/commands/shared/entry-result.ts'
+import { done } from '../../src/commands/shared/replies.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { Overlay } from '../../src/keyspace/rows/overlay.ts'
 import { dueRange, parseDueKey } from '../../src/keyspace/rows/rows.ts'
-import { unwrittenBytesMax } from '../../src/keyspace/session-store.ts'
+import { replyBytes, unwrittenBytesMax } from '../../src/keyspace/session-store.ts'
 import { SessionTable } from '../../src/keyspace/sessions.ts'
 import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts'
 import { sessionId } from '../commands/shard.ts'
@@ -55,6 +57,14 @@ describe('the cache of sessions', () => {
       before,
     )
     assert.equal(table.write(1, 4_999, 0), '4998')
+  })
+
+  it('encodes a plain success from its revision like any other result', () => {
+    for (const revision of [1, 300, 2 ** 40]) {
+      const result = { kind: 'replies', replies: [done], revision } as const
+      assert.ok(isPlainSuccess(result))
+      assert.deepEqual(replyBytes(revision), encodeResult(result))
+    }
   })
 
   it('stays within its limit, and still has every reply', () => {
