@@ -233,11 +233,12 @@ export class RawNode {
       }
       messages.push(append)
     }
-    if (committedEntries.length > 0) messages.push(storageApply(raft.id, committedEntries))
+    if (committedEntries.length > 0) {
+      messages.push(storageApply(raft.id, committedEntries))
+      raft.log.acceptApplying(committedEntries.at(-1)!.index, entriesBytes(committedEntries))
+    }
 
     raft.log.unstable.acceptInProgress()
-    const last = committedEntries.at(-1)
-    if (last !== undefined) raft.log.acceptApplying(last.index, entriesBytes(committedEntries))
     this.reportedTerm = raft.term
     this.reportedVote = raft.vote
     this.reportedCommit = raft.log.committed

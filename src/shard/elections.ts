@@ -45,6 +45,7 @@ export class Elections {
   /** Followers of a dead process forget their leader and campaign after a random delay, to avoid split votes. */
   replaceDeadLeaders(): void {
     const nodes = this.deadNodes
+    if (nodes.length === 0) return
     this.deadNodes = []
     for (const node of nodes)
       for (const replica of this.replicas.all()) {

@@ -258,15 +258,14 @@ export class ChangeRing {
     const { slots } = this
     const slot = this.next & slots.mask
     const bytes = changeBytes + row.length + events.length + (header === null ? 0 : header.length)
-    slots.set(slot, field.index, index)
-    slots.set(slot, field.timeMs, timeMs)
-    slots.set(slot, field.bytes, bytes)
+    const { numbers } = slots
+    const at = fields * slot
+    numbers[at + field.index] = index
+    numbers[at + field.timeMs] = timeMs
+    numbers[at + field.bytes] = bytes
     // A later release may send an unknown kind or type. The masks keep its -1 from corrupting the number.
-    slots.set(
-      slot,
-      field.kindAndType,
-      number * 256 + (indexIn(kinds, kind) & 15) * 16 + (indexIn(types, type) & 15),
-    )
+    numbers[at + field.kindAndType] =
+      number * 256 + (indexIn(kinds, kind) & 15) * 16 + (indexIn(types, type) & 15)
     slots.events[slot] = events
     slots.row.setText(slot, row)
     // Eviction clears the slot, so it is already empty otherwise.
