@@ -79,6 +79,9 @@ export class SessionTable {
   private readonly rows: RowStore
   /** The count row of the largest origin seen. It is not replicated and serves only `usage`. */
   private largestOrigin: string = systemRows.origin
+  /** The argument of the last `check` and its ID in latin1, which `keep` needs next. */
+  private checkedUse: SessionUse | null = null
+  private checkedId = ''
 
   constructor(rows: RowStore) {
     this.rows = rows
@@ -104,6 +107,8 @@ export class SessionTable {
   /** Decides what happens to a write in an entry of feature level `level`. Changes no row. */
   check(use: SessionUse, logNowMs: number, level: number): SessionCheck {
     const id = this.store.idOf(use.id)
+    this.checkedUse = use
+    this.checkedId = id
     const row = this.store.get(id)
     if (row === undefined || row.lastUsedMs + limits.sessionIdleMs <= logNowMs)
       return this.checkUnknown(use, id, logNowMs, level)
@@ -181,7 +186,9 @@ export class SessionTable {
    */
   keep(use: SessionUse, logNowMs: number, level: number, result: SessionReply): void {
     const { store } = this
-    const id = store.idOf(use.id)
+    const id = use === this.checkedUse ? this.checkedId : store.idOf(use.id)
+    // Its ID is a view of the whole entry.
+    this.checkedUse = null
     const known = store.get(id)
     if (known === undefined && level >= isolationLevel && isSingleUse(use)) {
       this.receipts.add(id, use.sequence, replyBytes(result))
