@@ -632,11 +632,13 @@ export class Replica {
 
   private applyQueued(untilMs: number, budget: BackgroundBudget | null): boolean {
     const firstIndex = this.appliedIndex
+    // A backlog of large writes would otherwise end every turn within one, and so hold up all reads and checkpoints.
+    const wasPartial = this.isPartial
     let steps = 0
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
       while (batch.next < batch.entries.length) {
-        if (this.appliedIndex > firstIndex && this.options.clock.now() > untilMs) return false
+        if (this.appliedIndex > firstIndex && (wasPartial || this.options.clock.now() > untilMs)) return false
         const entry = batch.entries[batch.next]!
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)

@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Command } from '../../src/commands/command.ts'
 import { commands } from '../../src/commands/table.ts'
+import { encodePrepare } from '../../src/commands/transactions/messages.ts'
+import { noLocks, transactionIdBytes } from '../../src/keyspace/transactions/rows.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
 import { SingleHost } from './single-host.ts'
@@ -59,6 +61,42 @@ describe('a shard with a backlog', () => {
     for (const replica of [1, 2, 3]) increment(replica, 100)
     await host.run(90 * slowMs)
     for (const replica of [1, 2, 3]) assert.ok(Math.abs(Number(host.get(replica, 'n')) - 30) <= 3)
+  })
+
+  it('can be read and checkpointed between entries that take several turns each', async () => {
+    const host = new SingleHost()
+    host.start()
+    await host.found(1, 1)
+    const replica = host.host.replica(1)!
+    const outcomes: Settled[] = []
+    for (const name of 'abc') {
+      // Each operation is a step of its own.
+      const args = new Array<Buffer>(512).fill(Buffer.from(name.repeat(3)))
+      const operations = Array.from({ length: 40 }, (_, position) => ({ command: 'EXISTS', args, position }))
+      const request = encodePrepare({
+        id: name.repeat(transactionIdBytes),
+        mayWait: false,
+        isDry: true,
+        frees: false,
+        takes: false,
+        piece: { timeMs: 0, seed: 1, level: 5, isIndependent: false, operations },
+        primaryShard: 2,
+        step: 0,
+        locks: noLocks,
+      })
+      replica.enqueueWrite({
+        operations: [{ command: 'TXN.PREPARE', args: request }],
+        session: null,
+        deadline: host.world.nowMs + 5_000,
+        settle: outcome => void outcomes.push(outcome),
+      })
+    }
+    host.host.touch(replica)
+    assert.ok(await host.run(1_000, () => replica.isPartial))
+    assert.ok(await host.run(1_000, () => !replica.isPartial))
+    assert.equal(outcomes.length, 1)
+    assert.ok(await host.run(1_000, () => outcomes.length === 3))
+    assert.ok(outcomes.every(({ ok }) => ok))
   })
 
   it('serves slow reads over many turns, in order and without a timeout', async () => {
