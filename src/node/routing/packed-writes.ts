@@ -3,6 +3,7 @@ import { mayBePacked, packWrite } from '../../commands/effects/packed-write.ts'
 import { isLargeWrite, packedWrite } from '../../commands/machine/large-writes.ts'
 import { atomicReply } from '../../commands/server/atomic.ts'
 import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
+import { RoundhouseError } from '../../errors.ts'
 import { largestLimitsLevel, limits } from '../../keyspace/limits.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { runWithPauses } from '../../lib/steps.ts'
@@ -32,6 +33,8 @@ export async function runPacked(
   try {
     const args = await runWithPauses(packWrite(parsed), clock)
     await turn?.previous
+    // Earlier calls of a caller that has gone may have been dropped, and this one must not be applied without them.
+    if (call.signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
     const { order: _, ...unordered } = changedCall(call, {})
     const result = await shards.run({ shard, command: packedWrite, args }, unordered)
     // The calls that have waited behind this one get a new deadline.

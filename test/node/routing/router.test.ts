@@ -882,6 +882,16 @@ describe('a write with very many arguments', () => {
     )
   })
 
+  it('is dropped like the calls before it if its caller has gone', async () => {
+    const bench = new Bench().lead(0, () => responded('OK'))
+    bench.level = 5
+    const caller = new AbortController()
+    const write = bench.run('SADD', [keyOn(0), ...members], { order: new CallOrder(), signal: caller.signal })
+    caller.abort()
+    await assert.rejects(write, { code: 'NOT_READY' })
+    assert.equal(bench.here.length, 0)
+  })
+
   it('has one reply for each command of a transaction, even if a session has stored none', async () => {
     const bench = new Bench()
     bench.level = 5
