@@ -1,4 +1,5 @@
 import type { Command, CommandTable } from '../../commands/command.ts'
+import { packedWrite } from '../../commands/machine/large-writes.ts'
 import { commit, finish, prepare, readPiece, stepsByName } from '../../commands/transactions/commands.ts'
 import {
   decodeCommit,
@@ -42,6 +43,8 @@ interface Waiter extends GatedCall, Needs {
   readonly isRead: boolean
   /** For a command on all keys: the transactions that it still waits for, once they are known. */
   awaited: readonly string[] | null
+  /** A packed write has met a lock. Its keys are unknown here, and finding each locked one would take a whole run. */
+  wantsAllKeys: boolean
 }
 
 /**
@@ -104,6 +107,7 @@ class ShardQueue {
   private readonly counters: LockGate['counters']
   /** The keys of the waiting requests. */
   private wanted = new KeyClaims<Waiter>()
+  private areAllKeysWanted = false
   /** The keys of the PREPAREs in flight, and of the reads in flight that have had to wait. */
   private readonly claimed = new KeyClaims<Waiter>()
   /** For each order key, the write that the others wait behind and the number of those others. */
@@ -158,6 +162,7 @@ class ShardQueue {
       term: this.replica.raft.term,
       isRead,
       awaited: null,
+      wantsAllKeys: false,
     }
     const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
     if (orderKey !== undefined) {
@@ -196,9 +201,12 @@ class ShardQueue {
       return waiter.awaited.length > 0
     }
     const isIgnored = (holder: string) => holder === id || (ignoresFinishing && this.finishing.has(holder))
+    if (waiter.wantsAllKeys)
+      return this.claimed.size + this.unpredictable > 0 || !locks.holders.keys().every(isIgnored)
     if (locks.keys.excludesAny(waiter.locks, isIgnored)) return true
     // A holder must not queue behind requests that wait for its own locks.
     if (locks.holders.has(id)) return false
+    if (this.areAllKeysWanted && command === prepare) return true
     return this.claimed.excludesAny(waiter.locks) || this.wanted.excludesAny(waiter.locks)
   }
 
@@ -211,6 +219,7 @@ class ShardQueue {
   private wait(waiter: Waiter): void {
     this.waiting.push(waiter)
     this.wanted.add(waiter, waiter.locks)
+    this.areAllKeysWanted ||= waiter.wantsAllKeys
     this.lead(waiter)
   }
 
@@ -254,6 +263,7 @@ class ShardQueue {
   /** Returns the request to its position in the queue. It now also waits for the key that it met. */
   private requeue(waiter: Waiter, { key, isExclusive }: RoundhouseError<'LOCKED'>['facts']): void {
     addLock(waiter.locks, key, isExclusive)
+    waiter.wantsAllKeys = waiter.located.command === packedWrite
     this.counters.waits++
     this.wait(waiter)
     this.waiting.sort((a, b) => a.arrival - b.arrival)
@@ -289,6 +299,7 @@ class ShardQueue {
     const broken = new Set<object | undefined>()
     this.waiting = []
     this.wanted = new KeyClaims()
+    this.areAllKeysWanted = false
     for (const waiter of waiters) {
       const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
       const failure = this.failureOf(

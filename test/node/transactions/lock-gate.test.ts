@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { commands } from '../../../src/commands/table.ts'
+import { encodePrepare } from '../../../src/commands/transactions/messages.ts'
 import { hasCode, RoundhouseError } from '../../../src/errors.ts'
 import { Locks } from '../../../src/keyspace/transactions/locks.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { encodePrepared, transactionIdBytes } from '../../../src/keyspace/transactions/rows.ts'
+import { type Bytes, emptyBytes, fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Clock } from '../../../src/lib/clock.ts'
 import { type Call, plainCall } from '../../../src/node/ports.ts'
 import { applied, type CallOutcome } from '../../../src/node/routing/call-outcome.ts'
@@ -79,5 +81,49 @@ describe('a call that waits for a lock in a busy shard', () => {
     const { replica, review } = overdue(set)
     replica.raft.term++
     assert.deepEqual(review(), ['notSent NOT_LEADER'])
+  })
+})
+
+describe('a packed write that has met a lock', () => {
+  it('runs again when no key is locked, and no new transaction locks one before', () => {
+    const clock: Clock = { now: () => 0, wall: () => 0, after: () => () => {} }
+    const replica = { isLeader: true, raft: { term: 1 }, appliedTerm: 1, appliedIndex: 1, locks: new Locks() }
+    const gate = new LockGate(clock, commands)
+    const submitted: { readonly name: string; readonly settle: (outcome: CallOutcome) => void }[] = []
+    const enter = (name: string, args: readonly Bytes[]) => {
+      const part = { shard: 0, command: commands.get(name)!, args }
+      gate.enter(replica as unknown as Replica, {
+        located: locate(part, plainCall(name, args, timeoutMs), { clock, timeoutMsMax: timeoutMs }),
+        orderKey: undefined,
+        submit: settle => submitted.push({ name, settle }),
+        done: () => {},
+      })
+    }
+    const review = () => {
+      gate.review()
+      return submitted.splice(0).map(({ name }) => name)
+    }
+    const lockOf = (key: string) => ({ primaryShard: 1, step: 0, locks: new Map([[key, true]]) })
+    for (const key of 'ab')
+      replica.locks.note(key, encodePrepared({ ...lockOf(key), revision: 1, writes: emptyBytes }))
+
+    enter('KEY.PACKED', ['first', 'MSET', 'arguments'].map(fromUtf8))
+    const error = new RoundhouseError('LOCKED', { key: 'a', isExclusive: true })
+    submitted.pop()!.settle({ status: 'rejected', error })
+    const request = encodePrepare({
+      ...lockOf('c'),
+      id: 'c'.repeat(transactionIdBytes),
+      mayWait: true,
+      isDry: false,
+      frees: false,
+      takes: false,
+      piece: { timeMs: 0, seed: 1, level: 5, isIndependent: false, operations: [] },
+    })
+    enter('TXN.PREPARE', request)
+    enter('SET', ['other', 'v'].map(fromUtf8))
+    replica.locks.note('a', null)
+    assert.deepEqual(review(), ['SET'])
+    replica.locks.note('b', null)
+    assert.deepEqual(review(), ['KEY.PACKED', 'TXN.PREPARE'])
   })
 })
