@@ -4,7 +4,7 @@ import { isLargeWrite, packedWrite } from '../../commands/machine/large-writes.t
 import { atomicReply } from '../../commands/server/atomic.ts'
 import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { largestLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { limits } from '../../keyspace/limits.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { runWithPauses } from '../../lib/steps.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
@@ -13,10 +13,10 @@ import type { ShardCalls } from './shard-calls.ts'
 /** A write with fewer arguments is cheap to pass on, even if they are large. */
 export const packedArgumentsMin = limits.operationsMax
 
-/** Earlier feature levels reject a large write, so no session can hold the result of an attempt that was not packed. */
-export function needsPacking(parsed: ResolvedCall, { hops }: Call, level: number): boolean {
+/** It must not depend on the node, or a retry through another one could get a stored reply of the other form. */
+export function needsPacking(parsed: ResolvedCall, { hops }: Call): boolean {
   const { command, args } = parsed
-  if (args.length < packedArgumentsMin || hops > 0 || level < largestLimitsLevel) return false
+  if (args.length < packedArgumentsMin || hops > 0) return false
   const operations = command.operations?.(args) ?? [{ command: command.name, args }]
   return command.access === 'write' && isLargeWrite(operations) && mayBePacked(parsed)
 }

@@ -266,10 +266,10 @@ export class Router {
   }
 
   private runInShard(shard: number, parsed: ResolvedCall, call: Call): Promise<CallResult> {
-    const { clock, metadata } = this.options
-    return needsPacking(parsed, call, metadata()?.level ?? 1)
-      ? runPacked(this.shards, clock, shard, parsed, call)
-      : this.shards.run({ shard, command: parsed.command, args: parsed.args }, call)
+    const { command, args } = parsed
+    if (!needsPacking(parsed, call)) return this.shards.run({ shard, command, args }, call)
+    requireLevel(this.options.metadata(), `a ${command.name} of this size`, largestLimitsLevel)
+    return runPacked(this.shards, this.options.clock, shard, parsed, call)
   }
 
   /** A database other than 0 has one shard, which runs the whole call. */

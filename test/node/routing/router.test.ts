@@ -892,6 +892,15 @@ describe('a write with very many arguments', () => {
     assert.equal(bench.here.length, 0)
   })
 
+  it('is not sent unpacked by a node that does not know of feature level 5 yet', async () => {
+    const bench = new Bench()
+    bench.level = 4
+    const key = fromUtf8('k')
+    const operations = new Array(limits.operationsMax + 1).fill({ command: 'INCR', args: [key] })
+    await assert.rejects(bench.run('KEY.EXEC', atomicArgs(key, operations)), { code: 'LEVEL_TOO_LOW' })
+    assert.equal(bench.existing.length, 0)
+  })
+
   it('has one reply for each command of a transaction, even if a session has stored none', async () => {
     const bench = new Bench()
     bench.level = 5
