@@ -6,7 +6,7 @@
 import { decodeResult } from '../../src/commands/shared/entry-result.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows/rows.ts'
-import { unwrittenBytesMax } from '../../src/keyspace/session-store.ts'
+import { replyBytes, unwrittenBytesMax } from '../../src/keyspace/session-store.ts'
 import type { SessionTable } from '../../src/keyspace/sessions.ts'
 import { type Bytes, toLatin1 } from '../../src/lib/bytes.ts'
 
@@ -27,13 +27,14 @@ export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes |
 export function watchSessions(table: SessionTable, violated: (description: string) => void): void {
   const keep = table.keep.bind(table)
   const { store } = table
-  table.keep = (use, logNowMs, level, reply) => {
+  table.keep = (use, logNowMs, level, kept) => {
+    const reply = replyBytes(kept)
     const id = toLatin1(use.id)
     const { mark = 0, sequences = [] } = store.get(id) ?? {}
     if (sequences.includes(use.sequence)) violated('a write of a session is applied again')
     if (reply.length > limits.sessionReplyBytesMax + responseBytesMax && !hasValues(reply))
       violated(`a reply of ${reply.length} bytes is kept, the limit is ${limits.sessionReplyBytesMax}`)
-    keep(use, logNowMs, level, reply)
+    keep(use, logNowMs, level, kept)
     if (store.unwrittenBytes > unwrittenBytesMax)
       violated(`${store.unwrittenBytes} bytes of sessions are cached, the limit is ${unwrittenBytesMax}`)
     const after = store.get(id)
