@@ -99,10 +99,13 @@ export class ClusterClock {
    */
   nowMs(voters: readonly string[]): number {
     if (this.origin === null) {
-      const known = voters.filter(node => node === this.options.nodeId || this.readings.has(node)).length
-      if (known * 2 <= voters.length) return Number.NaN
-      // This node may be a majority on its own, but another running member may know the time better.
       const nowMs = this.options.clock.now()
+      // An old reading does not count, because `initialize` would ignore it and follow this node's clock alone.
+      const known = voters.filter(
+        node => node === this.options.nodeId || isFresh(this.readings.get(node), nowMs),
+      )
+      if (known.length * 2 <= voters.length) return Number.NaN
+      // This node may be a majority on its own, but another running member may know the time better.
       this.firstNeededAtMs ??= nowMs
       const isEarly = nowMs < this.firstNeededAtMs + clockLimits.settleMs
       if (isEarly && this.readings.size === 0 && this.options.hasOthers()) return Number.NaN
@@ -214,7 +217,7 @@ export class ClusterClock {
   }
 
   private fresh(nowMs: number): Reading[] {
-    return [...this.readings.values()].filter(({ atMs }) => nowMs - atMs < clockLimits.freshMs)
+    return [...this.readings.values()].filter(reading => isFresh(reading, nowMs))
   }
 
   /** The cluster time according to each node that knows it. */
@@ -236,6 +239,10 @@ export class ClusterClock {
     if (isOff) log.warn("clock is off: this machine's clock differs from the cluster time", { offMs })
     else log.info('clock matches the cluster time again')
   }
+}
+
+function isFresh(reading: Reading | undefined, nowMs: number): boolean {
+  return reading !== undefined && nowMs - reading.atMs < clockLimits.freshMs
 }
 
 /** Returns the median. Given two middle values, it returns the one closer to `known`. */

@@ -297,3 +297,16 @@ describe('the cluster time', () => {
     assert.equal(machines.aheadMs(), 8 * hourMs)
   })
 })
+
+describe('a node that has not needed the time yet', () => {
+  it('does not take it from its own clock when the readings of the others are too old', () => {
+    const machines = new Machines([0, 0, 0])
+    for (const other of machines.all.slice(1)) other.isUp = false
+    machines.all[0]!.offMs = hourMs
+    machines.pass(3 * minuteMs)
+    assert.equal(machines.aheadMs(), Number.NaN)
+    for (const other of machines.all) other.isUp = true
+    machines.pass(1_000)
+    assert.equal(machines.aheadMs(), 0)
+  })
+})
