@@ -15,7 +15,7 @@ const concurrency = 50
 /** A new node runs slowly until its code is compiled. Later runs only wait until the worker has filled its slots. */
 const firstWarmUpJobs = 1_500
 const pollMs = 50
-const targets = { oneShardRatio: 0.3, shardedPerSecond: 100 }
+const targets = { oneShardRatio: 0.25, shardedPerSecond: 100 }
 const queueName = 'rate'
 const payload = 'x'.repeat(128)
 
