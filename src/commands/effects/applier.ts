@@ -172,13 +172,20 @@ export class EffectsApplier implements ChangeVisitor {
   row(key: string, view: Bytes | null, events: string): void {
     const { rows, keyspace, watched, noteRow } = this.options
     // A view would keep the whole entry in memory for as long as the row.
-    const value = view === null ? null : keyspace.keys.arena.take(view.length)
-    value?.set(view!)
+    const value = view === null ? null : this.copyOf(view)
     // The views of paginated queries are maintained by the commands, which have not run here.
     if (isGeoObjectRow(key)) keyspace.geoObjects.reload()
     watched.add(key, value, events)
     noteRow(key, value)
     rows.commitRow(key, value)
+  }
+
+  /** The rows of a large write are released together. Those of many small writes would pin an arena's slabs. */
+  private copyOf(view: Bytes): Bytes {
+    if (this.pieces === 0) return view.slice()
+    const copy = this.options.keyspace.keys.arena.take(view.length)
+    copy.set(view)
+    return copy
   }
 
   get records(): RecordWriter {

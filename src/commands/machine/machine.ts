@@ -250,6 +250,7 @@ export class StateMachine {
     const isNew = session === null || this.keyspace.sessions.check(session, nowMs, level).kind === 'new'
     const standIn = isNew ? yield* runAhead(command, args, this.participant) : command
     const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
+    // Running the piece may have used up a step.
     yield
     yield* this.rows.commitInSteps((row, value) => {
       this.noteRow(row, value)
