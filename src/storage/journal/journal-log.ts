@@ -40,7 +40,7 @@ export class ReplicaLogs extends Map<number, ReplicaLog> {
     this.cache = cache
   }
 
-  /** Raft asks several questions about one log in a row. */
+  /** Raft reads one log several times in a row. The cache cannot go stale, because a log is replaced only after `delete`. */
   override get(replica: number): ReplicaLog | undefined {
     if (this.recent?.replica !== replica) this.recent = super.get(replica)
     return this.recent
