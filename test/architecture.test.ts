@@ -179,6 +179,13 @@ describe('architecture', () => {
     )
   })
 
+  it('lists the fields of an object literal instead of spreading another literal into it', () => {
+    assert.deepEqual(
+      files.filter(name => /\.{3}\{/.test(codeOf(name))),
+      [],
+    )
+  })
+
   it('keeps koffi in one file', () => {
     const users = files.filter(name => /from 'koffi'/.test(readFileSync(join(src, name), 'utf8')))
     assert.deepEqual(

@@ -125,7 +125,9 @@ export class AccessControl {
       onDenied: error => this.onEvent({ event: 'refusal', who: caller, what: error.message }),
       onAdministered: (what, error) =>
         this.onEvent({
-          ...{ event: 'administration', who: caller, what },
+          event: 'administration',
+          who: caller,
+          what,
           ...(error === null ? {} : { error: error.message }),
         }),
     }

@@ -60,7 +60,11 @@ export async function overKeys(
   const step = Math.max(1, Math.min(fillKeys, Math.floor(fillBytes / Math.max(1, plan.valueBytes))))
   try {
     await sendAll({
-      ...{ phase, label: '', total: plan.keys, onProgress, signal },
+      phase,
+      label: '',
+      total: plan.keys,
+      onProgress,
+      signal,
       parts: partsOf(plan.keys, step, number =>
         shardOfSlot(slotOf(Buffer.from(workload.keyName(number))), map.shardCount),
       ),

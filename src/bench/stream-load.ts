@@ -166,8 +166,11 @@ export async function fillStream(
   const step = Math.max(1, Math.min(fillRecordsMax, ofPartition, ofBytes))
   try {
     await sendAll({
-      ...{ phase: 'fill', label: 'consume', total },
-      ...{ onProgress, signal },
+      phase: 'fill',
+      label: 'consume',
+      total,
+      onProgress,
+      signal,
       parts: stepsOf(total, step),
       sizeOf: records => records,
       send: (records, slot, respond) => {

@@ -139,16 +139,24 @@ const callOptions = {
 }
 const connectOptions = {
   addresses: any<Address | readonly Address[]>(),
-  ...{ host: text, port: any<number | string>(), tls: any<TlsOptions | boolean>(), userAgent: text },
+  host: text,
+  port: any<number | string>(),
+  tls: any<TlsOptions | boolean>(),
+  userAgent: text,
   user: text,
   password: text,
   database: integer(0, databaseCount - 1),
-  ...{ ...callOptions, retry: any<NonNullable<ConnectOptions['retry']>>() },
-  ...{ maxInFlight: integer(1, 100_000), maxQueued: integer(0, 1_000_000), maxBytes: size(1, 2 ** 31) },
+  ...callOptions,
+  retry: any<NonNullable<ConnectOptions['retry']>>(),
+  maxInFlight: integer(1, 100_000),
+  maxQueued: integer(0, 1_000_000),
+  maxBytes: size(1, 2 ** 31),
 }
 const retryOptions = {
-  ...{ attempts: integer(1, 1_000), attemptTimeout: duration(1, 10, timeoutMsMax) },
-  ...{ minPause: duration(1, 1, 60_000), maxPause: duration(1, 1, 60_000) },
+  attempts: integer(1, 1_000),
+  attemptTimeout: duration(1, 10, timeoutMsMax),
+  minPause: duration(1, 1, 60_000),
+  maxPause: duration(1, 1, 60_000),
 }
 const scanOptions = { match: any<Input>(), count: any<Input>() }
 
@@ -343,7 +351,10 @@ class Base<Data> extends PubSubMethods<Data> {
       (command, ...args) => this.run(command, ...args),
       (namespace, area, from, signal) =>
         new Watcher({
-          ...{ engine: this.engine, key: null, prefix: null, hasValues: true },
+          engine: this.engine,
+          key: null,
+          prefix: null,
+          hasValues: true,
           geo: {
             namespace: argumentBytes(namespace, 'GEO.WATCH', 0),
             area: area.map((word, i) => argumentBytes(word, 'GEO.WATCH', 1 + i)),
@@ -396,8 +407,14 @@ class Base<Data> extends PubSubMethods<Data> {
   consume(stream: string, options: ConsumeOptions = {}): Consumer<Data> {
     const { timeoutMs, decode } = this.settings
     return new Consumer({
-      ...{ engine: this.engine, partitions: this.log.partitions, streams: this.streams, stream },
-      ...{ options: options, timeoutMs, decode, signal: options.signal ?? this.settings.signal },
+      engine: this.engine,
+      partitions: this.log.partitions,
+      streams: this.streams,
+      stream,
+      options: options,
+      timeoutMs,
+      decode,
+      signal: options.signal ?? this.settings.signal,
     })
   }
 

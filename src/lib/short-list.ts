@@ -11,12 +11,6 @@ export function shortList<Item extends object>(): Item[] {
   return new Array<Item>()
 }
 
-/** It is separate from `indexIn`, so that V8 compiles it for numbers only. */
-export function hasNumber(list: readonly number[], number: number): boolean {
-  for (let i = 0; i < list.length; i++) if (list[i] === number) return true
-  return false
-}
-
 /** Like `push`, for a list of objects that often gets only one. The first `push` would reserve space for 17. */
 export function appended<Item extends object>(list: Item[], item: Item): Item[] {
   if (list.length === 0) return [item]

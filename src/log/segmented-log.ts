@@ -338,7 +338,10 @@ export class SegmentedLog {
     return this.allSegments
       .filter(segment => segment.bytes > 0)
       .map(({ storePath, baseOffset, nextOffset, bytes }) => ({
-        ...{ path: storePath, from: baseOffset, to: nextOffset, bytes },
+        path: storePath,
+        from: baseOffset,
+        to: nextOffset,
+        bytes,
       }))
   }
 

@@ -81,7 +81,13 @@ export function rejectWhileRestoring(
 }
 
 const shape: Shape<BackupRecord> = {
-  ...{ nodeId: text, startedMs: id, finishedMs: id, keys: id, records: id, bytes: id, error: text },
+  nodeId: text,
+  startedMs: id,
+  finishedMs: id,
+  keys: id,
+  records: id,
+  bytes: id,
+  error: text,
   directory: value => typeof value === 'string' && value.length <= 4_096,
 }
 

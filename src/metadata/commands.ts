@@ -440,7 +440,12 @@ export class MetadataReader {
     const streams = streamRow === undefined ? this.noStreams : this.cached('streams', streamRow, byName)
     const level = cluster.level ?? 1
     this.last = {
-      ...{ ...cluster, level, nextStream: nextStreamOf(cluster), nodes, shards, streams },
+      ...cluster,
+      level,
+      nextStream: nextStreamOf(cluster),
+      nodes,
+      shards,
+      streams,
       ...(fenceRow && { fences: this.cached<FenceCatalog>('fences', fenceRow) }),
     }
     return this.last

@@ -59,7 +59,9 @@ function rejectLevel(
   const level = metadata?.level ?? 1
   const behind = (metadata?.nodes ?? []).filter(node => node.state !== 'left' && levelOfNode(node) < needed)
   throw new RoundhouseError('LEVEL_TOO_LOW', {
-    ...{ command, needed, level },
+    command,
+    needed,
+    level,
     behind: behind.map(node => `${node.nodeId} (${levelOfNode(node)})`).join(', '),
   })
 }

@@ -290,7 +290,9 @@ export interface ExtendStreamRequest extends DeleteStreamRequest {
 const extend = define<ExtendStreamRequest>(
   'META.STREAM.EXTEND',
   {
-    ...{ name: text, id, partitions: id },
+    name: text,
+    id,
+    partitions: id,
     slots: list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax),
   },
   (keyspace, { name, id, partitions, slots }) => {

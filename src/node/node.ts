@@ -209,7 +209,14 @@ export class Node implements Service, PeerService {
     })
     this.host = host
     const context: NodeContext = {
-      ...{ nodeId, host, peers, clock, random, log, commands, hash64: options.hash64 },
+      nodeId,
+      host,
+      peers,
+      clock,
+      random,
+      log,
+      commands,
+      hash64: options.hash64,
       metadata: () => this.controller.metadata,
       shardCount: () => this.controller.metadata?.settings.shardCount ?? null,
       meta: (command, request) => this.administration.execute(command, request),
@@ -317,7 +324,9 @@ export class Node implements Service, PeerService {
       timeoutMs: options.messageTimeoutMs,
     })
     this.keyNotifications = new KeyNotifications({
-      ...{ watches: this.watches, channels: this.channels, clock },
+      watches: this.watches,
+      channels: this.channels,
+      clock,
       onStart: () => this.promptExpiry.start(),
     })
     this.tracking = new Tracking({
@@ -327,7 +336,9 @@ export class Node implements Service, PeerService {
       onStart: () => this.promptExpiry.start(),
     })
     this.promptExpiry = new PromptExpiry({
-      ...{ clock, peers, others },
+      clock,
+      peers,
+      others,
       hasListeners: () => this.keyNotifications.areWanted || this.tracking.isWanted,
       sweep: () => host.sweep(),
     })

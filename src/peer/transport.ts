@@ -145,7 +145,10 @@ export class GrpcPeers implements Peers {
   private dialCalls(address: string): CallStream {
     const { clock, proof = null } = this.options
     const stream: CallStream = new CallStream({
-      ...{ address, clock, proof, credentials: this.credentials },
+      address,
+      clock,
+      proof,
+      credentials: this.credentials,
       sendAlone: (call, graceMs) => this.executeAlone(address, call, graceMs),
       onClosed: () => this.unclosedCallStreams.delete(stream),
     })

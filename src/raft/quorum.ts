@@ -3,7 +3,6 @@
  * vote (§5.2). A joint configuration needs both voter lists (§6): its index is the smaller of the two, and a vote is
  * lost as soon as either half loses it.
  */
-import { hasNumber } from '../lib/short-list.ts'
 import type { ConfState } from './types.ts'
 
 export type VoteResult = 'won' | 'lost' | 'pending'
@@ -48,7 +47,7 @@ export function isJointQuorum({ voters, votersOutgoing }: ConfState, ids: readon
 
 function isMajority(voters: readonly number[], ids: readonly number[]): boolean {
   let count = 0
-  for (const id of voters) if (hasNumber(ids, id)) count++
+  for (const id of voters) if (ids.includes(id)) count++
   return count >= quorumOf(voters)
 }
 

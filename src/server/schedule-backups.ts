@@ -37,7 +37,8 @@ export function scheduleBackups(
     source: () => {
       const { clusterId, shardCount } = node.status()
       return {
-        ...{ clusterId, shardCount },
+        clusterId,
+        shardCount,
         takeBarrier: () => copies.takeBarrier(),
         copy: (shard, barrier) => copies.create(shard, barrier),
         read: ({ node: at, id }, part, position, length) =>
@@ -47,7 +48,11 @@ export function scheduleBackups(
           streams
             .list()
             .map(({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner }) => ({
-              ...{ name, id, partitions, retention_ms: retentionMs, retention_bytes: retentionBytes },
+              name,
+              id,
+              partitions,
+              retention_ms: retentionMs,
+              retention_bytes: retentionBytes,
               compact_after_ms: compactAfterMs ?? null,
               ...partitionerField(partitioner),
             })),

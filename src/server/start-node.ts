@@ -154,13 +154,19 @@ async function bind(
   const tls = await openTls(settings, log, opened, clusterName)
   const haveCertificates = tls?.areCallersChecked === true
   const access = await openAccess({
-    ...{ paths: settings, haveCertificates, nodeId: settings.nodeId },
-    ...{ clock: systemClock, random: systemRandom, log },
+    paths: settings,
+    haveCertificates,
+    nodeId: settings.nodeId,
+    clock: systemClock,
+    random: systemRandom,
+    log,
   })
   opened.push(() => access.close())
   const closeStartupPort = openStartupPort({
-    ...{ host: settings.host, port: settings.port },
-    ...{ clock: systemClock, certificates: tls?.server ?? null },
+    host: settings.host,
+    port: settings.port,
+    clock: systemClock,
+    certificates: tls?.server ?? null,
   })
   opened.push(closeStartupPort)
   const disk = new FileDisk(path)
@@ -445,7 +451,9 @@ async function bind(
 function warnOfOpenPorts(settings: Settings, log: Logger): void {
   const { host, port, secondPort, httpPort, redisPort, redisClusterPort } = settings
   const ports = {
-    ...{ 'gRPC, HTTP and Redis': [port, secondPort], HTTP: [httpPort], Redis: [redisPort, redisClusterPort] },
+    'gRPC, HTTP and Redis': [port, secondPort],
+    HTTP: [httpPort],
+    Redis: [redisPort, redisClusterPort],
     Loggerhead: [settings.loggerheadReadPort, settings.loggerheadWritePort, settings.loggerheadSubPort],
   }
   const open = Object.entries(ports).flatMap(([protocol, numbers]) =>
@@ -581,8 +589,12 @@ function processStats(): Record<string, number> {
   const { user, system } = process.cpuUsage()
   const { rss, heapUsed, heapTotal } = process.memoryUsage()
   return {
-    ...{ uptime_s: process.uptime(), cpu_s: (user + system) / 1e6, cpus },
-    ...{ rss_bytes: rss, heap_used_bytes: heapUsed, heap_bytes: heapTotal },
+    uptime_s: process.uptime(),
+    cpu_s: (user + system) / 1e6,
+    cpus,
+    rss_bytes: rss,
+    heap_used_bytes: heapUsed,
+    heap_bytes: heapTotal,
   }
 }
 

@@ -9,7 +9,7 @@
  *
  * Rounds are not retransmitted. Reads that a round fails to confirm fall back to Raft or to forwarding (reads.ts).
  */
-import { appended, hasNumber } from '../lib/short-list.ts'
+import { appended } from '../lib/short-list.ts'
 import { isJointQuorum } from '../raft/quorum.ts'
 import type { HostLimits, HostOptions, Loop } from './host-options.ts'
 import {
@@ -122,9 +122,7 @@ export class ReadRounds {
     if (replica.isLeader ? index > 0 : reads.mayFollow) {
       const isLeaderEnough = !replica.isLeader && isJointQuorum(confState, [id, raft.lead])
       for (const { replica: to, node } of configuration.members) {
-        const isAsked = isLeaderEnough
-          ? to === raft.lead
-          : hasNumber(voters, to) || hasNumber(votersOutgoing, to)
+        const isAsked = isLeaderEnough ? to === raft.lead : voters.includes(to) || votersOutgoing.includes(to)
         if (to === id || !isAsked) continue
         const request = round.requests.find(each => each.node === node)
         if (request === undefined)

@@ -212,7 +212,12 @@ export class Replica {
     this.sweepDebt = new SweepDebt(this.machine)
     const { table, random, isNearlyFull, clock, log, longRunner } = options
     this.writes = new Writes(this, {
-      ...{ table, random, isNearlyFull, clock, log, longRunner },
+      table,
+      random,
+      isNearlyFull,
+      clock,
+      log,
+      longRunner,
       machine: this.machine,
       stampMs: () => this.stampMs(),
       touch: () => options.touch(this),

@@ -219,7 +219,10 @@ export class Snapshotter {
         if (!isTooMuch && freeSpace?.isNearlyFull(nodeId) !== true) continue
         pin.isLifted = true
         log.warn('the journal no longer retains the entries after a snapshot', {
-          ...{ replica, index: pin.index, bytes, ms: Math.round(now - pin.sinceMs) },
+          replica,
+          index: pin.index,
+          bytes,
+          ms: Math.round(now - pin.sinceMs),
         })
       }
     }

@@ -42,8 +42,10 @@ describe('a real node with users and rules', () => {
     writeFileSync(file('secret'), 'a secret that only nodes know')
     change(rules + rita)
     const settings = {
-      ...{ users_file: file('users'), acl_policy_file: file('policy.csv') },
-      ...{ peer_secret_file: file('secret'), audit_stream: 'audit' },
+      users_file: file('users'),
+      acl_policy_file: file('policy.csv'),
+      peer_secret_file: file('secret'),
+      audit_stream: 'audit',
     }
     cluster = await startCluster({ settings, nodes: 1 })
     for (const user of names)

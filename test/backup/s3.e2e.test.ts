@@ -24,9 +24,14 @@ it('a backup goes to S3 and back through pipes, and a failed one does not replac
   mkdirSync(bucket, { recursive: true })
   const address = `127.0.0.1:${await freePort()}`
   const env = {
-    ...{ PATH: process.env.PATH, HOME: directory, NODE: process.execPath, MAIN: programPath() },
-    ...{ RCLONE_CONFIG_S3_TYPE: 's3', RCLONE_CONFIG_S3_PROVIDER: 'Rclone' },
-    ...{ RCLONE_CONFIG_S3_ACCESS_KEY_ID: 'user', RCLONE_CONFIG_S3_SECRET_ACCESS_KEY: 'secret' },
+    PATH: process.env.PATH,
+    HOME: directory,
+    NODE: process.execPath,
+    MAIN: programPath(),
+    RCLONE_CONFIG_S3_TYPE: 's3',
+    RCLONE_CONFIG_S3_PROVIDER: 'Rclone',
+    RCLONE_CONFIG_S3_ACCESS_KEY_ID: 'user',
+    RCLONE_CONFIG_S3_SECRET_ACCESS_KEY: 'secret',
     RCLONE_CONFIG_S3_ENDPOINT: `http://${address}`,
   }
   const flags = ['--addr', address, '--auth-key', 'user,secret']

@@ -92,8 +92,14 @@ req/s           :    3087.41     3087.41     3087.41        0.00   100.00%
     assert.equal(hex(grpcFrame(text('abc'))), '0000000003616263')
     const args = h2loadArguments(
       {
-        ...{ binary: 'h2load', address: '127.0.0.1:9', path: '/a.B/C', message: text(''), directory: '' },
-        ...{ inFlight: 64, warmUpMs: 500, durationMs: 3_000 },
+        binary: 'h2load',
+        address: '127.0.0.1:9',
+        path: '/a.B/C',
+        message: text(''),
+        directory: '',
+        inFlight: 64,
+        warmUpMs: 500,
+        durationMs: 3_000,
       },
       'body',
     )
@@ -196,7 +202,12 @@ describe('bench --against', () => {
 
   it('shows every run, its cost, medians and ratios', () => {
     const run = (side: 'roundhouse' | 'etcd', round: number, operationsPerSecond: number) => ({
-      ...{ side, round, operationsPerSecond, meanMs: 2, latencyMs: null, clientCpuUsPerOperation: 12 },
+      side,
+      round,
+      operationsPerSecond,
+      meanMs: 2,
+      latencyMs: null,
+      clientCpuUsPerOperation: 12,
       failures: side === 'etcd' && round === 1 ? [{ what: 'UNAVAILABLE', count: 3 }] : [],
       nodes: [{ nodeId: 'n', cpuUsPerOperation: 40, fsyncsPerOperation: 0.5 }],
       otherSideIdleCpuPercent: 3,
@@ -209,7 +220,11 @@ describe('bench --against', () => {
       ],
       cases: [
         {
-          ...{ call: 'set', caller: 'h2load', inFlight: 64, operationsRatio: ratio, latencyRatio: null },
+          call: 'set',
+          caller: 'h2load',
+          inFlight: 64,
+          operationsRatio: ratio,
+          latencyRatio: null,
           runs: [run('roundhouse', 0, 3_000), run('etcd', 0, 2_000), run('etcd', 1, 2_000)],
         },
       ],
@@ -243,8 +258,18 @@ describe('bench --against', () => {
   }, async () => {
     const before = leftovers()
     const small: AgainstPlan = {
-      ...{ calls: ['set', 'get'], inFlight: [4], rounds: 1, warmUpMs: 100, durationMs: 500 },
-      ...{ keys: 20, keyBytes: 16, valueBytes: 128, kills: 1, mayUseH2load: true, nodes: 3, shardCount: 4 },
+      calls: ['set', 'get'],
+      inFlight: [4],
+      rounds: 1,
+      warmUpMs: 100,
+      durationMs: 500,
+      keys: 20,
+      keyBytes: 16,
+      valueBytes: 128,
+      kills: 1,
+      mayUseH2load: true,
+      nodes: 3,
+      shardCount: 4,
     }
     const output: string[] = []
     const result = await runAgainst(small, {

@@ -45,7 +45,8 @@ async function withCluster(use: (nodes: [FakeNode, FakeNode]) => Promise<void>):
     }
     nodes.push(
       await fakeNode({
-        ...{ map, stats },
+        map,
+        stats,
         command: request => {
           measured(request)
           return request.command === 'GET' ? nil() : success(true)

@@ -59,7 +59,8 @@ export async function withStreams(
   const records = new Map<string, Record[]>()
   const wakers = new Set<() => void>()
   const streams = {
-    ...{ addresses, records },
+    addresses,
+    records,
     produced: [[], []] as ProduceRequest[][],
     consumed: [[], []] as ConsumeRequest[][],
     created: [] as { name: string; partitions: number }[],

@@ -4,7 +4,11 @@ import { Ledger, type Once } from '../../src/bench/verify/ledger.ts'
 
 describe('the ledger of a recorded workload', () => {
   const once = (facts: Partial<Once>): Once => ({
-    ...{ key: 'k', value: 'v', written: 'ok', removed: null, expiry: null },
+    key: 'k',
+    value: 'v',
+    written: 'ok',
+    removed: null,
+    expiry: null,
     ...facts,
   })
   const verdictOf = (facts: Partial<Once>, text: string | null, nowMs = 0) => {

@@ -239,22 +239,28 @@ describe('a response parsed by a consumer', () => {
     ConsumeResponse.encode(
       ConsumeResponse.fromPartial({
         records: offsets.map((offset, index) => ({
-          ...{
-            value: Buffer.alloc(offset % 300, 1),
-            offset: BigInt(offset),
-            term: 70_000n,
-            type: index % 2 === 0 ? 0 : offset,
-          },
-          ...{ key: Buffer.from('key'), headers: [{ name: 'a', value: Buffer.from('b') }] },
-          ...{ timestampMs: 1_790_000_000_000n, crc: 7 },
+          value: Buffer.alloc(offset % 300, 1),
+          offset: BigInt(offset),
+          term: 70_000n,
+          type: index % 2 === 0 ? 0 : offset,
+          key: Buffer.from('key'),
+          headers: [{ name: 'a', value: Buffer.from('b') }],
+          timestampMs: 1_790_000_000_000n,
+          crc: 7,
         })),
-        ...{ startOffset: 1n, endOffset: 2n ** 40n, lagMs: 3 },
+        startOffset: 1n,
+        endOffset: 2n ** 40n,
+        lagMs: 3,
       }),
     ).finish()
 
   it('has its records, offsets, types and total value length', () => {
     assert.deepEqual(readArrived(response([128, 129, 130])), {
-      ...{ records: 3, valueBytes: 128 + 129 + 130, from: 128, to: 131, types: [129] },
+      records: 3,
+      valueBytes: 128 + 129 + 130,
+      from: 128,
+      to: 131,
+      types: [129],
     })
     assert.deepEqual(readArrived(response([])), { records: 0, valueBytes: 0, from: 0, to: 0, types: [] })
   })

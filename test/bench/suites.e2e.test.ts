@@ -96,8 +96,16 @@ describe('a plot', () => {
 
 describe('the Markdown section', () => {
   const facts: Facts = {
-    ...{ date: '21 November 2026', cpu: 'AMD EPYC', cores: 2, memoryGib: 8, kernel: 'Linux 6.18' },
-    ...{ node: '20.20.2', commit: 'abc1234', isClean: true, load: 0.33, command: 'npm run bench -- etcd' },
+    date: '21 November 2026',
+    cpu: 'AMD EPYC',
+    cores: 2,
+    memoryGib: 8,
+    kernel: 'Linux 6.18',
+    node: '20.20.2',
+    commit: 'abc1234',
+    isClean: true,
+    load: 0.33,
+    command: 'npm run bench -- etcd',
   }
 
   it('shows the date, machine, commit, tables, plots and missing measurements', () => {
@@ -107,7 +115,10 @@ describe('the Markdown section', () => {
       facts,
       [
         {
-          ...{ name: 'etcd', summary: 'Beside etcd', seconds: 12.4, error: null },
+          name: 'etcd',
+          summary: 'Beside etcd',
+          seconds: 12.4,
+          error: null,
           result: { tables: [table], charts: [{ name: 'etcd', chart }], notes: ['A note.'], data: null },
         },
         { name: 'idle', summary: 'Nothing to do', seconds: 1, result: null, error: 'no etcd' },

@@ -91,7 +91,10 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   }
   report('seed', { seed, nodes: options.nodes, minutes: options.minutes, shards: options.shardCount })
   const members = new Members({
-    ...{ nodes: options.nodes, shardCount: options.shardCount, flags, report },
+    nodes: options.nodes,
+    shardCount: options.shardCount,
+    flags,
+    report,
     random: random.fork(),
   })
   const plan = new Plan(random.fork(), options.kinds)
@@ -129,9 +132,17 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
         addresses: () => members.members.map(each => each.process.address),
         run: (address, request, timeoutMs) => members.client.send(address, request, timeoutMs),
       },
-      ...{ recorder, random: random.fork(), now, wall: Date.now, shardCount: options.shardCount },
+      recorder,
+      random: random.fork(),
+      now,
+      wall: Date.now,
+      shardCount: options.shardCount,
       after: ms => new Promise(resolve => setTimeout(resolve, ms)),
-      ...{ clients: options.clients, keys: keysAtOnce, rate: options.rate, callsMax, tryMsMax },
+      clients: options.clients,
+      keys: keysAtOnce,
+      rate: options.rate,
+      callsMax,
+      tryMsMax,
       prefix: 'chaos:',
     })
     workload.start()
@@ -140,7 +151,12 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     bank = await Bank.start(members, random.fork())
     const { acknowledgedMs } = workload
     nemesis = new Nemesis({
-      ...{ members, plan, nodes: options.nodes, replicationFactor, report, now },
+      members,
+      plan,
+      nodes: options.nodes,
+      replicationFactor,
+      report,
+      now,
       acknowledgedMs: () => acknowledgedMs,
       probe: shard => workload!.probe(shard),
       onRecovered: () => bank!.awaitUnlocked('every shard had recovered'),
@@ -191,12 +207,13 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     )
     violations.push(...records.violations.slice(0, recordViolationsMax), ...bank.violations)
     return resultOf(options, workload, nemesis, {
-      ...{ settledMs, replicasEqual, mistakes: violations, judgedS: (now() - healedMs) / 1000 },
-      ...{
-        keysRead: finalReads.keys,
-        verdict: verification.verdict,
-        checkedOperations: verification.operations,
-      },
+      settledMs,
+      replicasEqual,
+      mistakes: violations,
+      judgedS: (now() - healedMs) / 1000,
+      keysRead: finalReads.keys,
+      verdict: verification.verdict,
+      checkedOperations: verification.operations,
       records: records.counts,
       bank: bank.counts,
     })
@@ -250,7 +267,9 @@ function resultOf(options: ChaosOptions, workload: Workload, nemesis: Nemesis, r
   const { ledger, gaps } = workload
   const recoveries = [...nemesis.recoveriesMs].sort((a, b) => a - b)
   return {
-    ...{ seed: options.seed, minutes: options.minutes, nodes: options.nodes },
+    seed: options.seed,
+    minutes: options.minutes,
+    nodes: options.nodes,
     operations: Object.fromEntries(ledger.counts) as Record<Kind, Record<Outcome, number>>,
     retried: ledger.retried,
     troubles: Object.fromEntries([...ledger.failures].sort(([, a], [, b]) => b - a)),

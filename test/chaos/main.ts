@@ -61,9 +61,14 @@ const directory = mkdtempSync(join(tmpdir(), `roundhouse-chaos-${seed}-`))
 let result: ChaosResult | null = null
 try {
   result = await runChaos({
-    ...{ seed, directory, kinds },
-    ...{ minutes: positive('minutes', false), nodes: positive('nodes'), shardCount: positive('shards') },
-    ...{ clients: positive('clients'), rate: positive('rate') },
+    seed,
+    directory,
+    kinds,
+    minutes: positive('minutes', false),
+    nodes: positive('nodes'),
+    shardCount: positive('shards'),
+    clients: positive('clients'),
+    rate: positive('rate'),
     onProgress: line => {
       if (!values.quiet) console.error(line)
     },

@@ -39,19 +39,24 @@ export const faultKinds = [
 export type FaultKind = (typeof faultKinds)[number]
 
 const weights: Readonly<Record<FaultKind, number>> = {
-  ...{
-    kill: 3,
-    'kill-all': 1,
-    freeze: 2,
-    isolate: 2,
-    split: 2,
-    'one-way': 2,
-    reset: 1,
-    'slow-net': 1,
-    throttle: 1,
-  },
-  ...{ duplicate: 2, 'slow-sync': 1, 'stalled-sync': 1, 'failed-sync': 1, 'full-disk': 2, 'flipped-bits': 2 },
-  ...{ 'lost-disk': 1, join: 2, leave: 2 },
+  kill: 3,
+  'kill-all': 1,
+  freeze: 2,
+  isolate: 2,
+  split: 2,
+  'one-way': 2,
+  reset: 1,
+  'slow-net': 1,
+  throttle: 1,
+  duplicate: 2,
+  'slow-sync': 1,
+  'stalled-sync': 1,
+  'failed-sync': 1,
+  'full-disk': 2,
+  'flipped-bits': 2,
+  'lost-disk': 1,
+  join: 2,
+  leave: 2,
 }
 
 export interface Fault {

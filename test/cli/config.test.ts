@@ -105,7 +105,11 @@ describe('config show', () => {
     assert.deepEqual(rows.port, { value: 9001, source: 'flag', name: '--port' })
     assert.deepEqual(rows.seed, { value: ['a:1', 'b:9001'], source: 'flag', name: '--seed' })
     assert.deepEqual(rows.message_timeout, {
-      ...{ value: '2s', source: 'file', name: 'message_timeout', file: good, line: 3 },
+      value: '2s',
+      source: 'file',
+      name: 'message_timeout',
+      file: good,
+      line: 3,
     })
     assert.deepEqual(rows.config_file, { value: 'good.yaml', source: 'variable', name: 'CONFIG_FILE' })
     assert.deepEqual(rows.zone, { value: null, source: 'default' })

@@ -205,7 +205,11 @@ describe('a development cluster', () => {
     writeFileSync(join(data, 'node1', 'stubborn'), '')
     const shell = fakeShell()
     const cluster = new DevCluster({
-      ...{ dataDir: data, basePort: await basePort(), program, env: process.env, output: shell.stdout },
+      dataDir: data,
+      basePort: await basePort(),
+      program,
+      env: process.env,
+      output: shell.stdout,
       stopMsMax: 50,
     })
     await cluster.start(1)

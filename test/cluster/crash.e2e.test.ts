@@ -103,7 +103,12 @@ describe('three nodes that crash', () => {
   it('keep every acknowledged write, and none twice, when all are killed at any moment', async t => {
     await Cluster.with({ flags: [...fastFlags] }, async cluster => {
       const load = new Load(cluster.client, {
-        ...{ prefix: 'crash', keys: 500, writers: 16, readers: 4, counters: 8, incrementers: 16 },
+        prefix: 'crash',
+        keys: 500,
+        writers: 16,
+        readers: 4,
+        counters: 8,
+        incrementers: 16,
         pick: cluster.anyNode,
       })
       load.start()

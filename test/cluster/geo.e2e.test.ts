@@ -31,13 +31,12 @@ describe('geo objects on three nodes', () => {
   let members: Members
   before(async () => {
     members = new Members({
-      ...{
-        nodes: 3,
-        shardCount: 8,
-        flags: [...fastFlags, '--message-timeout', '30s'],
-        portFlags: Object.values(portFlags),
-      },
-      ...{ random: new Prng(1), report: () => {} },
+      nodes: 3,
+      shardCount: 8,
+      flags: [...fastFlags, '--message-timeout', '30s'],
+      portFlags: Object.values(portFlags),
+      random: new Prng(1),
+      report: () => {},
     })
     await members.start()
   })
@@ -90,8 +89,15 @@ describe('geo objects on three nodes', () => {
     const saves = Object.entries(points).map(([id, at]) => `SAVE edges ${id} ${at}`)
     await open(members.all[1]!, 'write').callAll(saves)
     const boxes = {
-      ...{ '0 0 0 0': 'a', '0 11.25 0 0': 'ab', '0 0 0 11.25': 'ab', '-90 -180 90 180': 'abcdef' },
-      ...{ '90 3 90 4': 'c', '-90 0 -90 0': 'd', '0 170 10 190': 'ef', '10 180 0 180': 'ef', '1 1 2 2': '' },
+      '0 0 0 0': 'a',
+      '0 11.25 0 0': 'ab',
+      '0 0 0 11.25': 'ab',
+      '-90 -180 90 180': 'abcdef',
+      '90 3 90 4': 'c',
+      '-90 0 -90 0': 'd',
+      '0 170 10 190': 'ef',
+      '10 180 0 180': 'ef',
+      '1 1 2 2': '',
     }
     for (const each of members.all) {
       const client = open(each, 'read')

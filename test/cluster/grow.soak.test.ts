@@ -81,8 +81,15 @@ describe('a cluster of three nodes', () => {
       while (cluster.nodes.length < 3) (await cluster.add()).start()
       let status = await balanced(cluster)
       const load = new Load(cluster.client, {
-        ...{ prefix: 'grow', keys: (dataMib * 2 ** 20) / valueBytes, valueBytes, thinkMs },
-        ...{ writers: 2, readers: 2, counters: 8, incrementers: 2, pick: cluster.anyNode },
+        prefix: 'grow',
+        keys: (dataMib * 2 ** 20) / valueBytes,
+        valueBytes,
+        thinkMs,
+        writers: 2,
+        readers: 2,
+        counters: 8,
+        incrementers: 2,
+        pick: cluster.anyNode,
       })
       const client = await connect({
         addresses: cluster.nodes.map(({ address }) => address),

@@ -30,7 +30,10 @@ describe('a three-node cluster', () => {
     'rebuilds a node with a lost directory under the same name with replace, and loses no acknowledged write',
     shared(async cluster => {
       const load = new Load(cluster.client, {
-        ...{ prefix: 'lost', keys: 400, writers: 6, readers: 6 },
+        prefix: 'lost',
+        keys: 400,
+        writers: 6,
+        readers: 6,
         pick: cluster.anyNode,
       })
       await load.fill()

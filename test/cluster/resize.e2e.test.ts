@@ -27,15 +27,13 @@ describe('a cluster under load', () => {
   it('adds a fourth node and removes an old one, and no reader ever misses a key', async (t: TestContext) => {
     await Cluster.with({ shardCount }, async cluster => {
       const load = new Load(cluster.client, {
-        ...{
-          prefix: 'resize',
-          keys,
-          writers: 12,
-          readers: 12,
-          counters: 8,
-          incrementers: 8,
-          valueBytes: 100,
-        },
+        prefix: 'resize',
+        keys,
+        writers: 12,
+        readers: 12,
+        counters: 8,
+        incrementers: 8,
+        valueBytes: 100,
         pick: cluster.anyNode,
       })
       await load.fill()

@@ -22,7 +22,12 @@ describe('three nodes with the default Raft timeouts', () => {
     'fail no call in a rolling restart, and keep leadership balanced',
     shared(async (cluster, t) => {
       const load = new Load(cluster.client, {
-        ...{ prefix: 'rolling', keys: 300, writers: 8, readers: 8, counters: 4, incrementers: 4 },
+        prefix: 'rolling',
+        keys: 300,
+        writers: 8,
+        readers: 8,
+        counters: 4,
+        incrementers: 4,
         pick: cluster.anyNode,
       })
       load.start()
@@ -55,7 +60,12 @@ describe('three nodes with the default Raft timeouts', () => {
     'resume writing within seconds when the node that leads the most shards is killed',
     shared(async (cluster, t) => {
       const load = new Load(cluster.client, {
-        ...{ prefix: 'gap', keys: 500, writers: 8, readers: 4, counters: 4, incrementers: 4 },
+        prefix: 'gap',
+        keys: 500,
+        writers: 8,
+        readers: 4,
+        counters: 4,
+        incrementers: 4,
         pick: cluster.anyNode,
       })
       load.start()

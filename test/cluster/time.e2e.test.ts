@@ -93,7 +93,12 @@ describe('three nodes', () => {
     'serve no stale data after the node that led the most shards is frozen, and that node recovers by itself',
     shared(async (cluster, t) => {
       const load = new Load(cluster.client, {
-        ...{ prefix: 'freeze', keys: 600, writers: 8, readers: 8, counters: 4, incrementers: 4 },
+        prefix: 'freeze',
+        keys: 600,
+        writers: 8,
+        readers: 8,
+        counters: 4,
+        incrementers: 4,
         pick: cluster.anyNode,
       })
       await load.fill()

@@ -22,7 +22,13 @@ const yard: Shape = {
 function fence(id: number, name: string, shape: Shape, more: Partial<Fence> = {}): Fence {
   const events = { stream: 1, partition: 0, key: 'events/0' }
   return {
-    ...{ id, namespace: 'f', name, shape, detect: ['enter', 'exit', 'inside'], isInitial: false, events },
+    id,
+    namespace: 'f',
+    name,
+    shape,
+    detect: ['enter', 'exit', 'inside'],
+    isInitial: false,
+    events,
     ...more,
   }
 }

@@ -671,11 +671,15 @@ const shardMaps: Family = {
   share: 1,
   open: async () => {
     const node = (i: number) => ({
-      ...{ nodeId: `n${i}`, address: `10.0.0.${i}:8080`, clientAddress: i === 2 ? '' : `h${i}:8080` },
+      nodeId: `n${i}`,
+      address: `10.0.0.${i}:8080`,
+      clientAddress: i === 2 ? '' : `h${i}:8080`,
       state: 'alive',
     })
     const good = MapResponse.fromPartial({
-      ...{ clusterId: 'c1', epoch: 7n, shardCount: 4 },
+      clusterId: 'c1',
+      epoch: 7n,
+      shardCount: 4,
       nodes: [1, 2, 3].map(node),
       leaders: ['n1', 'n2', '', 'n9'],
     })

@@ -152,8 +152,11 @@ function serve(): (random: Prng) => Promise<'taken' | 'rejected'> {
   const shard = new Shard()
   service.onExecute = async call => runOn(shard, call)
   const options: ProtocolOptions = {
-    ...{ node: service, isKeyed: () => true, messageTimeoutMs: 1_000 },
-    ...{ clock: systemClock, onUnexpected: error => unexpected.push(error) },
+    node: service,
+    isKeyed: () => true,
+    messageTimeoutMs: 1_000,
+    clock: systemClock,
+    onUnexpected: error => unexpected.push(error),
   }
   const rejections = new RejectionReporter(systemClock, () => {})
   const connections = new Connections(connectionLimits, systemClock, rejections)
@@ -182,7 +185,8 @@ function requestOf(random: Prng, connection: Connection, signal: AbortSignal): I
   return {
     method: one(['GET', 'GET', 'PUT', 'POST', 'DELETE', 'HEAD', 'PATCH', '']),
     path: random.below(8) === 0 ? one(paths) + noise() : one(paths),
-    ...{ query, signal },
+    query,
+    signal,
     connection,
     header: name => given.get(name),
     body: async () => body,

@@ -383,7 +383,10 @@ const http2Responses: Family = {
             if (ends[i] !== 0) throw new Error('a call hears more after its end')
           }
           const stream = connection.request(requestOf('/'), {
-            ...{ headers: open, data: open, complete: open, taken: open },
+            headers: open,
+            data: open,
+            complete: open,
+            taken: open,
             closed: () => void ends[i]!++,
           })!
           stream.write(Buffer.alloc(each.below(100_000)))

@@ -289,15 +289,17 @@ function someOperation(random: Prng): Request {
   const command = (name: string, key: string, ...args: string[]): Request => ({
     $case: 'command',
     value: {
-      ...{
-        command: name,
-        key: '',
-        keyBytes: text(key),
-        args: args.map(text),
-        id: 0n,
-        session: Buffer.alloc(0),
-      },
-      ...{ sequence: 0n, ackedBelow: 0n, stale: false, noForward: false, hops: 0 },
+      command: name,
+      key: '',
+      keyBytes: text(key),
+      args: args.map(text),
+      id: 0n,
+      session: Buffer.alloc(0),
+      sequence: 0n,
+      ackedBelow: 0n,
+      stale: false,
+      noForward: false,
+      hops: 0,
     } as never,
   })
   switch (random.below(6)) {
@@ -538,17 +540,22 @@ const groupRows: Family = {
     )
     const awaited = { stream: 900, partition: 1_000 }
     const group = {
-      ...{
-        incarnation: 'a'.repeat(12),
-        strategy: 'sticky' as const,
-        generation: 7,
-        filedMs: 2 ** 40,
-        isGraced: true,
-      },
-      ...{ members: 2, offsets: 3, emptySinceMs: null, streams },
+      incarnation: 'a'.repeat(12),
+      strategy: 'sticky' as const,
+      generation: 7,
+      filedMs: 2 ** 40,
+      isGraced: true,
+      members: 2,
+      offsets: 3,
+      emptySinceMs: null,
+      streams,
     }
     const member = {
-      ...{ generation: 7, joinedMs: 2 ** 40, revokedMs: null, reads: streams, holds },
+      generation: 7,
+      joinedMs: 2 ** 40,
+      revokedMs: null,
+      reads: streams,
+      holds,
       awaits: new Map([[partitionKey(awaited), awaited]]),
     }
     const kinds: readonly (readonly [decode: (bytes: Bytes) => unknown, corpus: readonly Bytes[]])[] = [
@@ -578,7 +585,11 @@ const groupRows: Family = {
 const generation = 'streams/7/1'
 const segmentBytesMax = 600
 const contextOf = (disk: SimDisk) => ({
-  ...{ disk, map: heapMapper(disk), random: new Prng(1), warm: new WarmSegments(2), segmentBytesMax },
+  disk,
+  map: heapMapper(disk),
+  random: new Prng(1),
+  warm: new WarmSegments(2),
+  segmentBytesMax,
 })
 
 /** The checkpointed row of a partition to which `records` were appended. */

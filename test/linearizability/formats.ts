@@ -10,7 +10,9 @@ const jepsenFormat = (
   example: string,
   parse: (text: string) => JepsenLine | null,
 ): LineFormat => ({
-  ...{ name, first, example },
+  name,
+  first,
+  example,
   // The EDN key-value histories come from stores that return the empty string for a missing key.
   absent: name === 'edn' ? '' : null,
   eventOf: (text, openCall) => {

@@ -13,8 +13,14 @@ const locate = (name: string, partitions: number, streams: readonly StreamRecord
   chooseSlots(name, partitions, { shardCount, leaderOf, streams, random: new Prng(1) })
 const shardsOf = (slots: readonly number[]) => slots.map(slot => shardOfSlot(slot, shardCount))
 const streamOf = (name: string, slots: readonly number[]): StreamRecord => ({
-  ...{ name, id: 1, partitions: slots.length, slots, retentionMs: null, retentionBytes: null },
-  ...{ createdMs: 0, nonce: 0 },
+  name,
+  id: 1,
+  partitions: slots.length,
+  slots,
+  retentionMs: null,
+  retentionBytes: null,
+  createdMs: 0,
+  nonce: 0,
 })
 /** Returns the difference between the highest and the lowest count. */
 const unevenness = (all: readonly unknown[], of: readonly unknown[]) => {

@@ -33,8 +33,14 @@ export async function compileSimulator(mutation: Mutation | null): Promise<strin
     entryPoints: [join(import.meta.dirname, 'search-child.ts')],
     outfile,
     plugins: [{ name: 'mutation', setup: build => build.onLoad({ filter: /\.ts$/ }, load) }],
-    ...{ bundle: true, packages: 'external', format: 'esm', platform: 'node', target: 'node20' },
-    ...{ sourcemap: true, sourcesContent: false, logLevel: 'error' },
+    bundle: true,
+    packages: 'external',
+    format: 'esm',
+    platform: 'node',
+    target: 'node20',
+    sourcemap: true,
+    sourcesContent: false,
+    logLevel: 'error',
   })
   return outfile
 }

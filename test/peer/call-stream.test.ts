@@ -22,7 +22,10 @@ function dialed(t: TestContext, address: string) {
   const clock = new ManualClock()
   const closed = deferred<void>()
   const stream = new CallStream({
-    ...{ address, clock, credentials: credentials.createInsecure(), proof: null },
+    address,
+    clock,
+    credentials: credentials.createInsecure(),
+    proof: null,
     sendAlone: async () => resultOf('alone'),
     onClosed: () => closed.resolve(),
   })

@@ -27,7 +27,9 @@ async function writeReplicas(ids: readonly number[]): Promise<void> {
   for (const id of ids) {
     const voters = [id, id + 10, id + 20]
     const configuration = encodeConfiguration({
-      ...{ group: id, index: 1, operation: 0 },
+      group: id,
+      index: 1,
+      operation: 0,
       members: voters.map((replica, i) => ({ replica, node: `n${i}` })),
       confState: { ...noConfState, voters },
     })

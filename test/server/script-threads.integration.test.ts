@@ -56,15 +56,30 @@ function command(line: string): Operation {
 
 function script(source: string): Operation {
   const args = requestArgs({
-    ...{ routingKey: fromLatin1('k'), script: fromLatin1(source), form: 'body', keys: [], args: [] },
-    ...{ isReadOnly: false, isAllOrNothing: false, shardCount: 1, caller: 1, grants: null },
+    routingKey: fromLatin1('k'),
+    script: fromLatin1(source),
+    form: 'body',
+    keys: [],
+    args: [],
+    isReadOnly: false,
+    isAllOrNothing: false,
+    shardCount: 1,
+    caller: 1,
+    grants: null,
   })
   return { command: 'SCRIPT.RUN', args }
 }
 
 const jobOf = (...operations: Operation[]): Job => ({
-  ...{ operations, isIndependent: true, database: 0, level: 5, revision: index + 1, term: 1 },
-  ...{ nowMs: 1_000, logClockMs: 1_000, isOutOfSpace: false },
+  operations,
+  isIndependent: true,
+  database: 0,
+  level: 5,
+  revision: index + 1,
+  term: 1,
+  nowMs: 1_000,
+  logClockMs: 1_000,
+  isOutOfSpace: false,
 })
 
 const start = (job: Job, done: (outcome: Effects | RoundhouseError) => void) =>

@@ -16,7 +16,9 @@ async function follower(group = 3, raft: Partial<SingleHost['raft']> = {}) {
   host.freeSpace = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
   host.open()
   const configuration = encodeConfiguration({
-    ...{ group, index: 1, operation: 0 },
+    group,
+    index: 1,
+    operation: 0,
     members: [7, 8, 9].map(replica => ({ replica, node: replica === 7 ? 'n1' : `n${replica}` })),
     confState: { ...noConfState, voters: [7, 8, 9] },
   })

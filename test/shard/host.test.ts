@@ -204,7 +204,10 @@ describe('a replica with a corrupt log', () => {
     const host = new SingleHost()
     host.open()
     await host.write({
-      ...{ replica: 8, hardState: hardState(1, 1, 8), configuration: configuration(9), reset: born },
+      replica: 8,
+      hardState: hardState(1, 1, 8),
+      configuration: configuration(9),
+      reset: born,
     })
     const record = { configuration: configuration(), reset: born, entries: entries(1, 2, 11) }
     const at = await frameOf(host, () => host.write({ replica: 7, hardState: hardState(5, 5, 9), ...record }))

@@ -80,7 +80,10 @@ export class SingleHost {
       schedule: run => clock.soon(1, run),
       random: random.fork(),
       recordContext: {
-        ...{ disk: this.disk, map: heapMapper(this.disk), random: random.fork(), warm: new WarmSegments() },
+        disk: this.disk,
+        map: heapMapper(this.disk),
+        random: random.fork(),
+        warm: new WarmSegments(),
         segmentBytesMax: 1024,
       },
     })

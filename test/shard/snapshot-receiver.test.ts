@@ -14,7 +14,10 @@ class Bench {
   readonly discarded: number[] = []
   readonly raft = { hasPendingSnapshot: false }
   readonly replica = {
-    ...{ id: 8, group: 0, appliedIndex: 1, raft: this.raft },
+    id: 8,
+    group: 0,
+    appliedIndex: 1,
+    raft: this.raft,
     step: () => {
       this.raft.hasPendingSnapshot = true
     },
@@ -29,9 +32,13 @@ class Bench {
   readonly receiver = new SnapshotReceiver(
     {
       clock: { now: () => 0, wall: () => 0, after: () => () => {} },
-      ...{ log: silentLogger, durations: new Durations(), fetchBytesPerSecond: 1e9, syncMs: () => 0 },
+      log: silentLogger,
+      durations: new Durations(),
+      fetchBytesPerSecond: 1e9,
+      syncMs: () => 0,
       fetch: () => Promise.reject(new Error('nothing is to be fetched')),
-      ...{ reportFailure: () => {}, touch: () => {} },
+      reportFailure: () => {},
+      touch: () => {},
     },
     work => work(),
   )

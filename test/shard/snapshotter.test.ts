@@ -21,7 +21,10 @@ class Bench {
   checkpointed = { index: 10, term: 1, configuration: configuration() }
   raft = { firstIndex: 5, retry: (to: number) => void this.retried.push(to), progressOf: () => undefined }
   readonly replica = {
-    ...{ id: 7, group: 0, raft: this.raft, configuration: { members: [{ replica: receiver, node: 'n2' }] } },
+    id: 7,
+    group: 0,
+    raft: this.raft,
+    configuration: { members: [{ replica: receiver, node: 'n2' }] },
     state: this.state(),
   } as unknown as Replica
   readonly snapshotter = new Snapshotter(

@@ -149,8 +149,10 @@ export async function copyShard(
   const disk = new SimDisk({ schedule })
   const random = new Prng(1)
   const store = new MemoryStateStore({
-    ...{ stateDisk: new MemoryDisk(), schedule, random },
-    recordContext: { ...{ disk, map: heapMapper(disk), random }, warm: new WarmSegments(2) },
+    stateDisk: new MemoryDisk(),
+    schedule,
+    random,
+    recordContext: { disk, map: heapMapper(disk), random, warm: new WarmSegments(2) },
   })
   const rows = store.open(1)
   const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
@@ -227,7 +229,8 @@ class Restored {
     const selection = {
       key: (name: Buffer) => Buffer.concat([Buffer.from(this.tag), name]),
       stream: (name: string) => name,
-      ...{ hasGeoObjects: false, hasGroups: false },
+      hasGeoObjects: false,
+      hasGroups: false,
     }
     const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
     await new WriteBack(target, selection, 'replace', counts).write(

@@ -92,7 +92,11 @@ export class GeoObjects {
     this.isInitial ??= client.random.next() < 0.5
     const { isInitial } = this
     const fence = {
-      ...{ id: 1, namespace, name: 'f', detect: ['enter', 'exit', 'inside'], isInitial },
+      id: 1,
+      namespace,
+      name: 'f',
+      detect: ['enter', 'exit', 'inside'],
+      isInitial,
       shape: this.fenced.shape,
       events: { stream, partition, key: 'x' },
     }

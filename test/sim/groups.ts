@@ -278,7 +278,13 @@ export class ConsumerGroups {
 
 function groupOf(name: string, isDeleted: boolean): Group {
   return {
-    ...{ name, isDeleted, members: new Map(), generation: 0, owners: new Map(), last: new Map() },
-    ...{ committed: new Map(), started: new Map() },
+    name,
+    isDeleted,
+    members: new Map(),
+    generation: 0,
+    owners: new Map(),
+    last: new Map(),
+    committed: new Map(),
+    started: new Map(),
   }
 }

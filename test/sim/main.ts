@@ -155,7 +155,9 @@ interface Summary {
 
 const summary: Summary = {
   total: { seeds: 0, failed: 0, events: 0, simulatedMs: 0, elections: 0 },
-  ...{ faults: {}, workload: {}, seen: {} },
+  faults: {},
+  workload: {},
+  seen: {},
 }
 
 async function runSeeds(step: number): Promise<void> {

@@ -145,7 +145,11 @@ describe('a stream that keeps the last record of each key', () => {
         type: 0,
       }
       return streams.produce({
-        ...{ stream: 'prices', partition: 0, session: null, records: [record], timeoutMs: 5_000 },
+        stream: 'prices',
+        partition: 0,
+        session: null,
+        records: [record],
+        timeoutMs: 5_000,
       })
     }
     for (const [key, value] of ['a1', 'b1', 'a2', 'b2', 'c1']) await done(produce(key!, value!))

@@ -212,7 +212,10 @@ export class SimMachine {
       // In every other process, the key indexes soon run out of memory.
       keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,
       recordContext: {
-        ...{ disk: this.disk, map: heapMapper(this.disk), random: random.fork(), warm: new WarmSegments(4) },
+        disk: this.disk,
+        map: heapMapper(this.disk),
+        random: random.fork(),
+        warm: new WarmSegments(4),
         segmentBytesMax: settings.streamSegmentBytes,
       },
     })

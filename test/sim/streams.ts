@@ -249,8 +249,13 @@ export class Streams {
 
 function partitionOf(number: number): Partition {
   return {
-    ...{ name: `s/${number}`, number: String(number), content: new Map(), locationOf: new Map() },
-    ...{ end: 0, start: 0, trimmedTo: 0 },
+    name: `s/${number}`,
+    number: String(number),
+    content: new Map(),
+    locationOf: new Map(),
+    end: 0,
+    start: 0,
+    trimmedTo: 0,
   }
 }
 

@@ -27,7 +27,10 @@ describe('the data directory of an earlier release', () => {
     assert.deepEqual([directory.identity.startCount, directory.wasClean], [3, false])
     const disk = new FileDisk(path)
     const opened = Journal.open({
-      ...{ disk, directory: 'journal', clock: systemClock, random: systemRandom },
+      disk,
+      directory: 'journal',
+      clock: systemClock,
+      random: systemRandom,
       budgetBytes: 64 * 2 ** 20,
     })
     assert.deepEqual(opened.damage, [])

@@ -16,7 +16,8 @@ describe('a node without TLS whose seed uses TLS', () => {
     const { cert, key } = new CertificateDirectory('node1').of('node1')
     let received = 0
     const seed = createServer({
-      ...{ cert: readFileSync(cert), key: readFileSync(key) },
+      cert: readFileSync(cert),
+      key: readFileSync(key),
       // Called once for each TLS handshake, and not for plaintext connections.
       ALPNCallback: () => {
         received++
@@ -28,7 +29,10 @@ describe('a node without TLS whose seed uses TLS', () => {
     const address = `127.0.0.1:${(seed.address() as AddressInfo).port}`
     const lines: LogLine[] = []
     const flags = {
-      ...{ 'node-id': 'n2', host: '127.0.0.1', port: String(await freePort()), seed: address },
+      'node-id': 'n2',
+      host: '127.0.0.1',
+      port: String(await freePort()),
+      seed: address,
       'data-dir': join(emptyDirectory(), 'n2'),
     }
     const node = await startNode(readSettings(flags, {}), memoryLogger(lines), new AbortController().signal)

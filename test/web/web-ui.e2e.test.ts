@@ -145,8 +145,12 @@ describe('the web UI in a browser', { skip }, () => {
       await page.getByRole('heading', { name: /^Shard 1 is led by node\d/ }).waitFor()
       /** The views, each with a text that it shows when it is fully loaded. */
       const views = {
-        ...{ '#/': 'Healthy', '#/nodes/node2': 'node2 is up.', '#/streams': 'orders' },
-        ...{ '#/streams/orders': hostileKey, '#/keys': hostileKey, '#/geo': 'There are no geo objects yet' },
+        '#/': 'Healthy',
+        '#/nodes/node2': 'node2 is up.',
+        '#/streams': 'orders',
+        '#/streams/orders': hostileKey,
+        '#/keys': hostileKey,
+        '#/geo': 'There are no geo objects yet',
       }
       for (const [hash, text] of Object.entries(views)) {
         await page.goto(`http://${address}/${hash}`)

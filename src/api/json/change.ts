@@ -17,8 +17,13 @@ export interface KeyChange {
 export function changeJson(change: KeyChange): Record<string, unknown> {
   const { kind, key, type, value, revision, number, shard, timestampMs } = change
   return {
-    ...{ kind, key: jsonOf(key), type },
+    kind,
+    key: jsonOf(key),
+    type,
     ...(value === null ? {} : { value: jsonOf(value) }),
-    ...{ revision, number, shard, timestamp: new Date(timestampMs).toISOString() },
+    revision,
+    number,
+    shard,
+    timestamp: new Date(timestampMs).toISOString(),
   }
 }

@@ -68,7 +68,11 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
     etcd = await EtcdSide.start(nodes, signal)
     const random = new Prng(randomBytes(4).readUInt32LE())
     const comparison: Comparison = {
-      ...{ plan, keys, random, signal, sides: { roundhouse: ours, etcd } },
+      plan,
+      keys,
+      random,
+      signal,
+      sides: { roundhouse: ours, etcd },
       values: new ValueBlock(plan.valueBytes, random),
       h2load: binary === null ? null : { binary, directory },
     }
@@ -123,7 +127,10 @@ function casesOf({ calls, inFlight }: AgainstPlan, hasH2load: boolean) {
 
 function caseOf(call: CallName, caller: Caller, inFlight: number, runs: readonly AgainstRun[]): AgainstCase {
   return {
-    ...{ call, caller, inFlight, runs },
+    call,
+    caller,
+    inFlight,
+    runs,
     operationsRatio: ratioOf(runs.map(({ side, operationsPerSecond: value }) => ({ side, value }))),
     latencyRatio: ratioOf(runs.map(({ side, meanMs: value }) => ({ side, value }))),
   }
@@ -204,7 +211,11 @@ async function byOwnClient(
   let last: Promise<Moment> | null = null
   try {
     const driven = await drive({
-      ...{ inFlight, rate: null, signal, warmUpMs: plan.warmUpMs, durationMs: plan.durationMs },
+      inFlight,
+      rate: null,
+      signal,
+      warmUpMs: plan.warmUpMs,
+      durationMs: plan.durationMs,
       start: (_slot, done) => {
         const key = keys[random.below(keys.length)]!
         const message = side.message(call, key, values.next())
@@ -257,7 +268,10 @@ async function byH2load(
   const from = await momentOf(comparison, name)
   const result = await h2load(
     {
-      ...{ binary, directory, inFlight, path: side.path(call) },
+      binary,
+      directory,
+      inFlight,
+      path: side.path(call),
       address: side.nodes.find(({ id }) => id === leader)!.address,
       message: side.message(call, h2loadKey, value),
       warmUpMs: plan.warmUpMs,

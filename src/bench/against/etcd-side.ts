@@ -64,7 +64,11 @@ export class EtcdSide implements Side {
         ]
         const address = `${host}:${client}`
         side.members.push({
-          ...{ id, address, command, number: 0n, process: side.process(id, command) },
+          id,
+          address,
+          command,
+          number: 0n,
+          process: side.process(id, command),
           client: new RawClient(address, securityOf(false)),
         })
       }

@@ -58,7 +58,9 @@ export async function h2load(
   const body = join(command.directory, 'body')
   writeFileSync(body, grpcFrame(command.message))
   const load = new OwnProcess({
-    ...{ name: 'h2load', directory: command.directory, isSupervised: false },
+    name: 'h2load',
+    directory: command.directory,
+    isSupervised: false,
     command: [command.binary, ...h2loadArguments(command, body)],
     env: { PATH: process.env.PATH ?? '' },
   })

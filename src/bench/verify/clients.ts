@@ -6,7 +6,15 @@ import type { WorkloadState } from './ports.ts'
 import { digestOf, largeBytes, noteFailure, outcomeOf, recordedRead, shortOf, textOf } from './responses.ts'
 
 const weights: Readonly<Record<Kind, number>> = {
-  ...{ get: 34, set: 12, cas: 8, del: 4, incr: 12, append: 9, put: 12, remove: 5, expire: 4 },
+  get: 34,
+  set: 12,
+  cas: 8,
+  del: 4,
+  incr: 12,
+  append: 9,
+  put: 12,
+  remove: 5,
+  expire: 4,
 }
 const deck = (Object.keys(weights) as Kind[]).flatMap(kind =>
   Array.from({ length: weights[kind] }, () => kind),

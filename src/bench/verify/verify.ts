@@ -96,8 +96,18 @@ async function load(
   })
   const { clients, keys, rate, durationMs } = plan
   const workload = new Workload({
-    ...{ store, recorder, random: random.fork(), now, wall: Date.now, shardCount, prefix },
-    ...{ clients, keys, rate, callsMax, tryMsMax },
+    store,
+    recorder,
+    random: random.fork(),
+    now,
+    wall: Date.now,
+    shardCount,
+    prefix,
+    clients,
+    keys,
+    rate,
+    callsMax,
+    tryMsMax,
     after: ms => new Promise(resolve => setTimeout(resolve, ms)),
   })
   const meter = new Meter(onProgress)
@@ -252,17 +262,15 @@ function resultOf(
   const { ledger } = workload
   const { verdict, operations, keys, window, violations, inconclusiveReasons } = verification
   return {
-    ...{
-      verdict,
-      prefix,
-      durationS,
-      endedBy,
-      mistakes: violations,
-      doubts: inconclusiveReasons,
-      nodesRead,
-      keysLeft,
-      historyPath,
-    },
+    verdict,
+    prefix,
+    durationS,
+    endedBy,
+    mistakes: violations,
+    doubts: inconclusiveReasons,
+    nodesRead,
+    keysLeft,
+    historyPath,
     operations: Object.fromEntries(ledger.counts) as Record<Kind, Record<Outcome, number>>,
     retried: ledger.retried,
     troubles: Object.fromEntries([...ledger.failures].sort(([, a], [, b]) => b - a)),

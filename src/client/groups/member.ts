@@ -141,9 +141,14 @@ export class GroupMember {
     const { group, timeoutMs, signal } = this.options
     const bytes = [group, ...args].map(each => Buffer.from(String(each)))
     const { response } = await this.engine.execute({
-      ...{ command: `GROUP.${name}`, args: bytes, keys: bytes.slice(0, 1), timeoutMs },
+      command: `GROUP.${name}`,
+      args: bytes,
+      keys: bytes.slice(0, 1),
+      timeoutMs,
       access: name === 'OFFSETS' || name === 'DESCRIBE' ? 'read' : 'write',
-      ...{ isStale: false, isOrdered: false, signal: name === 'LEAVE' || name === 'COMMIT' ? null : signal },
+      isStale: false,
+      isOrdered: false,
+      signal: name === 'LEAVE' || name === 'COMMIT' ? null : signal,
       // The final commit and LEAVE are sent while the client closes.
       isLast: true,
     })

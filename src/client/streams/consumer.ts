@@ -217,7 +217,12 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     const { id, parts } = await streams.describe(stream)
     this.streamId = id
     const member = new GroupMember(engine, {
-      ...{ group, assign, streamId: id, partitions: parts.length, timeoutMs, signal },
+      group,
+      assign,
+      streamId: id,
+      partitions: parts.length,
+      timeoutMs,
+      signal,
     })
     const { from } = this.requested
     this.groupStart = new GroupStart({
@@ -261,16 +266,14 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     const { engine, partitions, stream, timeoutMs } = this.options
     if (start?.kind === 'offset') this.offsets[partition] = start.offset
     const reader = new PartitionReader({
-      ...{
-        engine,
-        stream,
-        partition,
-        key: partitions.keyOf(stream, partition),
-        start: start ?? { kind: 'earliest' },
-        streamId: this.streamId,
-        timeoutMs,
-        committed,
-      },
+      engine,
+      stream,
+      partition,
+      key: partitions.keyOf(stream, partition),
+      start: start ?? { kind: 'earliest' },
+      streamId: this.streamId,
+      timeoutMs,
+      committed,
       from: committed === null && typeof this.requested.from === 'number' ? this.requested.from : 0,
       isFollowing: this.requested.follow === true,
       wake: () => this.wake(),
@@ -503,7 +506,10 @@ function checked(requested: ConsumeOptions) {
   const isOffset = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
   const known = {
     from: any<NonNullable<ConsumeOptions['from']>>(),
-    ...{ follow: flag, partition: integer(0), group: text, assign: oneOf('sticky', 'range') },
+    follow: flag,
+    partition: integer(0),
+    group: text,
+    assign: oneOf('sticky', 'range'),
     autoCommit: flag,
     onRevoke: any<NonNullable<ConsumeOptions['onRevoke']>>(),
     onSkip: any<(text: string) => void>(),

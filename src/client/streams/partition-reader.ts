@@ -185,7 +185,11 @@ export class PartitionReader {
     const { stream, partition, isFollowing } = this.options
     const { next, streamId } = this
     return ConsumeRequestType.fromPartial({
-      ...{ stream, streamId, partition, batches: true, maxBytes: limits.messageBytes },
+      stream,
+      streamId,
+      partition,
+      batches: true,
+      maxBytes: limits.messageBytes,
       // Without `follow`, every record acknowledged before the call must be returned. With it, a record may arrive
       // later.
       linearizable: !isFollowing,

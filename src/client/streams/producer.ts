@@ -281,13 +281,11 @@ class PartitionLine {
     const records = batch.length === 1 ? batch[0]!.records : batch.flatMap(unit => unit.records)
     try {
       return await deliver(engine, {
-        ...{
-          name,
-          key: partitions.keyOf(stream.name, partition),
-          access: 'write',
-          isRepeatable: true,
-          signal,
-        },
+        name,
+        key: partitions.keyOf(stream.name, partition),
+        access: 'write',
+        isRepeatable: true,
+        signal,
         deadlineMs: Math.max(...batch.map(({ call }) => call.deadlineMs)),
         send: (link, timeoutMs) => {
           for (const { call } of batch) call.attempts++
@@ -435,7 +433,10 @@ class ProduceCall implements ActiveCall {
     const failure = { ...lateFailure(reason), outcome: this.attempts === 0 ? 'refused' : 'unknown' } as const
     this.fail(
       givenUp({
-        ...{ command: name, startedMs: this.startedMs, attempts: this.attempts, last: failure },
+        command: name,
+        startedMs: this.startedMs,
+        attempts: this.attempts,
+        last: failure,
         undecided: this.attempts === 0 ? null : failure,
       }),
     )

@@ -107,7 +107,10 @@ export class Streams {
       ...retained
     } = optionsOf(options, known, create)
     const request = {
-      ...{ name, partitions, ifMissing, ...protoRetention(retained, undefined) },
+      name,
+      partitions,
+      ifMissing,
+      ...protoRetention(retained, undefined),
       ...(compactAfterMs == null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
       ...partitionerField(partitioner),
     }
@@ -204,7 +207,10 @@ function infoOf(stream: ProtoStream | undefined): StreamInfo {
     })
   const { name, id, partitions, retentionMs, retentionBytes, compactAfterMs, createdMs } = stream
   return {
-    ...{ name, partitions, id: Number(id), createdMs: Number(createdMs) },
+    name,
+    partitions,
+    id: Number(id),
+    createdMs: Number(createdMs),
     partitioner: parsePartitioner(stream.partitioner),
     retentionMs: retentionMs === undefined ? null : Number(retentionMs),
     retentionBytes: retentionBytes === undefined ? null : Number(retentionBytes),
@@ -215,7 +221,10 @@ function infoOf(stream: ProtoStream | undefined): StreamInfo {
 function partOf({ partition, shardId, leader, replicas, ...rest }: ProtoPartition): PartitionInfo {
   const isKnown = rest.error === ''
   return {
-    ...{ partition, shard: shardId, leader: leader === '' ? null : leader, replicas },
+    partition,
+    shard: shardId,
+    leader: leader === '' ? null : leader,
+    replicas,
     start: isKnown ? Number(rest.startOffset) : null,
     end: isKnown ? Number(rest.endOffset) : null,
     lastMs: rest.timestampMs === 0n ? null : Number(rest.timestampMs),

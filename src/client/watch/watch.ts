@@ -34,8 +34,11 @@ export interface WatchOptions {
 }
 
 export const watchOptions = {
-  ...{ key: any<Input>(), prefix: any<Input>(), from: any<WatchCursor | string | number>() },
-  ...{ values: flag, signal: any<AbortSignal>() },
+  key: any<Input>(),
+  prefix: any<Input>(),
+  from: any<WatchCursor | string | number>(),
+  values: flag,
+  signal: any<AbortSignal>(),
 }
 
 /** One key, or all keys with a prefix. An empty prefix matches every key. */
@@ -146,7 +149,12 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         if (position !== null) this.positions = { ...this.positions, [shard]: position }
         const { decode } = this.options
         yield {
-          ...{ kind, type, number, shard, timestampMs, revision: index },
+          kind,
+          type,
+          number,
+          shard,
+          timestampMs,
+          revision: index,
           key: decode(key),
           value: value === null ? null : decode(value),
         }

@@ -19,7 +19,7 @@ import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { hasNumber, indexIn } from '../../lib/short-list.ts'
+import { indexIn } from '../../lib/short-list.ts'
 import type { Steps } from '../../lib/steps.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
@@ -365,7 +365,7 @@ export class StateMachine {
     }
     // A large row counts as several, because a sweep also stops at `sweepBytesMax`.
     if (value !== null) this.rowsWritten += 1 + (value.length >> 12)
-    if (hasNumber(expiryCodes, namespace)) this.knownExpiry = undefined
+    if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
     this.participant.noteWrite(row, value)
   }

@@ -442,7 +442,11 @@ function checkCopiedOffset(offset: number): void {
 }
 
 const empty: Partition = {
-  ...{ start: 0, end: 0, timestampMs: 0, chain: 0, birth: 0 },
+  start: 0,
+  end: 0,
+  timestampMs: 0,
+  chain: 0,
+  birth: 0,
   compacted: null,
   key: new Uint8Array(0),
 }

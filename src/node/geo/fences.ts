@@ -47,8 +47,13 @@ function areaOf(shape: Shape): unknown {
 
 /** An internal command that reads the local replica, however stale it is. */
 const fenceVersion: Command = {
-  ...{ name: 'FENCE.VERSION', summary: 'Which fences a shard has', usage: '', arity: { min: 0, max: 0 } },
-  ...{ keys: 'none', access: 'read', isInternal: true },
+  name: 'FENCE.VERSION',
+  summary: 'Which fences a shard has',
+  usage: '',
+  arity: { min: 0, max: 0 },
+  keys: 'none',
+  access: 'read',
+  isInternal: true,
   run: keyspace => ({ kind: 'count', count: keyspace.fences.version }),
 }
 

@@ -50,7 +50,9 @@ export class GeoWatches implements GeoWatchService {
     const given = onObjects === undefined ? null : await this.deliver(namespace, area, onObjects, signal)
     const positions = given && new Map([...given].map(([shard, [first]]) => [shard, first!.revision]))
     const watch = await watches.open({
-      ...{ key: null, prefix: fromLatin1(movementsOf(toLatin1(namespace))), isSpread: true },
+      key: null,
+      prefix: fromLatin1(movementsOf(toLatin1(namespace))),
+      isSpread: true,
       from: positions ?? from,
       ...(signal === undefined ? {} : { signal }),
     })

@@ -96,7 +96,9 @@ export class ShardCalls {
     this.forwarded = new ForwardedCalls({
       isLate: located => this.isLate(located),
       onSlow: (shard, node) => this.busy.query(shard, node),
-      ...{ clock, leaderTerm, isPartitioned: shard => this.isPartitioned(shard) },
+      clock,
+      leaderTerm,
+      isPartitioned: shard => this.isPartitioned(shard),
       leaderOf: shard => (this.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)),
     })
   }

@@ -175,7 +175,8 @@ export class Streams implements StreamService {
     const hasMore = compactAfterMs !== undefined || leastId !== undefined || 'partitioner' in hashing
     if (slots === null && !hasMore) return create()
     const placement: PlaceStreamRequest = {
-      ...{ ...request, slots: slots ?? slotsByName(name, partitions) },
+      ...request,
+      slots: slots ?? slotsByName(name, partitions),
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...(leastId === undefined ? {} : { leastId }),
       ...hashing,
@@ -200,7 +201,11 @@ export class Streams implements StreamService {
     checkPartitions(shardCount)
     const stream = this.names.note(
       await meta<StreamRecord>('META.STREAM.PLACE', {
-        ...{ name, partitions: shardCount, retentionMs: null, retentionBytes: null, ifMissing: true },
+        name,
+        partitions: shardCount,
+        retentionMs: null,
+        retentionBytes: null,
+        ifMissing: true,
         nonce: Math.floor(random.next() * 2 ** 48),
         slots: slotsInAllShards(shardCount, random),
       } satisfies PlaceStreamRequest),

@@ -109,7 +109,12 @@ export class RecordLogs implements RecordStore {
   private openSegments(log: string, start: number, end: number): SegmentedLog {
     const { disk, map, random, warm, segmentBytesMax } = this.context
     const opening = SegmentedLog.open({
-      ...{ disk, map, random, warm, timeOf: timestampOf, noted: { start, end } },
+      disk,
+      map,
+      random,
+      warm,
+      timeOf: timestampOf,
+      noted: { start, end },
       directory: `${this.directory}/${log}`,
       ...(segmentBytesMax === undefined ? {} : { segmentBytesMax }),
     })

@@ -143,7 +143,9 @@ class LmdbBase implements StateBase {
     const disk = new FileDisk(options.directory)
     this.baseDir = options.directory
     this.recordContext = {
-      ...{ disk, map: memoryMapper(options.directory, heapMapper(disk)), random: systemRandom },
+      disk,
+      map: memoryMapper(options.directory, heapMapper(disk)),
+      random: systemRandom,
       warm: new WarmSegments(),
       ...(options.streamSegmentBytes === undefined ? {} : { segmentBytesMax: options.streamSegmentBytes }),
     }
@@ -433,7 +435,9 @@ class LmdbBase implements StateBase {
     files: readonly RecordFile[],
   ): Promise<SnapshotPart[]> {
     const named = files.map(file => ({
-      ...{ name: recordPartName(file), path: join(this.baseDir, file.path), bytes: file.bytes },
+      name: recordPartName(file),
+      path: join(this.baseDir, file.path),
+      bytes: file.bytes,
     }))
     if (named.length > 0)
       await this.during(replica, this.bulk.request({ kind: 'link', directory, files: named }))
@@ -511,7 +515,11 @@ class LmdbBase implements StateBase {
       await this.during(
         replica,
         this.bulk.request({
-          ...{ kind: 'install', replica, generation, meta, files: parts },
+          kind: 'install',
+          replica,
+          generation,
+          meta,
+          files: parts,
           dataDir: this.baseDir,
           records: generationDirectory(replica, generation),
         }),

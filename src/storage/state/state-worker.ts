@@ -238,7 +238,8 @@ class Writer {
     const rows = openRows(this.root, rowsName(replica, generation))
     const found: [string, Uint8Array][] = []
     for (const { key, value } of rows.getRange({
-      ...{ start: prefixes.partition, end: endOf(prefixes.partition) },
+      start: prefixes.partition,
+      end: endOf(prefixes.partition),
     }))
       found.push([key, Uint8Array.from(checkedValue(value, key, replica, salt))])
     return found

@@ -179,8 +179,11 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     replicationFactor: status.replicationFactor,
     backups: status.backups.map(({ startedMs, finishedMs, keys, records, bytes, ...backup }) => ({
       ...backup,
-      ...{ startedMs: BigInt(startedMs), finishedMs: BigInt(finishedMs) },
-      ...{ keys: BigInt(keys), records: BigInt(records), bytes: BigInt(bytes) },
+      startedMs: BigInt(startedMs),
+      finishedMs: BigInt(finishedMs),
+      keys: BigInt(keys),
+      records: BigInt(records),
+      bytes: BigInt(bytes),
     })),
   }
 }

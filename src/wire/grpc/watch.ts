@@ -232,7 +232,10 @@ function open(service: Service, message: WatchRequest, signal: AbortSignal): Pro
   if (typeof requested.from === 'number')
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'geo watch', accepted: 'a cursor' })
   return service.geoWatches.open({
-    ...{ namespace: target.value, area: area.length === 0 ? everywhere : area, from: requested.from, signal },
+    namespace: target.value,
+    area: area.length === 0 ? everywhere : area,
+    from: requested.from,
+    signal,
   })
 }
 

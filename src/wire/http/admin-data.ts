@@ -33,13 +33,19 @@ export function adminDataRoute(service: Service): Route {
     const megabytes = (name: string) => Math.floor((stats[name] ?? 0) / 2 ** 20)
     const calls = stats.calls_under_way ?? 0
     return {
-      ...{ Name: node.nodeId, Address: node.clientAddress, State: state },
-      ...{ Health: state === 'Alive' ? 0 : 1, NodesAlive: alive },
+      Name: node.nodeId,
+      Address: node.clientAddress,
+      State: state,
+      Health: state === 'Alive' ? 0 : 1,
+      NodesAlive: alive,
       MemStats: {
-        ...{ Alloc: megabytes('heap_used_bytes'), TotalAlloc: megabytes('heap_bytes') },
+        Alloc: megabytes('heap_used_bytes'),
+        TotalAlloc: megabytes('heap_bytes'),
         Sys: megabytes('rss_bytes'),
       },
-      ...{ CPUs: stats.cpus ?? 0, GoRoutines: calls, QueueCount: calls },
+      CPUs: stats.cpus ?? 0,
+      GoRoutines: calls,
+      QueueCount: calls,
     }
   }
   return {

@@ -52,13 +52,22 @@ function operationOf({ method, summary, query, headers, takes, produces }: Route
   const text = { type: 'string' }
   const parameters = [
     ...[...path.matchAll(/\{(\w+)\}/g)].map(([, name]) => ({
-      ...{ name, in: 'path', required: true, schema: text },
+      name,
+      in: 'path',
+      required: true,
+      schema: text,
     })),
     ...Object.entries(query ?? {}).map(([name, description]) => ({
-      ...{ name, in: 'query', description, schema: text },
+      name,
+      in: 'query',
+      description,
+      schema: text,
     })),
     ...Object.entries(headers ?? {}).map(([name, description]) => ({
-      ...{ name, in: 'header', description, schema: text },
+      name,
+      in: 'header',
+      description,
+      schema: text,
     })),
   ]
   const done = produces === undefined ? '204' : '200'

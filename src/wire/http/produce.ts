@@ -52,8 +52,11 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
       const settled = await Promise.allSettled(
         [...groups].map(([to, group]) =>
           streams.produce({
-            ...{ stream, partition: to, records: group.map(bodyOf) },
-            ...{ timeoutMs: messageTimeoutMs, signal: request.signal },
+            stream,
+            partition: to,
+            records: group.map(bodyOf),
+            timeoutMs: messageTimeoutMs,
+            signal: request.signal,
             // The same body yields the same groups, so a retry uses the same sequence for each.
             session: session && { ...session, sequence: to === null ? 1 : to + 2 },
           }),
@@ -70,7 +73,10 @@ function responseOf(stream: string, settled: readonly PromiseSettledResult<Produ
   const done = settled.flatMap(each => (each.status === 'fulfilled' ? [each.value] : []))
   const partitions = done
     .map(({ partition, offset, count }) => ({
-      ...{ partition, first: offset, last: offset + count - 1, records: count },
+      partition,
+      first: offset,
+      last: offset + count - 1,
+      records: count,
     }))
     .sort((a, b) => a.partition - b.partition)
   const records = partitions.reduce((sum, each) => sum + each.records, 0)

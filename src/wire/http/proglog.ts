@@ -41,7 +41,10 @@ export function proglogRoutes(
         const value = typeof record?.value === 'string' ? bytesOfBase64(record.value) : null
         if (value === null) throw invalidArgument('record', '{"record": {"value": "<base64>"}}')
         const { offset } = await streams.produce({
-          ...{ stream: defaultStream, partition: 0, session: sessionOf(request), timeoutMs },
+          stream: defaultStream,
+          partition: 0,
+          session: sessionOf(request),
+          timeoutMs,
           records: [{ value, key: null, headers: [], type: 0 }],
         })
         return json({ offset })

@@ -42,7 +42,10 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
             await events.send(
               changes.map(({ index, key, timeMs, ...change }) => ({
                 data: changeJson({
-                  ...{ ...change, shard, revision: index, timestampMs: timeMs },
+                  ...change,
+                  shard,
+                  revision: index,
+                  timestampMs: timeMs,
                   key: fromLatin1(key),
                 }),
               })),

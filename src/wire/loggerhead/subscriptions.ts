@@ -53,7 +53,10 @@ export class Subscriptions {
         max: subscriptionsMax,
       })
     const watch = await this.geoWatches.open({
-      ...{ namespace, area: box.map(fromLatin1), from: null, signal: this.signal },
+      namespace,
+      area: box.map(fromLatin1),
+      from: null,
+      signal: this.signal,
       ...(hasDump ? { onObjects: geoWatches => dump(areaLines(namespace, geoWatches, id)) } : {}),
     })
     if (this.signal.aborted) {

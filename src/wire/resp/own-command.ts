@@ -20,8 +20,16 @@ export type OwnCommand = LocalCommand<RespClient>
 export function describe(line: string, group: RedisGroup, summary: string, usage = ''): RedisCommandInfo {
   const [name, arity, firstKey, lastKey, keyStep, ...flags] = line.split(' ')
   return {
-    ...{ name: name!, arity: Number(arity), flags, group, summary, usage, since: '' },
-    ...{ firstKey: Number(firstKey), lastKey: Number(lastKey), keyStep: Number(keyStep) },
+    name: name!,
+    arity: Number(arity),
+    flags,
+    group,
+    summary,
+    usage,
+    since: '',
+    firstKey: Number(firstKey),
+    lastKey: Number(lastKey),
+    keyStep: Number(keyStep),
   }
 }
 

@@ -201,7 +201,9 @@ describe('a backup', () => {
     assert.equal((await run('backup', directory)).exit, 0)
     const manifest = (await readManifest(directory, 'manifest.json'))!
     await writeManifest(directory, 'unfinished.json', {
-      ...{ ...manifest, finished: null, streams: [] },
+      ...manifest,
+      finished: null,
+      streams: [],
       shards: manifest.shards.slice(0, 2),
     })
     await rm(join(directory, 'manifest.json'))

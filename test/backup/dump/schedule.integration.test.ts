@@ -45,14 +45,12 @@ describe('scheduled backups', () => {
     }
     const schedule = () =>
       new BackupSchedule({
-        ...{
-          directory: join(directory, 'backups'),
-          work: join(directory, 'work'),
-          intervalMs: 3_600_000,
-          keep: 2,
-          clock,
-          log: silentLogger,
-        },
+        directory: join(directory, 'backups'),
+        work: join(directory, 'work'),
+        intervalMs: 3_600_000,
+        keep: 2,
+        clock,
+        log: silentLogger,
         openState: async directory => new LmdbStateStore({ directory, isTemporary: true }),
         reserveBytes,
         isResponsible: () => true,

@@ -245,7 +245,10 @@ describe('an import from Redis', () => {
         [
           0,
           {
-            ...{ keys: 1, kept: 0, expired: 0, left_out: [] },
+            keys: 1,
+            kept: 0,
+            expired: 0,
+            left_out: [],
             other_databases: [{ database: 0, keys: 6 }],
           },
         ],

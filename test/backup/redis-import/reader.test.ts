@@ -41,8 +41,11 @@ describe('a Redis key', () => {
   it('keeps per-field expiry times, and omits fields deleted during the read', async () => {
     const { texts } = await read(
       {
-        ...{ TYPE: ['hash'], HLEN: [3], HGETALL: [bytes('a', '1', 'b', '2', 'c', '3')] },
-        ...{ PEXPIRETIME: [-1], HPEXPIRETIME: [[-1, 4_000_000_000_123, -2]] },
+        TYPE: ['hash'],
+        HLEN: [3],
+        HGETALL: [bytes('a', '1', 'b', '2', 'c', '3')],
+        PEXPIRETIME: [-1],
+        HPEXPIRETIME: [[-1, 4_000_000_000_123, -2]],
       },
       { hasFieldExpiries: true },
     )
@@ -58,8 +61,12 @@ describe('a Redis key', () => {
 
   it('is read again if its type changed, and skipped if it was deleted', async () => {
     const changed = await read({
-      ...{ TYPE: ['string', 'set'], STRLEN: [1], GET: [wrongType], PEXPIRETIME: [-1] },
-      ...{ SCARD: [1], SMEMBERS: [bytes('m')] },
+      TYPE: ['string', 'set'],
+      STRLEN: [1],
+      GET: [wrongType],
+      PEXPIRETIME: [-1],
+      SCARD: [1],
+      SMEMBERS: [bytes('m')],
     })
     assert.deepEqual([changed.texts, changed.events], [[['m']], []])
     const restless = await read({ TYPE: ['string'], STRLEN: [wrongType] })

@@ -54,7 +54,10 @@ interface Area {
 }
 
 const ours = (port: number): Side => ({
-  ...{ name: 'Roundhouse', port, found: /^\*2\r\n\$1\r\n0\r\n\*(\d+)\r\n/, texts: 2 },
+  name: 'Roundhouse',
+  port,
+  found: /^\*2\r\n\$1\r\n0\r\n\*(\d+)\r\n/,
+  texts: 2,
   save: (id, latitude, longitude) => ['GEO.SAVE', 'bench', id, String(latitude), String(longitude)],
   get: id => ['GEO.GET', 'bench', id],
   find: (south, west, side) => [
@@ -64,7 +67,10 @@ const ours = (port: number): Side => ({
 })
 
 const redis = (port: number): Side => ({
-  ...{ name: 'Redis', port, found: /^\*(\d+)\r\n/, texts: 1 },
+  name: 'Redis',
+  port,
+  found: /^\*(\d+)\r\n/,
+  texts: 1,
   save: (id, latitude, longitude) => ['GEOADD', 'bench', String(longitude), String(latitude), id],
   get: id => ['GEOPOS', 'bench', id],
   find(south, west, side) {

@@ -28,7 +28,9 @@ interface Shape {
 }
 
 const shape = (type: string, valueBytes: number, isNamed: boolean, commands: Shape['commands']): Shape => ({
-  ...{ type, valueBytes, commands },
+  type,
+  valueBytes,
+  commands,
   payloadBytes: valueBytes + (isNamed ? nameBytes : 0),
 })
 const pairs = (names: string[], value: string) => names.flatMap(name => [name, value])

@@ -10,8 +10,18 @@ function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPla
   // etcd is compiled ahead of time, but Roundhouse needs time for JIT compilation.
   const warmUpMs = 2 * options.warmUpMs
   return {
-    ...{ calls: [], inFlight, rounds, warmUpMs, durationMs, keys: 10_000, keyBytes: 16, valueBytes: 128 },
-    ...{ kills: 0, mayUseH2load: true, nodes: 3, shardCount: 64 },
+    calls: [],
+    inFlight,
+    rounds,
+    warmUpMs,
+    durationMs,
+    keys: 10_000,
+    keyBytes: 16,
+    valueBytes: 128,
+    kills: 0,
+    mayUseH2load: true,
+    nodes: 3,
+    shardCount: 64,
     ...changed,
   }
 }

@@ -96,7 +96,10 @@ export const nodes: Suite = {
     )
     return resultOf(
       {
-        ...{ name: 'nodes', title: 'Operations a second by nodes', label: 'nodes', format: String },
+        name: 'nodes',
+        title: 'Operations a second by nodes',
+        label: 'nodes',
+        format: String,
         caption: 'All nodes on this machine, 64 shards, up to three replicas each, unary, 64 in flight',
       },
       grown,
@@ -122,8 +125,11 @@ export const shards: Suite = {
     )
     return resultOf(
       {
-        ...{ name: 'shards', title: 'Operations a second by shards', label: 'shards' },
-        ...{ format: countOf, caption: '3 nodes, unary, 64 in flight' },
+        name: 'shards',
+        title: 'Operations a second by shards',
+        label: 'shards',
+        format: countOf,
+        caption: '3 nodes, unary, 64 in flight',
       },
       grown,
       missing,
@@ -149,8 +155,11 @@ export const values: Suite = {
       })
       return resultOf(
         {
-          ...{ name: 'values', title: 'Operations a second by the size of values', label: 'value' },
-          ...{ format: sizeText, caption: '3 nodes, 64 shards, unary, 16 in flight' },
+          name: 'values',
+          title: 'Operations a second by the size of values',
+          label: 'value',
+          format: sizeText,
+          caption: '3 nodes, 64 shards, unary, 16 in flight',
         },
         grown,
         missing,
@@ -183,7 +192,9 @@ export const keys: Suite = {
       }
       const missing = await eachOf(context, context.options.keys, size => `${countOf(size)} keys`, work)
       const about = {
-        ...{ name: 'keys', title: 'Operations a second by keys', label: 'keys' },
+        name: 'keys',
+        title: 'Operations a second by keys',
+        label: 'keys',
         format: countOf,
         caption: '3 nodes, 64 shards, values of 100 B, unary, 64 in flight',
       }
@@ -230,6 +241,10 @@ export const keys: Suite = {
 
 /** A short case that makes the bench load all keys first. */
 export const filling = {
-  ...{ inFlight: [1], warmUpMs: 0, durationMs: 100, keepsKeys: true },
-  ...{ keyBytes: 16, valueBytes: 100 },
+  inFlight: [1],
+  warmUpMs: 0,
+  durationMs: 100,
+  keepsKeys: true,
+  keyBytes: 16,
+  valueBytes: 100,
 } as const

@@ -146,7 +146,8 @@ export class NatsCluster {
     for (const { name, port, peerPort } of servers) {
       const file = join(directory, `${name}.conf`)
       const config = {
-        ...{ server_name: name, listen: `${host}:${port}` },
+        server_name: name,
+        listen: `${host}:${port}`,
         // By default, JetStream acknowledges a write before it is synced, and syncs every two minutes.
         jetstream: { store_dir: join(directory, name), sync_interval: 'always' },
         cluster: { name: 'bench', listen: `${host}:${peerPort}`, routes },

@@ -75,8 +75,12 @@ async function onRoundhouse(
   { partitions, inFlight }: Case,
 ): Promise<Run> {
   const [result] = await measure(context, cluster, {
-    ...{ workloads: ['produce'], calls: ['pipelined'], inFlight: [inFlight] },
-    ...{ records: 1, valueBytes, partitions },
+    workloads: ['produce'],
+    calls: ['pipelined'],
+    inFlight: [inFlight],
+    records: 1,
+    valueBytes,
+    partitions,
   })
   if (failedOf(result!) > 0) throw new Error(`${failedOf(result!)} appends failed`)
   return { perSecond: result!.operationsPerSecond, cpuUs: nodesCpuOf(result!) }

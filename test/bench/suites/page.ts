@@ -52,7 +52,9 @@ const same = (...heads: string[]) => Object.fromEntries(heads.map(head => [head,
 
 export const sections: readonly Section[] = [
   {
-    ...{ suite: 'etcd', page, detail: etcdVersion },
+    suite: 'etcd',
+    page,
+    detail: etcdVersion,
     columns: {
       ...etcdColumns,
       'Roundhouse CPU µs/op': 'our nodes’ CPU µs/op',
@@ -62,23 +64,28 @@ export const sections: readonly Section[] = [
     keeps: row => row.by === 'own client',
   },
   {
-    ...{ suite: 'etcd', page: 'README.md', detail: etcdVersion, columns: etcdColumns },
+    suite: 'etcd',
+    page: 'README.md',
+    detail: etcdVersion,
+    columns: etcdColumns,
     keeps: row => row.by === 'own client' && row['in flight'] !== 1,
   },
   {
-    ...{ suite: 'redis', page },
+    suite: 'redis',
+    page,
     columns: {
-      ...{
-        Operation: '',
-        Pipeline: '-P',
-        'Roundhouse, main port': 'all at one node',
-        'Roundhouse, cluster port': '--cluster',
-      },
-      ...{ 'Redis Cluster': 'Redis Cluster', Ratio: 'ratio of the last two' },
+      Operation: '',
+      Pipeline: '-P',
+      'Roundhouse, main port': 'all at one node',
+      'Roundhouse, cluster port': '--cluster',
+      'Redis Cluster': 'Redis Cluster',
+      Ratio: 'ratio of the last two',
     },
   },
   {
-    ...{ suite: 'nats', page, detail: ({ caption }) => `Compared with ${caption.split(';')[0]}.` },
+    suite: 'nats',
+    page,
+    detail: ({ caption }) => `Compared with ${caption.split(';')[0]}.`,
     columns: same(
       'Partitions',
       'In flight',
@@ -90,19 +97,21 @@ export const sections: readonly Section[] = [
     ),
   },
   {
-    ...{ suite: 'kafka', page },
+    suite: 'kafka',
+    page,
     columns: {
-      ...{ Workload: 'workload', Client: 'client', 'Records/s': 'records/s' },
-      ...{
-        'Nodes’ CPU µs/record': 'nodes’ CPU µs/record',
-        'Client’s': 'client’s',
-        'p50 ms': 'p50 ms',
-        'p99 ms': 'p99',
-      },
+      Workload: 'workload',
+      Client: 'client',
+      'Records/s': 'records/s',
+      'Nodes’ CPU µs/record': 'nodes’ CPU µs/record',
+      'Client’s': 'client’s',
+      'p50 ms': 'p50 ms',
+      'p99 ms': 'p99',
     },
   },
   {
-    ...{ suite: 'transactions', page },
+    suite: 'transactions',
+    page,
     columns: {
       Operation: 'operation',
       Clients: 'clients',
@@ -121,18 +130,22 @@ export const sections: readonly Section[] = [
     columns: { Store: 'store', 'Jobs/s': 'jobs/s', 'Ratio to Redis': 'ratio to Redis' },
   },
   {
-    ...{ suite: 'areas', page, detail: ({ caption }) => `There are ${caption.split(' ')[0]} objects.` },
+    suite: 'areas',
+    page,
+    detail: ({ caption }) => `There are ${caption.split(' ')[0]} objects.`,
     columns: {
-      ...{ System: '', Shards: 'shards', 'Saves/s': 'saved/s', 'Get by ID': 'one by id p50' },
-      ...{
-        '10 results': '10 hits p50',
-        '1,000 results': '1,000 hits p50',
-        '10,000 results': '10,000 hits p50',
-      },
+      System: '',
+      Shards: 'shards',
+      'Saves/s': 'saved/s',
+      'Get by ID': 'one by id p50',
+      '10 results': '10 hits p50',
+      '1,000 results': '1,000 hits p50',
+      '10,000 results': '10,000 hits p50',
     },
   },
   {
-    ...{ suite: 'values', page },
+    suite: 'values',
+    page,
     columns: { Value: 'value', Operation: 'workload', 'Ops/s': 'ops/s', 'MB/s': 'MB/s' },
     keeps: row => row.value !== '128 B',
   },

@@ -65,9 +65,16 @@ export const simulated: Suite = {
       const deadRounds = await roundsUntil(network, () => network.agreeOn('dead', [nodes - 1]), signal)
       const roundMs = (performance.now() - startedMs) / (aliveRounds + deadRounds) / nodes
       data.push({
-        ...{ nodes, lookupNs, ringMs, walkUs: (walkMs * 1e3) / walks, placementMs, joinMs },
+        nodes,
+        lookupNs,
+        ringMs,
+        walkUs: (walkMs * 1e3) / walks,
+        placementMs,
+        joinMs,
         movedToLeast: moved(before, after) / ((shardCount * Math.min(replicationFactor, nodes)) / nodes),
-        ...{ aliveRounds, deadRounds, roundMs },
+        aliveRounds,
+        deadRounds,
+        roundMs,
       })
     }
     const points = (value: (each: Simulated) => number) =>

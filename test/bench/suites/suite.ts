@@ -167,9 +167,22 @@ export function progressReporter(
 }
 
 const plan: Omit<BenchPlan, 'warmUpMs' | 'durationMs'> = {
-  ...{ workloads: ['set', 'get'], calls: ['unary'], inFlight: [64], followers: [8], clients: 1 },
-  ...{ route: 'leader', keys: 10_000, keyBytes: 16, valueBytes: 128, batch: 10, records: 1 },
-  ...{ partitions: 8, rate: null, endToEndRate: 1_000, hasSessions: false, keepsKeys: false },
+  workloads: ['set', 'get'],
+  calls: ['unary'],
+  inFlight: [64],
+  followers: [8],
+  clients: 1,
+  route: 'leader',
+  keys: 10_000,
+  keyBytes: 16,
+  valueBytes: 128,
+  batch: 10,
+  records: 1,
+  partitions: 8,
+  rate: null,
+  endToEndRate: 1_000,
+  hasSessions: false,
+  keepsKeys: false,
 }
 
 export async function measure(

@@ -77,7 +77,8 @@ class TerminalUser {
     const shell: Shell = {
       ...fakeShell({ ROUNDHOUSE_NODE: node.address, NO_COLOR: '1', ...env }),
       stdin: { isTerminal: true, stream: this.keys },
-      ...{ stdout: terminal, stderr: terminal },
+      stdout: terminal,
+      stderr: terminal,
     }
     this.ended = runCli(args, shell, subcommands)
   }

@@ -48,9 +48,14 @@ describe('mirror', () => {
 
   const produce = (h: Harness, stream: string, partition: number, ...values: string[]) =>
     h.service.streams.produce({
-      ...{ stream, partition, session: null, timeoutMs: 1_000 },
+      stream,
+      partition,
+      session: null,
+      timeoutMs: 1_000,
       records: values.map(value => ({
-        ...{ value: fromUtf8(value), key: fromUtf8(`key of ${value}`), type: 7 },
+        value: fromUtf8(value),
+        key: fromUtf8(`key of ${value}`),
+        type: 7,
         headers: [{ name: 'h', value: fromUtf8('1') }],
       })),
     })

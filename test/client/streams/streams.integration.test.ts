@@ -87,7 +87,11 @@ describe('streams in the client', () => {
         continue
       }
       assert.deepEqual(record, {
-        ...{ partition: 0, offset: 0, value: Buffer.from([0xff]), key: Buffer.from('k'), type: 7 },
+        partition: 0,
+        offset: 0,
+        value: Buffer.from([0xff]),
+        key: Buffer.from('k'),
+        type: 7,
         headers: [
           ['a', Buffer.from('1')],
           ['a', Buffer.from('two')],

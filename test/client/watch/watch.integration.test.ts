@@ -44,7 +44,9 @@ describe('the receive buffer of a watch', () => {
       news: {
         $case: 'changes',
         value: {
-          ...{ shard: 1, place: BigInt(position), isCut: isPartial },
+          shard: 1,
+          place: BigInt(position),
+          isCut: isPartial,
           changes: indexes.map(([index, number]) =>
             WatchChange.fromPartial({ index: BigInt(index), number }),
           ),
@@ -96,8 +98,14 @@ function scripted(calls: readonly (readonly [messages: readonly WatchResponse[],
   } as unknown as Engine
   const watcher = (from: WatcherOptions<string>['from']) =>
     new WatcherOf<string>({
-      ...{ engine, from, key: null, prefix: Buffer.alloc(0), hasValues: true, timeoutMs: 20_000 },
-      ...{ signal: null, decode: bytes => bytes.toString() },
+      engine,
+      from,
+      key: null,
+      prefix: Buffer.alloc(0),
+      hasValues: true,
+      timeoutMs: 20_000,
+      signal: null,
+      decode: bytes => bytes.toString(),
     })
   return { requests, watcher }
 }

@@ -5,8 +5,16 @@ import { ServerConnection, type ServerConnectionOptions } from '../../../src/net
 import type { Stream, StreamReceiver } from '../../../src/net/http2/stream.ts'
 
 export const types = {
-  ...{ data: 0, headers: 1, priority: 2, reset: 3, settings: 4, pushPromise: 5 },
-  ...{ ping: 6, goAway: 7, windowUpdate: 8, continuation: 9 },
+  data: 0,
+  headers: 1,
+  priority: 2,
+  reset: 3,
+  settings: 4,
+  pushPromise: 5,
+  ping: 6,
+  goAway: 7,
+  windowUpdate: 8,
+  continuation: 9,
 } as const
 export const endStream = 1
 export const ack = 1
@@ -16,17 +24,16 @@ export const prioritized = 32
 
 /** The error codes of RFC 9113, section 7. */
 export const codes = {
-  ...{
-    none: 0,
-    protocol: 1,
-    internal: 2,
-    flowControl: 3,
-    streamClosed: 5,
-    frameSize: 6,
-    refused: 7,
-    cancel: 8,
-  },
-  ...{ compression: 9, enhanceYourCalm: 11 },
+  none: 0,
+  protocol: 1,
+  internal: 2,
+  flowControl: 3,
+  streamClosed: 5,
+  frameSize: 6,
+  refused: 7,
+  cancel: 8,
+  compression: 9,
+  enhanceYourCalm: 11,
 } as const
 
 export const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')

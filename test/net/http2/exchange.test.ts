@@ -77,7 +77,8 @@ describe('calls', { timeout: 30_000 }, () => {
     serve = Echo
     server = createServer(socket => {
       connectionOf(socket, {
-        ...{ receiveWindowBytes, streamsMax: 300 },
+        receiveWindowBytes,
+        streamsMax: 300,
         onCall: call => served.push(call),
         create: (stream, headers) => new serve(stream, headers),
       })

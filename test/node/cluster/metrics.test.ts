@@ -19,7 +19,10 @@ function start() {
   const requested: string[] = []
   const world = { timeMs: 1_000_500 }
   const metrics = new MetricsSampler({
-    ...{ nodeId: 'n1', commands, router, metadata: () => metadata },
+    nodeId: 'n1',
+    commands,
+    router,
+    metadata: () => metadata,
     host: { all: () => [] } as never,
     hash64: text => BigInt(text.length * 7_919 + text.charCodeAt(text.length - 1)) << 40n,
     peers: {

@@ -30,7 +30,8 @@ class Bench {
   constructor() {
     this.meta.found()
     const replicaOf = (group: number) => ({
-      ...{ group, isLeader: true },
+      group,
+      isLeader: true,
       peek: () => ({ kind: 'count', count: this.reported.get(group)?.[0] ?? 0 }),
     })
     this.fences = new Fences({
@@ -51,7 +52,12 @@ class Bench {
 
   stream(name: string): StreamRecord {
     return this.meta.run('META.STREAM.PLACE', {
-      ...{ name, partitions: shardCount, retentionMs: null, retentionBytes: null, nonce: 1, ifMissing: true },
+      name,
+      partitions: shardCount,
+      retentionMs: null,
+      retentionBytes: null,
+      nonce: 1,
+      ifMissing: true,
       slots: slotsInAllShards(shardCount, new Prng(1)),
     } satisfies PlaceStreamRequest)
   }

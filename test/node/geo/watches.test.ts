@@ -57,7 +57,9 @@ class Bench {
       },
     })
     const watch = await geoWatches.open({
-      ...{ namespace: fromUtf8('n'), area: area.split(' ').map(fromUtf8), from: null },
+      namespace: fromUtf8('n'),
+      area: area.split(' ').map(fromUtf8),
+      from: null,
       onObjects: async given => {
         for (const { key, value } of given) seen.push(`${toLatin1(key)} ${toLatin1(value)}`)
         this.meanwhile()

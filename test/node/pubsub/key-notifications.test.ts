@@ -52,7 +52,9 @@ class Bench {
   readonly keys = new Keys(this.clock)
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
   readonly notifications = new KeyNotifications({
-    ...{ watches: this.keys, clock: this.clock, channels: this.channels },
+    watches: this.keys,
+    clock: this.clock,
+    channels: this.channels,
     onStart: () => {},
   })
   readonly received: string[] = []
@@ -153,7 +155,10 @@ describe('expired keys', () => {
     }
     const node = (name: 'a' | 'b', others: string[], isResponsive: () => boolean) =>
       new PromptExpiry({
-        ...{ clock, peers, others: () => others, hasListeners: isResponsive },
+        clock,
+        peers,
+        others: () => others,
+        hasListeners: isResponsive,
         sweep: () => void swept[name]++,
       })
     nodes.set(

@@ -176,7 +176,14 @@ const text = ({ reply }: CallResult) => (reply.kind === 'value' ? toUtf8(reply.v
 
 describe('a command of a newer release', () => {
   const registered = (nodeId: string, level: number, state: NodeRecord['state'] = 'member') => ({
-    ...{ nodeId, level, state, storeId: '', peerAddress: '', clientAddress: '', zone: '', metaReplica: 1 },
+    nodeId,
+    level,
+    state,
+    storeId: '',
+    peerAddress: '',
+    clientAddress: '',
+    zone: '',
+    metaReplica: 1,
   })
 
   it('is not proposed below its feature level, and the error names the nodes that hold the level back', async () => {

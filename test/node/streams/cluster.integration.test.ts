@@ -307,7 +307,8 @@ describe('streams on a cluster', () => {
         ],
         [
           client.produce({
-            ...{ stream: 'bad', partition: 0 },
+            stream: 'bad',
+            partition: 0,
             records: Array.from({ length: 9 }, () => ({ value: large.subarray(1024) })),
           }),
           status.INVALID_ARGUMENT,

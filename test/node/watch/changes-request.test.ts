@@ -5,7 +5,13 @@ import { type ChangesResponse, readResponse, writeResponse } from '../../../src/
 import { frameLimits } from '../../../src/peer/frames.ts'
 
 const change = (key: string, value: Uint8Array | null, number = 0): Change => ({
-  ...{ index: 9, number, key, kind: 'set', type: 'string', timeMs: 1_700_000_000_000, value },
+  index: 9,
+  number,
+  key,
+  kind: 'set',
+  type: 'string',
+  timeMs: 1_700_000_000_000,
+  value,
 })
 const responseOf = (...changes: Change[]): ChangesResponse => ({ start: 3, end: 9, upTo: 9, changes })
 

@@ -70,7 +70,9 @@ export class ScriptNode extends InspectableNode {
     this.reported = this.state()
     const facts = { softState, hardState, entries, snapshot, committedEntries: apply?.entries ?? [] }
     return {
-      ...{ ...facts, readStates, mustSync: entries.length > 0 || isVoteNew },
+      ...facts,
+      readStates,
+      mustSync: entries.length > 0 || isVoteNew,
       messages: this.isAsync ? messages : messages.flatMap(message => this.withoutStorage(message)),
     }
   }

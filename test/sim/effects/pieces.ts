@@ -56,7 +56,9 @@ export async function watchLargeWrite(scene: Scene): Promise<string | null> {
     if (!replica.isLeader || reads.isUnconfirmed() || reads.queuedCount > 0) return
     // This stands for a read that was confirmed just before the write committed.
     reads.enqueue({
-      ...{ command: mget, args, deadline: Number.POSITIVE_INFINITY },
+      command: mget,
+      args,
+      deadline: Number.POSITIVE_INFINITY,
       settle: result => check('a read', result.ok ? result.replies[0] : null),
     })
     reads.closeBatch()

@@ -35,7 +35,9 @@ recordContract('MemoryStateStore', () => {
     disk,
     open: () =>
       new MemoryStateStore({
-        ...{ stateDisk, random, schedule: run => void setImmediate(run) },
+        stateDisk,
+        random,
+        schedule: run => void setImmediate(run),
         recordContext: { ...context, warm: new WarmSegments(2) },
       }),
     dispose: async () => undefined,

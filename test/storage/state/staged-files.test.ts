@@ -8,7 +8,10 @@ import { temporaryDirectory } from '../../lib/cluster-node.ts'
 
 const content = Buffer.alloc(3 * 1024 * 1024, 'rows')
 const manifest = {
-  ...{ id: 'a'.repeat(32), index: 5, term: 1, configuration: new Uint8Array() },
+  id: 'a'.repeat(32),
+  index: 5,
+  term: 1,
+  configuration: new Uint8Array(),
   parts: [{ name: 'rows-0', bytes: content.length, crc: crc32(content) }],
 }
 

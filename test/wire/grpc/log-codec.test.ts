@@ -64,7 +64,9 @@ describe('log.v1 records', () => {
             crc: crc32(encoded[i]!.subarray(4)),
           }))
           const head = {
-            ...{ startOffset: BigInt(at.start), endOffset: BigInt(at.end), lagMs: at.lagMs },
+            startOffset: BigInt(at.start),
+            endOffset: BigInt(at.end),
+            lagMs: at.lagMs,
             streamId: BigInt(at.streamId),
           }
           const read = decodeMessage(

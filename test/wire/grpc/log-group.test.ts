@@ -13,7 +13,11 @@ describe('a consumer that names its group', () => {
     h = await startServer()
     client = new LogClient(h.address, credentials.createInsecure())
     await h.service.streams.create({
-      ...{ name: 'orders', partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: false },
+      name: 'orders',
+      partitions: 1,
+      retentionMs: null,
+      retentionBytes: null,
+      ifMissing: false,
     })
     const record = (text: string) => ({ value: fromUtf8(text), key: null, headers: [], type: 0 })
     const records = ['r0', 'r1', 'r2'].map(record)

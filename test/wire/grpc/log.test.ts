@@ -358,8 +358,11 @@ describe('log.v1.Log', () => {
   it('resumes in the original stream, not in a new stream with the same name', async () => {
     const create = () =>
       h.service.streams.create({
-        ...{ name: 'anew', partitions: 1, ifMissing: false },
-        ...{ retentionMs: null, retentionBytes: null },
+        name: 'anew',
+        partitions: 1,
+        ifMissing: false,
+        retentionMs: null,
+        retentionBytes: null,
       })
     await create()
     await produce({ stream: 'anew', records: ['a', 'b'].map(record) })

@@ -369,7 +369,9 @@ describe('the gRPC server', () => {
 
     const connected = (own: Harness, onClosed: () => void = () => {}) =>
       new ClientConnection(connect(own.port, '127.0.0.1'), {
-        ...{ receiveWindowBytes: 65_535, onSettings: () => {}, onClosed },
+        receiveWindowBytes: 65_535,
+        onSettings: () => {},
+        onClosed,
       })
 
     it('loses no call of a client that keeps calling until it is sent elsewhere', async () => {
@@ -384,7 +386,8 @@ describe('the gRPC server', () => {
         let end = 'none'
         const call = client.request(headers, {
           headers: list => (end = statusIn(list)?.name ?? end),
-          ...{ data: () => {}, complete: () => {} },
+          data: () => {},
+          complete: () => {},
           closed: () => ends.push(end),
         })!
         started++
@@ -413,7 +416,9 @@ describe('the gRPC server', () => {
       const path = '/roundhouse.v1.Peer/Frames'
       const frames = peer.request(requestBlock(path, own.address, false), {
         headers: () => (isAdmitted = true),
-        ...{ data: () => {}, complete: () => {}, closed: () => {} },
+        data: () => {},
+        complete: () => {},
+        closed: () => {},
       })!
       const identity = { clusterId: 'c1', nodeId: 'n2', storeId: 's2' }
       writeMessage(frames, encodeHandshake(identity, 'control'))

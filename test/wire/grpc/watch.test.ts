@@ -13,7 +13,12 @@ const entry = (index: number, count: number, valueBytes = 0): WatchResult => ({
   shard: 0,
   position: index,
   changes: Array.from({ length: count }, (_, number) => ({
-    ...{ index, number, key: `k${number}`, kind: 'set', type: 'string', timeMs: 5 },
+    index,
+    number,
+    key: `k${number}`,
+    kind: 'set',
+    type: 'string',
+    timeMs: 5,
     value: new Uint8Array(valueBytes),
   })),
 })
@@ -121,8 +126,10 @@ describe('roundhouse.v1.Watch', () => {
     const session = connect(`http://${h.address}`)
     try {
       const stream = session.request({
-        ...{ ':method': 'POST', ':path': '/roundhouse.v1.Watch/Watch' },
-        ...{ 'content-type': 'application/grpc', te: 'trailers' },
+        ':method': 'POST',
+        ':path': '/roundhouse.v1.Watch/Watch',
+        'content-type': 'application/grpc',
+        te: 'trailers',
       })
       const request = WatchRequest.encode(
         WatchRequest.fromPartial({ target: { $case: 'prefix', value: Buffer.from('k') } }),

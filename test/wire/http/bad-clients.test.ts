@@ -27,7 +27,10 @@ describe('the HTTP/1.1 port', () => {
   const service = new HttpService(
     [
       {
-        ...{ method: 'POST', path: '/echo', summary: '', need: 'anyone' },
+        method: 'POST',
+        path: '/echo',
+        summary: '',
+        need: 'anyone',
         serve: async request => text((await request.body(1_000)).toString()),
       },
     ],

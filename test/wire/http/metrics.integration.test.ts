@@ -27,8 +27,13 @@ describe('GET /metrics', () => {
     snapshots.observe('make', 90_000)
     h = await startHttp({
       measured: {
-        ...{ commands, syncs, failures, snapshots, release: '1.2.3' },
-        ...{ applies: new Durations(), checkpoints: new Durations() },
+        commands,
+        syncs,
+        failures,
+        snapshots,
+        release: '1.2.3',
+        applies: new Durations(),
+        checkpoints: new Durations(),
         kafkaRequests: new Durations(),
         proposalFailures: new Map([['outcome_unknown', 1]]),
       },
@@ -65,11 +70,18 @@ describe('GET /metrics', () => {
   it('reports consumer group lag without waiting for it', async () => {
     const { streams } = h.service
     const { id } = await streams.create({
-      ...{ name: 'orders', partitions: 2, retentionMs: null, retentionBytes: null, ifMissing: true },
+      name: 'orders',
+      partitions: 2,
+      retentionMs: null,
+      retentionBytes: null,
+      ifMissing: true,
     })
     const record = { value: fromUtf8('a'), key: null, headers: [], type: 0 }
     await streams.produce({
-      ...{ stream: 'orders', partition: 1, session: null, timeoutMs: 1_000 },
+      stream: 'orders',
+      partition: 1,
+      session: null,
+      timeoutMs: 1_000,
       records: [record, record, record],
     })
     const own = await startHttp()

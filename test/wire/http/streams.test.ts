@@ -82,7 +82,10 @@ describe('streams over HTTP', () => {
     assert.deepEqual(
       await produce('/streams/orders/records', '{"value":"a","key":"k"}\n\n{"value":"b"}\r\n'),
       {
-        ...{ status: 200, outcome: 'applied', stream: 'orders', records: 2 },
+        status: 200,
+        outcome: 'applied',
+        stream: 'orders',
+        records: 2,
         partitions: [{ partition: 0, first: 0, last: 1, records: 2 }],
       },
     )
@@ -170,7 +173,8 @@ describe('streams over HTTP', () => {
     const source = openEvents(h.port, '/streams/orders/records?from=1')
     await until('events', () => source.events.length === 3)
     assert.deepEqual(source.events[0], {
-      ...{ name: 'compacted', id: '0:4' },
+      name: 'compacted',
+      id: '0:4',
       data: { partition: 0, from: 1, start: 4 },
     })
     source.close()
@@ -231,9 +235,16 @@ describe('GET /watch', () => {
     const source = openEvents(h.port, '/watch?prefix=user:', { 'last-event-id': '0:7' })
     await until('a change', () => source.events.length === 1)
     assert.deepEqual(source.events[0], {
-      ...{ name: 'message', id: '0:9' },
+      name: 'message',
+      id: '0:9',
       data: {
-        ...{ kind: 'set', key: 'user:1', type: 'string', value: 'Ada', revision: 9, number: 0, shard: 0 },
+        kind: 'set',
+        key: 'user:1',
+        type: 'string',
+        value: 'Ada',
+        revision: 9,
+        number: 0,
+        shard: 0,
         timestamp: '1970-01-01T00:00:00.001Z',
       },
     })

@@ -55,8 +55,10 @@ describe('the port of a node that is opening its data', () => {
     const files = { nodeId: 'node1', server: own, peer: own }
     const certificates = await CertificateWatch.start(
       {
-        ...{ paths: pathsOf(files), load: () => loadNodeCertificates(files, Date.now()) },
-        ...{ clock: systemClock, log: silentLogger },
+        paths: pathsOf(files),
+        load: () => loadNodeCertificates(files, Date.now()),
+        clock: systemClock,
+        log: silentLogger,
       },
       problems => new Error(problems.join()),
     )

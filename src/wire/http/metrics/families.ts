@@ -43,7 +43,9 @@ export interface Family {
 const family =
   (type: 'gauge' | 'counter') =>
   (name: string, help: string, read: Family['read'] | string): Family => ({
-    ...{ type, name: `roundhouse_${name}`, help },
+    type,
+    name: `roundhouse_${name}`,
+    help,
     read: typeof read === 'string' ? ({ stats }) => stats[read] ?? null : read,
   })
 const gauge = family('gauge')
@@ -56,7 +58,9 @@ const timed = (
   of: (measured: Measured) => Durations,
   label: string | null = null,
 ): Family => ({
-  ...{ type: 'histogram', name: `roundhouse_${name}`, help },
+  type: 'histogram',
+  name: `roundhouse_${name}`,
+  help,
   read: ({ measured }) => measured && histogram(`roundhouse_${name}`, of(measured), label),
 })
 
@@ -79,7 +83,9 @@ export const families: readonly Family[] = [
       {
         value: 1,
         labels: {
-          ...{ node_id: nodeId, zone: own?.zone ?? '', version: measured?.release ?? '' },
+          node_id: nodeId,
+          zone: own?.zone ?? '',
+          version: measured?.release ?? '',
           cluster_id: status.clusterId,
         },
       },

@@ -84,7 +84,11 @@ class Metrics {
       this.terms.set(shardId, term)
     }
     return {
-      ...{ nodeId, status, measured, isHealthy: service.isHealthy(), stats: this.stats() },
+      nodeId,
+      status,
+      measured,
+      isHealthy: service.isHealthy(),
+      stats: this.stats(),
       own: status.nodes.find(each => each.nodeId === nodeId),
       wallMs: clock.wall(),
       leaderChanges: this.leaderChanges,

@@ -79,7 +79,10 @@ export class Feed {
   private follow(out: ResponseSink): Promise<void> {
     return new Promise(resolve => {
       const reader: Reader = {
-        ...{ out, sinceMs: this.clock.now(), isReady: true, isBehind: true },
+        out,
+        sinceMs: this.clock.now(),
+        isReady: true,
+        isBehind: true,
         end: () => {
           this.readers.delete(reader)
           resolve()
@@ -218,7 +221,11 @@ export class Feed {
     const completeMs = backups.find(({ error }) => error === '')?.finishedMs ?? null
     const { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy } = rebalance
     return {
-      ...{ clusterId, nodeId: this.service.nodeId, timeMs, level, metaLeader: meta.leader },
+      clusterId,
+      nodeId: this.service.nodeId,
+      timeMs,
+      level,
+      metaLeader: meta.leader,
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
       rebalance: { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy },
       lags: this.lags.read().slice(0, lagsMax),
@@ -246,7 +253,15 @@ export class Feed {
     const report = this.reports.get(nodeId)
     const isFresh = report !== undefined && nowMs - report.atMs < freshMs && !isDown
     return {
-      ...{ nodeId, clientAddress, address, zone, state, disk, level, replicas, leaders },
+      nodeId,
+      clientAddress,
+      address,
+      zone,
+      state,
+      disk,
+      level,
+      replicas,
+      leaders,
       ...(node.version === undefined ? {} : { version: node.version }),
       silentMs: Math.round(node.silentMs ?? 0),
       isDown,

@@ -60,7 +60,12 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
     return {
       ...summaryOf(description.stream, description),
       parts: description.partitions.map(({ partition, shard, leader, start, end, bytes, ...each }) => ({
-        ...{ partition, shard, leader, start, end, bytes },
+        partition,
+        shard,
+        leader,
+        start,
+        end,
+        bytes,
         records: each.records,
         lastMs: each.timestampMs,
         error: each.error,
@@ -99,7 +104,11 @@ function summaryOf(
   const parts = description?.partitions ?? []
   const isKnown = parts.length > 0 && parts.every(({ error }) => error === null)
   return {
-    ...{ name, partitions, retentionMs, retentionBytes, createdMs },
+    name,
+    partitions,
+    retentionMs,
+    retentionBytes,
+    createdMs,
     partitioner: partitioner ?? defaultPartitioner,
     isCompacted: compactAfterMs !== undefined,
     records: isKnown ? parts.reduce((sum, each) => sum + each.records, 0) : null,
@@ -114,7 +123,9 @@ function groupView(
   partitions: StreamDescription['partitions'],
 ): GroupView {
   return {
-    ...{ name, state, members: members.length },
+    name,
+    state,
+    members: members.length,
     parts: partitions.map(({ partition, start, end }) => {
       const isOwner = ({ assigned }: DescribedGroup['members'][number]) =>
         assigned.some(each => each.stream === stream && each.partitions.includes(partition))
