@@ -16,7 +16,7 @@ const envelopes: fc.Arbitrary<Envelope> = fc.record(
     timestampMs: fc.maxSafeNat(),
     session: fc.option(session),
     operations: fc.array(operation, { maxLength: 5 }),
-    level: fc.constantFrom(1, 3, 4, 5),
+    level: fc.constantFrom(1, 3, 4, 5, 6),
     isIndependent: fc.boolean(),
   },
   plain,

@@ -16,7 +16,8 @@ import type { Command, PrepareContext } from '../command.ts'
  *  version  1 byte, 1
  *  flags    1 byte, bit 0: a session follows; bit 1: the limits of feature level 3 apply;
  *           bit 2: operations are independent; bit 3 (only with bit 1): feature level 4;
- *           bit 4 (only with bit 3): a database follows; bit 6 (only with bit 3): feature level 5
+ *           bit 4 (only with bit 3): a database follows; bit 6 (only with bit 3): feature level 5;
+ *           bit 7 (only with bit 6): feature level 6
  *  stamp    varint, ms since 1970
  * [database 1 byte, 1 to 15]
  * [session  16 bytes, varint sequence, varint acked_below]
@@ -71,6 +72,7 @@ const flagLevel4 = 8
 const flagDatabase = 16
 const flagBatch = 32
 const flagLevel5 = 64
+const flagLevel6 = 128
 const batchFlags = flagLevel3 | flagLevel4 | flagBatch
 const effectsFlags = flagBatch | 128
 export const sessionIdBytes = 16
@@ -102,7 +104,10 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   assert(operations.length <= commandLimits.operationsMax, 'too many operations for one entry')
   writer.byte(version)
   const levelFlags =
-    (level >= 3 ? flagLevel3 : 0) | (level >= 4 ? flagLevel4 : 0) | (level >= 5 ? flagLevel5 : 0)
+    (level >= 3 ? flagLevel3 : 0) |
+    (level >= 4 ? flagLevel4 : 0) |
+    (level >= 5 ? flagLevel5 : 0) |
+    (level >= 6 ? flagLevel6 : 0)
   writer.byte(
     (session === null ? 0 : flagSession) |
       levelFlags |
@@ -186,7 +191,8 @@ function readEnvelope(reader: ByteReader): Envelope {
   const hasLevel3Limits = (flags & flagLevel3) !== 0
   const level4Flags =
     hasLevel3Limits && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase | flagLevel5 : 0
-  if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags)) !== 0)
+  const level5Flags = (flags & level4Flags & flagLevel5) !== 0 ? flagLevel6 : 0
+  if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags | level5Flags)) !== 0)
     throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
   const timestampMs = reader.varint()
   const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
@@ -202,11 +208,18 @@ function readEnvelope(reader: ByteReader): Envelope {
     for (let k = 0; k < args.length; k++) args[k] = reader.sized()
     operations[i] = { command, args }
   }
-  const level = (flags & flagLevel5) !== 0 ? 5 : (flags & flagLevel4) !== 0 ? 4 : hasLevel3Limits ? 3 : 1
+  const level = levelOfFlags(flags)
   const isIndependent = (flags & flagIndependent) !== 0
   return database === 0
     ? { timestampMs, session, operations, level, isIndependent }
     : { timestampMs, session, operations, level, isIndependent, database }
+}
+
+function levelOfFlags(flags: number): number {
+  if ((flags & flagLevel6) !== 0) return 6
+  if ((flags & flagLevel5) !== 0) return 5
+  if ((flags & flagLevel4) !== 0) return 4
+  return (flags & flagLevel3) !== 0 ? 3 : 1
 }
 
 /** Reads the number of a database other than 0. Throws Malformed. */

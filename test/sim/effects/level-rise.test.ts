@@ -66,7 +66,7 @@ describe('scripts that are retried while the feature level rises to 5', () => {
     network.faults.delayMeanMs = intervalMs / 2
     await load(300)
     holder!.crash()
-    holder!.featureLevelMax = Number.POSITIVE_INFINITY
+    holder!.featureLevelMax = effectsLevel
     void holder!.start({ seeds: machines.map(({ address }) => address) })
     await load(30_000, () => cluster.levelEverywhere === effectsLevel)
     await load(300)
