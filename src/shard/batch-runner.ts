@@ -16,7 +16,7 @@ import type { ReplicaView } from './replica-view.ts'
 
 const batchLimits = {
   writesMax: 256,
-  /** The size of a batch's entry, in multiples of Raft's message size. A larger write is sent in pieces of that size. */
+  /** The size of a batch's entry, in multiples of Raft's message size. A larger write is sent in chunks of that size. */
   messagesMax: 4,
 } as const
 

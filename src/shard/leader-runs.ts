@@ -11,7 +11,7 @@
  * ```
  */
 import { read } from '../commands/command.ts'
-import { entriesOf, piecesMax } from '../commands/effects/entry.ts'
+import { chunksMax, entriesOf } from '../commands/effects/entry.ts'
 import { onlyResult, rejectionOf } from '../commands/effects/job.ts'
 import { done } from '../commands/shared/replies.ts'
 import { isError, RoundhouseError } from '../errors.ts'
@@ -30,8 +30,8 @@ import type { ReplicaView } from './replica-view.ts'
 export const leaderRunLimits = {
   /** The time that all shards of a node may spend on batches in one turn. */
   turnMs: 10,
-  /** The pieces of one shard that may be uncommitted. */
-  piecesBytesMax: 2 * 1024 * 1024,
+  /** The chunks of one shard that may be uncommitted. */
+  chunksBytesMax: 2 * 1024 * 1024,
   /** How long effects wait for the log to accept their next entry. A long run has usually outlived its caller's deadline. */
   stalledMsMax: 10_000,
 } as const
@@ -110,7 +110,7 @@ export class LeaderRuns {
   get maySend(): boolean {
     if (this.phase.kind !== 'sending') return false
     const { uncommittedBytes, raft } = this.replica.raft
-    const bytesMax = Math.min(leaderRunLimits.piecesBytesMax, raft.config.maxUncommittedEntriesSize)
+    const bytesMax = Math.min(leaderRunLimits.chunksBytesMax, raft.config.maxUncommittedEntriesSize)
     return uncommittedBytes === 0 || uncommittedBytes + this.phase.next.value.length <= bytesMax
   }
 
@@ -140,8 +140,8 @@ export class LeaderRuns {
   private startLong({ write, job: short }: LongWrite): void {
     const { replica } = this
     const { longRunner, table, touch } = this.options
-    // Readers see the revisions of the pieces first, so the write must have a higher one.
-    const job = { ...short, revision: short.revision + piecesMax }
+    // Readers see the revisions of the chunks first, so the write must have a higher one.
+    const job = { ...short, revision: short.revision + chunksMax }
     const { appliedIndex, group, id, state: rows } = replica
     const phase: Phase = { kind: 'long', write, cancel: () => {} }
     this.phase = phase
@@ -163,10 +163,10 @@ export class LeaderRuns {
   }
 
   /** `index` is the last entry that the batch has seen. */
-  private finish(batch: ComputedBatch, index: number, pieceBytes: number | null): void {
+  private finish(batch: ComputedBatch, index: number, chunkBytes: number | null): void {
     if (batch.needsEntry) {
       const origin = { index, term: this.replica.raft.term, isFreeing: batch.isFreeing }
-      const entries = entriesOf(origin, batch, pieceBytes)
+      const entries = entriesOf(origin, batch, chunkBytes)
       this.phase = {
         kind: 'sending',
         batch,
@@ -202,7 +202,7 @@ export class LeaderRuns {
     while (this.maySend) {
       const phase = this.phase as Sending
       const { value, done: isLast } = phase.next
-      // The disks' reserves are not meant for a whole large write. The next entry deletes the pieces so far.
+      // The disks' reserves are not meant for a whole large write. The next entry deletes the chunks so far.
       if (isLast !== true && !phase.batch.isFreeing && this.queue.isOutOfSpace()) {
         for (const write of this.abort()) rejectForSpace(write, this.replica.group)
         return

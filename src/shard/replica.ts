@@ -1,5 +1,5 @@
 import type { Command, CommandTable, Reply } from '../commands/command.ts'
-import { followsPieces } from '../commands/effects/entry.ts'
+import { followsChunks } from '../commands/effects/entry.ts'
 import {
   type Applied,
   clockEnvelope,
@@ -605,7 +605,7 @@ export class Replica {
   enqueueApply(entries: readonly Entry[], responses: readonly Message[]): void {
     if (!this.hasCommitted) this.gatheredBytes = 0
     for (const { kind, data } of entries)
-      this.gatheredBytes += kind === 'normal' && !followsPieces(data) ? 1024 + data.length : gatheredBytesMax
+      this.gatheredBytes += kind === 'normal' && !followsChunks(data) ? 1024 + data.length : gatheredBytesMax
     this.applyQueue.push({ entries, responses, next: 0 })
   }
 

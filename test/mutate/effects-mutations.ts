@@ -10,7 +10,7 @@ export const effectsMutations: readonly Mutation[] = [
     name: 'outdated-effects-applied',
     reason: 'Effects are applied although another entry has changed the rows from which they were computed.',
     file: applier,
-    find: 'index === head.index + head.pieces + 1',
+    find: 'index === head.index + head.chunks + 1',
     replace: 'index > head.index',
   },
   {
@@ -29,11 +29,11 @@ export const effectsMutations: readonly Mutation[] = [
     replace: 'if (rejection !== null) continue',
   },
   {
-    name: 'pieces-forgotten-on-reload',
-    reason: 'A replica that restarts between two pieces skips the write.',
+    name: 'chunks-forgotten-on-reload',
+    reason: 'A replica that restarts between two chunks skips the write.',
     file: applier,
-    find: 'this.pieces = readCount(this.options.base, systemRows.pieces)',
-    replace: 'this.pieces = 0',
+    find: 'this.chunks = readCount(this.options.base, systemRows.chunks)',
+    replace: 'this.chunks = 0',
   },
   {
     name: 'batch-forgets-earlier-writes',
@@ -101,7 +101,7 @@ export const effectsMutations: readonly Mutation[] = [
   },
   {
     name: 'checkpoint-of-partial-effects',
-    reason: 'A checkpoint holds a part of a large write, and has lost the pieces that were already moved.',
+    reason: 'A checkpoint holds a part of a large write, and has lost the chunks that were already moved.',
     file: 'src/shard/checkpointer.ts',
     find: ' || replica.isPartial',
     replace: '',

@@ -37,7 +37,7 @@ function script(body: string): Operation {
 
 const largeWrite = script(`for i = 1, ${keyCount} do redis.call('incr', 'k' .. i) end`)
 
-/** A host that leads replica 1. Its pieces hold a few rows each, and INCRBY takes `slowMs`. */
+/** A host that leads replica 1. Its chunks hold a few rows each, and INCRBY takes `slowMs`. */
 async function leader(prepare: (host: SingleHost) => void = () => {}) {
   const host = new SingleHost()
   const disk = { isNearlyFull: false }
@@ -71,9 +71,9 @@ async function leader(prepare: (host: SingleHost) => void = () => {}) {
     return (outcome.error as RoundhouseError).code
   }
   const session: SessionUse = { id: sessionId(Math.floor(host.world.wallMs)), sequence: 1, ackedBelow: 1 }
-  const hasPieces = () => replica().state.get(systemRows.pieces) !== undefined
+  const hasChunks = () => replica().state.get(systemRows.chunks) !== undefined
   const ends = () => [host.get(1, 'k1'), host.get(1, `k${keyCount}`)]
-  return { host, disk, replica, send, outcomeOf, session, hasPieces, ends }
+  return { host, disk, replica, send, outcomeOf, session, hasChunks, ends }
 }
 
 describe('a batch on a nearly full disk', () => {
@@ -101,17 +101,17 @@ describe('a batch on a nearly full disk', () => {
   })
 })
 
-describe('a write in pieces', () => {
+describe('a write in chunks', () => {
   it('is rejected if the disk becomes nearly full between them', async () => {
-    const { host, disk, send, outcomeOf, hasPieces, ends } = await leader()
+    const { host, disk, send, outcomeOf, hasChunks, ends } = await leader()
     const large = send([largeWrite])
     const deletion = send([op('UNLINK', 'other')])
-    assert.ok(await host.run(1_000, hasPieces))
+    assert.ok(await host.run(1_000, hasChunks))
     disk.isNearlyFull = true
     assert.equal(await outcomeOf(large), 'DISK_FULL')
     assert.equal(await outcomeOf(deletion), '0')
     assert.equal(await outcomeOf(send([op('GETDEL', 'other')])), null)
-    assert.deepEqual([ends(), hasPieces()], [[null, null], false])
+    assert.deepEqual([ends(), hasChunks()], [[null, null], false])
   })
 
   it('is rejected if the log accepts none for a long time', async () => {
@@ -124,17 +124,17 @@ describe('a write in pieces', () => {
 
   for (const moment of ['between them', 'while they are moved into place'])
     it(`is applied once if it is retried after a crash ${moment}`, async () => {
-      const { host, replica, send, outcomeOf, session, hasPieces, ends } = await leader(host => {
+      const { host, replica, send, outcomeOf, session, hasChunks, ends } = await leader(host => {
         host.limits = { entriesBetweenCheckpointsMax: 1, busySharesMax: 1 }
       })
       send([largeWrite], session)
-      const isCheckpointed = () => hasPieces() && (replica().state.checkpointed?.index ?? 0) > 5
+      const isCheckpointed = () => hasChunks() && (replica().state.checkpointed?.index ?? 0) > 5
       const isBetween = moment === 'between them'
       assert.ok(await host.run(1_000, () => (isBetween ? isCheckpointed() : replica().isPartial)))
       await host.restart()
       await host.led(1)
       await host.run(100)
-      assert.deepEqual([ends(), hasPieces()], [isBetween ? [null, null] : ['1', '1'], false])
+      assert.deepEqual([ends(), hasChunks()], [isBetween ? [null, null] : ['1', '1'], false])
       await outcomeOf(send([largeWrite], session))
       assert.deepEqual(ends(), ['1', '1'])
     })

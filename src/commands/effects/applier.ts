@@ -4,7 +4,7 @@
  * Invariant: effects are applied only to exactly the rows from which they were computed. Otherwise they are *outdated*,
  * change nothing, and the leader runs their writes again.
  *
- * The pieces of a large write wait in rows of their own, so checkpoints and snapshots may fall between them. Its last entry
+ * The chunks of a large write wait in rows of their own, so checkpoints and snapshots may fall between them. Its last entry
  * moves them into place in steps. The replica serves no read and starts no checkpoint until the last step.
  */
 import { RoundhouseError } from '../../errors.ts'
@@ -51,7 +51,7 @@ export interface AppliedEffects {
 /** The changes of one step, which takes a millisecond or two. */
 const stepChangesMax = 512
 
-const pieceRow = (number: number) => prefixes.piece + numberKey(number)
+const chunkRow = (number: number) => prefixes.chunk + numberKey(number)
 
 function placeholder(effects: 'applied' | 'outdated', revision: number): Applied {
   return { kind: 'replies', replies: [], revision, isDuplicate: false, effects }
@@ -59,8 +59,8 @@ function placeholder(effects: 'applied' | 'outdated', revision: number): Applied
 
 export class EffectsApplier implements ChangeVisitor {
   private readonly options: ApplierOptions
-  /** The number of stored pieces. They are those of the entries just before the next one. */
-  private pieces = 0
+  /** The number of stored chunks. They are those of the entries just before the next one. */
+  private chunks = 0
 
   constructor(options: ApplierOptions) {
     this.options = options
@@ -68,15 +68,15 @@ export class EffectsApplier implements ChangeVisitor {
 
   /** Must be called when the rows were replaced. */
   reload(): void {
-    this.pieces = readCount(this.options.base, systemRows.pieces)
+    this.chunks = readCount(this.options.base, systemRows.chunks)
   }
 
-  /** Must be called before any other kind of entry is applied. The rest of the pieces can then no longer arrive. */
-  dropPieces(): void {
-    if (this.pieces === 0) return
+  /** Must be called before any other kind of entry is applied. The rest of the chunks can then no longer arrive. */
+  dropChunks(): void {
+    if (this.chunks === 0) return
     const { base } = this.options
-    while (this.pieces > 0) base.delete(pieceRow(--this.pieces))
-    base.delete(systemRows.pieces)
+    while (this.chunks > 0) base.delete(chunkRow(--this.chunks))
+    base.delete(systemRows.chunks)
   }
 
   /** `revision` is the lowest that the entry may have. Throws CORRUPT. */
@@ -91,13 +91,13 @@ export class EffectsApplier implements ChangeVisitor {
 
   private *stepsOf({ index, term, data }: Entry, revisionMin: number): Steps<AppliedEffects> {
     const head = readHead(data)
-    if (head.pieces !== this.pieces) this.dropPieces()
-    // One leader wrote all entries of a term, and an index has one entry in it. So nothing but the pieces came in between.
+    if (head.chunks !== this.chunks) this.dropChunks()
+    // One leader wrote all entries of a term, and an index has one entry in it. So nothing but the chunks came in between.
     const isInPlace =
-      term === head.term && index === head.index + head.pieces + 1 && head.pieces === this.pieces
+      term === head.term && index === head.index + head.chunks + 1 && head.chunks === this.chunks
     if (head.kind !== 'writes') {
       if (isInPlace) this.store(data)
-      else this.dropPieces()
+      else this.dropChunks()
       return { results: [placeholder('applied', revisionMin)], revision: revisionMin }
     }
     const { timestampMs, revision: first, writes } = readWrites(head)
@@ -111,19 +111,19 @@ export class EffectsApplier implements ChangeVisitor {
         results.push(rejection ?? placeholder('applied', revision))
         // The later writes have seen the changes of this one.
         if (rejection !== null) break
-        if (head.pieces > 0) yield* this.applyPieces()
+        if (head.chunks > 0) yield* this.applyChunks()
         for (const reader = new ChangeReader(write.changes); !reader.isAtEnd; ) reader.next(this)
         this.finishWrite(write, revision)
       }
-    this.dropPieces()
+    this.dropChunks()
     while (results.length < writes.length) results.push(placeholder('outdated', revision))
     return { results, revision }
   }
 
   private store(entry: Bytes): void {
     const { base } = this.options
-    base.put(pieceRow(this.pieces++), entry)
-    writeCount(base, systemRows.pieces, this.pieces)
+    base.put(chunkRow(this.chunks++), entry)
+    writeCount(base, systemRows.chunks, this.chunks)
   }
 
   /** The leader has checked the session too, but without the earlier writes of the entry, which may include a copy of this one. */
@@ -136,19 +136,19 @@ export class EffectsApplier implements ChangeVisitor {
     return { kind: 'rejected', error: check.error, operation: 0, revision, isDuplicate: false }
   }
 
-  private pieceAt(number: number): EntryHead | null {
-    const entry = this.options.base.get(pieceRow(number))
+  private chunkAt(number: number): EntryHead | null {
+    const entry = this.options.base.get(chunkRow(number))
     return entry === undefined ? null : readHead(entry)
   }
 
-  /** Leaves the pieces of the result. */
-  private *applyPieces(): Steps<void> {
-    for (let number = 0; number < this.pieces; number++) {
-      const piece = this.pieceAt(number)
-      if (piece === null) throw new Malformed(`piece ${number} is missing`)
-      if (piece.kind !== 'changes') return
-      this.options.base.delete(pieceRow(number))
-      for (const reader = new ChangeReader(piece.body); !reader.isAtEnd; yield)
+  /** Leaves the chunks of the result. */
+  private *applyChunks(): Steps<void> {
+    for (let number = 0; number < this.chunks; number++) {
+      const chunk = this.chunkAt(number)
+      if (chunk === null) throw new Malformed(`chunk ${number} is missing`)
+      if (chunk.kind !== 'changes') return
+      this.options.base.delete(chunkRow(number))
+      for (const reader = new ChangeReader(chunk.body); !reader.isAtEnd; yield)
         for (let left = stepChangesMax; left > 0 && !reader.isAtEnd; left--) reader.next(this)
     }
   }
@@ -162,8 +162,8 @@ export class EffectsApplier implements ChangeVisitor {
   }
 
   private wholeResult(rest: Bytes): Bytes {
-    if (this.pieces === 0) return rest.slice()
-    const parts = Array.from({ length: this.pieces }, (_, number) => this.pieceAt(number)?.body ?? []).flat()
+    if (this.chunks === 0) return rest.slice()
+    const parts = Array.from({ length: this.chunks }, (_, number) => this.chunkAt(number)?.body ?? []).flat()
     const writer = new ByteWriter(parts.reduce((sum, { length }) => sum + length, rest.length))
     for (const part of [...parts, rest]) writer.raw(part)
     return writer.finish()
@@ -182,7 +182,7 @@ export class EffectsApplier implements ChangeVisitor {
 
   /** The rows of a large write are released together. Those of many small writes would pin an arena's slabs. */
   private copyOf(view: Bytes): Bytes {
-    if (this.pieces === 0) return view.slice()
+    if (this.chunks === 0) return view.slice()
     const copy = this.options.keyspace.keys.arena.take(view.length)
     copy.set(view)
     return copy

@@ -2,13 +2,13 @@
  * The entries that carry effects. After the two bytes that mark them (machine/envelope.ts):
  *
  * ```
- *  kind 1 byte · frees 1 byte · varint index · varint term · varint pieces before this entry, then by kind
+ *  kind 1 byte · frees 1 byte · varint index · varint term · varint chunks before this entry, then by kind
  *    0 writes    varint timestamp · varint revision · varint count · each:
  *                  has session 1 byte · [16 bytes · varint sequence · varint acked below · sized result] · sized changes
  *    1 changes   whole items (changes.ts)
  *    2 result    a part of the result
  * ```
- * Kinds 1 and 2 are the *pieces* of one large write. They precede its entry of kind 0, which has the rest.
+ * Kinds 1 and 2 are the *chunks* of one large write. They precede its entry of kind 0, which has the rest.
  */
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
@@ -17,8 +17,8 @@ import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import { batchHeaderBytes, isEffectsEntry, sessionIdBytes, writeEffectsHeader } from '../machine/envelope.ts'
 import { ChangeReader } from './changes.ts'
 
-/** The pieces of one write. Each takes a revision, so a write that may need pieces skips this many. */
-export const piecesMax = 4_096
+/** The chunks of one write. Each takes a revision, so a write that may need chunks skips this many. */
+export const chunksMax = 4_096
 
 export interface Origin {
   /** The last entry that was applied to the rows from which the effects were computed, and the term of that leader. */
@@ -45,7 +45,7 @@ export interface ComputedWrites {
 
 export interface EntryHead extends Origin {
   readonly kind: (typeof kinds)[number]
-  readonly pieces: number
+  readonly chunks: number
   readonly body: Bytes
 }
 
@@ -56,41 +56,41 @@ export function* entriesOf(
   origin: Origin,
   computed: ComputedWrites,
   /** Null for writes that stay in one entry. */
-  pieceBytesMin: number | null,
+  chunkBytesMin: number | null,
 ): Generator<Bytes, Bytes> {
   const bytes = computed.writes.reduce((sum, each) => sum + 48 + each.result.length + each.changes.length, 0)
-  if (pieceBytesMin === null || bytes <= pieceBytesMin) return encodeWrites(origin, 0, computed, bytes)
+  if (chunkBytesMin === null || bytes <= chunkBytesMin) return encodeWrites(origin, 0, computed, bytes)
   const { session, result, changes } = computed.writes[0]!
-  // Only the last piece of each kind is smaller than this.
-  const pieceBytes = Math.max(pieceBytesMin, Math.ceil(bytes / (piecesMax - 2)))
-  let pieces = 0
-  const piece = (kind: EntryHead['kind'], body: Bytes) => {
-    const writer = startEntry(kind, origin, pieces++, body.length)
+  // Only the last chunk of each kind is smaller than this.
+  const chunkBytes = Math.max(chunkBytesMin, Math.ceil(bytes / (chunksMax - 2)))
+  let chunks = 0
+  const chunk = (kind: EntryHead['kind'], body: Bytes) => {
+    const writer = startEntry(kind, origin, chunks++, body.length)
     writer.raw(body)
     return writer.finish()
   }
   for (const reader = new ChangeReader(changes); !reader.isAtEnd; )
-    yield piece('changes', reader.take(pieceBytes))
+    yield chunk('changes', reader.take(chunkBytes))
   let at = 0
-  for (; result.length - at > pieceBytes; at += pieceBytes)
-    yield piece('result', result.subarray(at, at + pieceBytes))
+  for (; result.length - at > chunkBytes; at += chunkBytes)
+    yield chunk('result', result.subarray(at, at + chunkBytes))
   const rest = { session, result: result.subarray(at), changes: emptyBytes }
-  return encodeWrites(origin, pieces, { ...computed, writes: [rest] }, 48 + rest.result.length)
+  return encodeWrites(origin, chunks, { ...computed, writes: [rest] }, 48 + rest.result.length)
 }
 
-function startEntry(kind: EntryHead['kind'], origin: Origin, pieces: number, bodyBytes: number): ByteWriter {
+function startEntry(kind: EntryHead['kind'], origin: Origin, chunks: number, bodyBytes: number): ByteWriter {
   const writer = new ByteWriter(64 + bodyBytes)
   writeEffectsHeader(writer)
   writer.byte(kinds.indexOf(kind))
   writer.byte(Number(origin.isFreeing))
   writer.varint(origin.index)
   writer.varint(origin.term)
-  writer.varint(pieces)
+  writer.varint(chunks)
   return writer
 }
 
-function encodeWrites(origin: Origin, pieces: number, computed: ComputedWrites, bytes: number): Bytes {
-  const writer = startEntry('writes', origin, pieces, bytes)
+function encodeWrites(origin: Origin, chunks: number, computed: ComputedWrites, bytes: number): Bytes {
+  const writer = startEntry('writes', origin, chunks, bytes)
   writer.varint(computed.timestampMs)
   writer.varint(computed.revision)
   writer.varint(computed.writes.length)
@@ -113,17 +113,17 @@ export function readHead(entry: Bytes): EntryHead {
   const kind = kinds[reader.byte()]
   if (kind === undefined) throw new Malformed('kind of effects')
   const isFreeing = readBoolean(reader)
-  const [index, term, pieces] = [reader.varint(), reader.varint(), reader.varint()]
-  return { kind, isFreeing, index, term, pieces, body: reader.raw(reader.remaining) }
+  const [index, term, chunks] = [reader.varint(), reader.varint(), reader.varint()]
+  return { kind, isFreeing, index, term, chunks, body: reader.raw(reader.remaining) }
 }
 
 /** Reads the body of an entry of kind `writes`. Throws Malformed. */
-export function readWrites({ body, pieces }: EntryHead): ComputedWrites {
+export function readWrites({ body, chunks }: EntryHead): ComputedWrites {
   const reader = new ByteReader(body)
   const [timestampMs, revision] = [reader.varint(), reader.varint()]
   const writes = new Array<ComputedWrite>(reader.count())
-  if (writes.length === 0 || (pieces > 0 && writes.length > 1))
-    throw new Malformed(`${writes.length} writes after ${pieces} pieces`)
+  if (writes.length === 0 || (chunks > 0 && writes.length > 1))
+    throw new Malformed(`${writes.length} writes after ${chunks} chunks`)
   for (let i = 0; i < writes.length; i++) {
     const session = readBoolean(reader)
       ? { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
@@ -141,9 +141,9 @@ function readBoolean(reader: ByteReader): boolean {
 }
 
 /** Whether applying the entry completes a large write. */
-export function followsPieces(entry: Bytes): boolean {
+export function followsChunks(entry: Bytes): boolean {
   const head = headOf(entry)
-  return head?.kind === 'writes' && head.pieces > 0
+  return head?.kind === 'writes' && head.chunks > 0
 }
 
 /** Returns null for any other entry, and for a damaged one, which is reported when it is applied. */

@@ -194,7 +194,7 @@ export class StateMachine {
     if (this.steps !== null) return this.takeStep(this.steps)
     if (isEffectsEntry(bytes)) return this.takeStep(this.applyEffects(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
-    this.effects.dropPieces()
+    this.effects.dropChunks()
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
     const only = envelopes.length === 1 ? envelopes[0] : null
     if (only != null && this.needsSteps(only)) return this.takeStep(this.applyInSteps(index, term, only))

@@ -36,7 +36,7 @@ import type { RowStore } from './row-store.ts'
  *                                  key: a trimmed stream: sweep only its hidden entries
  *  'g' generation(12) part(8)      –   a deleted part of a stream
  *  'h' …                           fences, see fences.ts
- *  'i' number(8)                   a piece of effects that are not applied yet, see commands/effects/applier.ts
+ *  'i' number(8)                   a chunk of effects that are not applied yet, see commands/effects/applier.ts
  *  'j' …                           idempotent producers, see streams/producers.ts
  *  'k' key                         header: type(1) flags(1) revision(8) [expiry ms(8)], then by type
  *                                    string: the value
@@ -85,7 +85,7 @@ export const prefixes = {
   meta: 'm',
   node: 'n',
   partition: 'p',
-  piece: 'i',
+  chunk: 'i',
   producer: 'j',
   objects: 'q',
   receipt: 'r',
@@ -120,7 +120,7 @@ export const systemRows = {
   streams: prefixes.clock + 'streams',
   transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',
-  pieces: prefixes.clock + 'pieces',
+  chunks: prefixes.clock + 'pieces',
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',
 } as const

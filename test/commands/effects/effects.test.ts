@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Reply } from '../../../src/commands/command.ts'
-import { entriesOf, headOf, piecesMax } from '../../../src/commands/effects/entry.ts'
+import { chunksMax, entriesOf, headOf } from '../../../src/commands/effects/entry.ts'
 import type { Effects, Job } from '../../../src/commands/effects/job.ts'
 import { packWrite } from '../../../src/commands/effects/packed-write.ts'
 import { JobRunner, runJob } from '../../../src/commands/effects/runner.ts'
@@ -67,12 +67,12 @@ class Replica {
     )
   }
 
-  /** With `pieceBytes`, the write is a long one. */
-  entriesOf(operations: readonly Operation[], database = 0, pieceBytes: number | null = null): Bytes[] {
-    const revision = this.machine.revision + 1 + (pieceBytes === null ? 0 : piecesMax)
+  /** With `chunkBytes`, the write is a long one. */
+  entriesOf(operations: readonly Operation[], database = 0, chunkBytes: number | null = null): Bytes[] {
+    const revision = this.machine.revision + 1 + (chunkBytes === null ? 0 : chunksMax)
     const { changes, result, isFreeing } = this.compute(operations, { database, revision })
     const computed = { timestampMs: nowMs, revision, writes: [{ session, result, changes }] }
-    const encoder = entriesOf({ index: this.index, term, isFreeing }, computed, pieceBytes)
+    const encoder = entriesOf({ index: this.index, term, isFreeing }, computed, chunkBytes)
     const entries: Bytes[] = []
     for (let next = encoder.next(); ; next = encoder.next()) {
       entries.push(next.value)
@@ -155,7 +155,7 @@ describe('effects', () => {
     }
   })
 
-  it('in pieces become visible with the last entry, also after a restart between them', () => {
+  it('in chunks become visible with the last entry, also after a restart between them', () => {
     const replica = new Replica()
     const entries = replica.entriesOf([fill], 0, 100)
     assert.deepEqual([...new Set(entries.map(each => headOf(each)!.kind))], ['changes', 'result', 'writes'])
@@ -172,13 +172,13 @@ describe('effects', () => {
     assert.deepEqual([replica.get('k1'), replica.get('k40')], ['1', '40'])
     const { changes, rows } = replica.state()
     assert.equal(changes[0]!.filter(({ index }) => index > seenRevision).length, 40)
-    assert.ok(!rows.some(([key]) => key![0] === prefixes.piece || key === systemRows.pieces))
+    assert.ok(!rows.some(([key]) => key![0] === prefixes.chunk || key === systemRows.chunks))
     const retried = replica.run([fill], 0, session)
     assert.ok(retried.isDuplicate && retried.kind === 'replies')
     assert.deepEqual(plain(retried.replies[0]!), ['x'.repeat(500), 1, 1, ''])
   })
 
-  it('in pieces are dropped if another entry comes between them', () => {
+  it('in chunks are dropped if another entry comes between them', () => {
     const [interrupted, other] = [new Replica(), new Replica()]
     const entries = interrupted.entriesOf([fill], 0, 100)
     for (const entry of [...entries.slice(0, 3), new Uint8Array(0), ...entries.slice(3)])

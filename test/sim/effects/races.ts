@@ -12,7 +12,7 @@ import { batchCommand } from '../../../src/node/routing/write-batch.ts'
 import type { Write } from '../../../src/shard/proposal.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
 import type { SimCluster, SimMachine } from '../sim-cluster.ts'
-import { reloadBetweenPieces, watchLargeWrite } from './pieces.ts'
+import { reloadBetweenChunks, watchLargeWrite } from './chunks.ts'
 import { evalOf, type Scene, sceneOn, sendPipeline, withLongRuns } from './scene.ts'
 
 const append = "return redis.call('append', KEYS[1], ARGV[1])"
@@ -31,7 +31,7 @@ export const plays = {
   loseBatchResponse,
   seeExpiry,
   watchLargeWrite,
-  reloadBetweenPieces,
+  reloadBetweenChunks,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 /** Plays three of the scenarios. */

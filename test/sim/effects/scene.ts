@@ -77,9 +77,9 @@ export async function withLongRuns<Result>(
 ): Promise<Result> {
   const { config } = replica.raft.raft
   const { options } = replica.writes as unknown as { readonly options: { longRunner: LongRunner } }
-  const [{ maxSizePerMsg }, { longRunner }, { piecesBytesMax }] = [config, options, leaderRunLimits]
+  const [{ maxSizePerMsg }, { longRunner }, { chunksBytesMax }] = [config, options, leaderRunLimits]
   Object.assign(config, { maxSizePerMsg: 1 })
-  Object.assign(leaderRunLimits, { piecesBytesMax: 1 })
+  Object.assign(leaderRunLimits, { chunksBytesMax: 1 })
   options.longRunner = {
     start: (run, done) =>
       longRunner.start(run, outcome => {
@@ -91,7 +91,7 @@ export async function withLongRuns<Result>(
     return await play()
   } finally {
     Object.assign(config, { maxSizePerMsg })
-    Object.assign(leaderRunLimits, { piecesBytesMax })
+    Object.assign(leaderRunLimits, { chunksBytesMax })
     options.longRunner = longRunner
   }
 }

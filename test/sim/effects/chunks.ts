@@ -1,4 +1,4 @@
-/** Scenarios around a write whose effects travel in pieces. See races.ts. */
+/** Scenarios around a write whose effects travel in chunks. See races.ts. */
 import type { Reply } from '../../../src/commands/command.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { systemRows } from '../../../src/keyspace/rows/rows.ts'
@@ -7,7 +7,7 @@ import type { Replica } from '../../../src/shard/replica.ts'
 import { type Sent, send } from '../scripted-calls.ts'
 import { evalOf, type Scene, withLongRuns } from './scene.ts'
 
-/** More pieces than a replica applies in one turn. */
+/** More chunks than a replica applies in one turn. */
 const keyCount = 40
 const setAll = `for i = 1, ${keyCount} do redis.call('set', KEYS[1] .. i, 'set') end`
 const callMs = 5_000
@@ -69,11 +69,11 @@ export async function watchLargeWrite(scene: Scene): Promise<string | null> {
 }
 
 /** A follower loses what it knows in memory, as in a restart. The invariants compare its rows with those of the others. */
-export async function reloadBetweenPieces(scene: Scene): Promise<null> {
+export async function reloadBetweenChunks(scene: Scene): Promise<null> {
   let isReloaded = false
   await whileWriting(scene, replica => {
     if (isReloaded || replica.isLeader || replica.isPartial) return
-    if (replica.state.get(systemRows.pieces) === undefined) return
+    if (replica.state.get(systemRows.chunks) === undefined) return
     isReloaded = true
     const { machine } = replica as unknown as { readonly machine: { readonly effects: { reload(): void } } }
     machine.effects.reload()
