@@ -12,11 +12,9 @@ export class ByteWriter {
   private length = 0
 
   constructor(bytesExpected = 64) {
-    // Most writers are short-lived and do not overlap, so they share one buffer and only `finish` allocates.
-    if (spare !== null && bytesExpected <= spareBytes) {
-      this.bytes = spare
-      spare = null
-    } else this.bytes = unzeroed(bytesExpected)
+    // Writers are short-lived, so they reuse a few buffers and only `finish` allocates. A writer that an error
+    // interrupts never returns its buffer, so a missing one is replaced.
+    this.bytes = bytesExpected > spareBytes ? unzeroed(bytesExpected) : (spares.pop() ?? unzeroed(spareBytes))
   }
 
   /** Number of bytes written so far. */
@@ -32,7 +30,7 @@ export class ByteWriter {
   private grow(bytes: number): void {
     const grown = unzeroed(Math.max(this.bytes.length * 2, this.length + bytes))
     grown.set(this.bytes.subarray(0, this.length))
-    if (this.bytes.length === spareBytes) spare = this.bytes
+    recycle(this.bytes)
     this.bytes = grown
   }
 
@@ -118,15 +116,21 @@ export class ByteWriter {
   }
 
   private release(): void {
-    if (this.bytes.length === spareBytes) spare = this.bytes
+    recycle(this.bytes)
     this.bytes = nothing
     this.length = 0
   }
 }
 
 const spareBytes = 16 * 1024
-let spare: Uint8Array | null = new Uint8Array(spareBytes)
+/** Enough for the writers that are nested in one another. */
+const sparesMax = 8
+const spares: Uint8Array[] = []
 const nothing = new Uint8Array(0)
+
+function recycle(bytes: Uint8Array): void {
+  if (bytes.length === spareBytes && spares.length < sparesMax) spares.push(bytes)
+}
 
 /** Allocates unpooled, uninitialized memory. Bytes that were not written are never read. */
 function unzeroed(bytes: number): Uint8Array {

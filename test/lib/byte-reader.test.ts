@@ -14,6 +14,23 @@ const item = fc.oneof(
   fc.record({ kind: fc.constant('sized' as const), value: fc.uint8Array({ maxLength: 200 }) }),
 )
 
+describe('ByteWriter', () => {
+  it('reuses its buffers although earlier writers were never finished', t => {
+    for (let i = 0; i < 100; i++) new ByteWriter().byte(1)
+    const writeNested = () => {
+      const [outer, inner] = [new ByteWriter(), new ByteWriter()]
+      outer.byte(1)
+      inner.byte(2)
+      outer.raw(inner.finish())
+      assert.deepEqual([...outer.finish()], [1, 2])
+    }
+    writeNested()
+    const allocate = t.mock.method(Buffer, 'allocUnsafeSlow')
+    for (let i = 0; i < 100; i++) writeNested()
+    assert.equal(allocate.mock.callCount(), 0)
+  })
+})
+
 describe('ByteWriter and ByteReader', () => {
   it('read back what was written, in order, to the last byte', () =>
     fc.assert(
