@@ -13,15 +13,54 @@ interface RowChange {
 /** Holds the changed keys and geo objects of a write back until all of it is applied, so that no watch reads a part. */
 export class WatchedChanges {
   private readonly base: RowStore
-  private readonly rings: readonly ChangeRing[]
+  /** Each ring has its own limit, so that too many changes for one do not cause a gap in the other. */
+  private readonly keys: HeldChanges | null
+  private readonly geoObjects: HeldChanges | null
+
+  constructor(base: RowStore, changes: ChangeRing | null, movements: ChangeRing | null) {
+    this.base = base
+    this.keys = changes && new HeldChanges(changes)
+    this.geoObjects = movements && new HeldChanges(movements)
+  }
+
+  clear(): void {
+    this.keys?.clear()
+    this.geoObjects?.clear()
+  }
+
+  /** Must be called before the row changes. Of a key, a ring needs the old row only for a deletion, and only its start. */
+  add(row: string, value: Bytes | null, events: string): void {
+    const isGeoObject = isGeoObjectRow(row)
+    const held = isGeoObject ? this.geoObjects : isKeyHeader(row) ? this.keys : null
+    if (held === null || held.isOverfull) return
+    const old = isGeoObject || value === null ? this.base.get(row, !isGeoObject) : undefined
+    if (value === null && old === undefined) return
+    held.add({ row, value, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) })
+  }
+
+  record(revision: number, timeMs: number): void {
+    this.keys?.record(revision, timeMs)
+    this.geoObjects?.record(revision, timeMs)
+  }
+}
+
+class HeldChanges {
+  private readonly ring: ChangeRing
   private changes: RowChange[] = []
   private current: RowChange | null = null
-  /** Describes the current change to a ring. */
+  /** Describes the current change to the ring. */
   private readonly source = { of: () => this.current!.events, get: () => this.current!.old }
 
-  constructor(base: RowStore, rings: readonly ChangeRing[]) {
-    this.base = base
-    this.rings = rings
+  constructor(ring: ChangeRing) {
+    this.ring = ring
+  }
+
+  get isOverfull(): boolean {
+    return this.changes.length > changeLimits.entryChangesMax
+  }
+
+  add(change: RowChange): void {
+    this.changes.push(change)
   }
 
   clear(): void {
@@ -29,26 +68,12 @@ export class WatchedChanges {
     this.current = null
   }
 
-  private get isOverfull(): boolean {
-    return this.changes.length > changeLimits.entryChangesMax
-  }
-
-  /** Must be called before the row changes. Of a key, a ring needs the old row only for a deletion, and only its start. */
-  add(row: string, value: Bytes | null, events: string): void {
-    const isGeoObject = isGeoObjectRow(row)
-    if (this.rings.length === 0 || this.isOverfull || !(isGeoObject || isKeyHeader(row))) return
-    const old = isGeoObject || value === null ? this.base.get(row, !isGeoObject) : undefined
-    if (value === null && old === undefined) return
-    this.changes.push({ row, value, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) })
-  }
-
   record(revision: number, timeMs: number): void {
-    for (const ring of this.rings) {
-      // As after any write with too many changes, watches learn that they have missed some.
-      if (this.isOverfull) {
-        ring.reset(revision)
-        continue
-      }
+    const { ring } = this
+    if (this.changes.length === 0) return
+    // As after any write with too many changes, watches learn that they have missed some.
+    if (this.isOverfull) ring.reset(revision)
+    else {
       ring.startOperation(revision, timeMs, false, this.source)
       for (const change of this.changes) {
         this.current = change

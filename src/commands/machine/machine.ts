@@ -117,10 +117,7 @@ export class StateMachine {
     this.table = table
     this.participant = new Participant(this.keyspace, this.rows, table, this.events)
     this.operations = new OperationRunner(this.rows, table, this.events, this.participant)
-    this.watched = new WatchedChanges(
-      rows,
-      [changes, movements].filter(ring => ring !== null),
-    )
+    this.watched = new WatchedChanges(rows, changes, movements)
     this.effects = new EffectsApplier({
       base: rows,
       rows: this.rows,

@@ -196,6 +196,22 @@ describe('effects', () => {
     assert.deepEqual([replica.rings[0].start, replica.rings[0].size], [replica.machine.revision, 0])
   })
 
+  it('on too many keys leave the watches of geo objects complete, and the reverse', t => {
+    const { entryChangesMax } = changeLimits
+    Object.assign(changeLimits, { entryChangesMax: 10 })
+    t.after(() => Object.assign(changeLimits, { entryChangesMax }))
+    const save = (id: number) => op('GEO.SAVE', 'cars', `car${id}`, '1', '2')
+    const ringsAfter = (operations: readonly Operation[]) => {
+      const replica = new Replica()
+      replica.apply(replica.entriesOf(operations)[0]!)
+      return replica.rings.map(({ start, size }) => (start === 0 ? size : 'gap'))
+    }
+    assert.deepEqual(ringsAfter([fill]), ['gap', 0])
+    assert.deepEqual(ringsAfter([fill, save(1)]), ['gap', 1])
+    const saves = Array.from({ length: 11 }, (_, id) => save(id))
+    assert.deepEqual(ringsAfter([...saves, op('SET', 'k', 'v')]), [1, 'gap'])
+  })
+
   it('that are damaged stop the replica', () => {
     const [entry] = new Replica().entriesOf([fill])
     assert.throws(() => new Replica().apply(entry!.subarray(0, -1)), rejection('CORRUPT'))
