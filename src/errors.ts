@@ -199,9 +199,9 @@ const definitions = {
     f => `cannot reach ${f.address}: ${f.why}`,
   ),
   SHUTTING_DOWN: define<Record<string, never>>('unavailable', () => 'this node is shutting down'),
-  OUTCOME_UNKNOWN: define<{ why: string }>(
+  OUTCOME_UNKNOWN: define<{ why: string; advice?: string }>(
     'outcome_unknown',
-    f => `outcome unknown: ${f.why}; the write may or may not have been applied`,
+    f => `outcome unknown: ${f.why}; ${f.advice ?? 'the write may or may not have been applied'}`,
   ),
   DEADLINE: define<{ afterMs: number; what: string }>(
     'outcome_unknown',

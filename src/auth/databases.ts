@@ -7,6 +7,7 @@ import { shardOfDatabase, singleShardDatabases } from '../api/databases.ts'
 import { databaseSizes, sizesIn } from '../commands/server/databases.ts'
 import { hasCode } from '../errors.ts'
 import { type Call, type CallResult, plainCall, type Service } from '../node/ports.ts'
+import { stoppedEarly } from '../node/routing/call-outcome.ts'
 import { keyObject, type Rights } from './rules/rights.ts'
 
 const timeoutMs = 10_000
@@ -32,9 +33,13 @@ export async function flushPermitted(
     .filter(([, keys]) => keys > 0)
     .map(([database]) => database)
   for (const database of filled) if (!mayFlush(database)) deny('write', keyObject(database, '*'))
-  // FLUSHDB leaves a forbidden database alone even if it received keys after the check.
-  for (const database of filled) await service.execute({ ...call, command: 'FLUSHDB', database })
-  return service.execute({ ...call, command: 'FLUSHDB', database: 0 })
+  try {
+    // FLUSHDB leaves a forbidden database alone even if it received keys after the check.
+    for (const database of filled) await service.execute({ ...call, command: 'FLUSHDB', database })
+    return await service.execute({ ...call, command: 'FLUSHDB', database: 0 })
+  } catch (error) {
+    throw stoppedEarly('FLUSHALL', error)
+  }
 }
 
 async function sizesOf(service: Service, shard: number | null): Promise<Map<number, number>> {

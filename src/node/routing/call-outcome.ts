@@ -2,7 +2,7 @@
  * The outcome of a call to a shard, over all its attempts. This file is the only place where a node derives it from an error
  * code, which is all that another node reports. The layers above switch on `status`.
  */
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
 import type { CallResult } from '../ports.ts'
 
 export type CallOutcome<Result = CallResult> =
@@ -73,5 +73,19 @@ export function mayResend(failure: Failure, isRepeatable: boolean): boolean {
 export function partlyFailed(command: string, shards: number, error: Error): Error {
   return new RoundhouseError('OUTCOME_UNKNOWN', {
     why: `${command} is not atomic across its ${shards} shards, and one part failed: ${error.message}`,
+  })
+}
+
+/**
+ * The error of a command that deletes in steps, such as FLUSHALL, if one of them fails. Even a step that was not applied leaves
+ * the others in effect. An error that a repetition would not resolve is returned as it is.
+ */
+export function stoppedEarly(command: string, error: unknown): unknown {
+  if (!hasCode(error) || !isTransient(error)) return error
+  // The reason of an unknown outcome says enough without its advice.
+  const cause = isError(error, 'OUTCOME_UNKNOWN') ? error.facts.why : error.message
+  return new RoundhouseError('OUTCOME_UNKNOWN', {
+    why: `${command} stopped early (${cause})`,
+    advice: 'it may have deleted only a part, so repeat it',
   })
 }

@@ -23,7 +23,7 @@ import { requireJoined } from '../require.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
-import { type CallOutcome, failureOf, mayResend, partlyFailed } from './call-outcome.ts'
+import { type CallOutcome, failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
 import type { Part } from './located-call.ts'
 import { needsPacking, packedArgumentsMin, runPacked } from './packed-writes.ts'
 import { ShardCalls } from './shard-calls.ts'
@@ -340,7 +340,11 @@ export class Router {
         command: name === undefined ? command : parseCall(name, args, this.options.commands).command,
         args,
       }))
-      const results = await Promise.all(this.runParts(parts, within))
+      const results = await Promise.all(this.runParts(parts, within)).catch(error => {
+        throw command.keys === 'shard-by-shard' && command.frees === true
+          ? stoppedEarly(command.name, error)
+          : error
+      })
       for (const result of results) {
         lagMs = Math.max(lagMs, result.lagMs)
         revision = Math.max(revision, result.revision)

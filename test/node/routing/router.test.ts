@@ -386,6 +386,36 @@ describe('a call for several shards', () => {
   })
 })
 
+describe('a deletion in steps', () => {
+  const left = (count: number): Settled => ({ ok: true, replies: [{ kind: 'count', count }], index: 1 })
+
+  it('says that it must be repeated if it stops early, even if the failed step was not applied', async () => {
+    const overloaded = rejection(fail('OVERLOADED', { what: 'x', max: 1 }))
+    for (const failure of [overloaded, { ok: false, error: unknown(), isDefinite: false } as const]) {
+      const bench = new Bench()
+      bench.level = 3
+      for (const shard of [0, 1, 2]) bench.lead(shard, () => left(0))
+      bench.lead(
+        3,
+        inTurn(
+          () => left(5),
+          () => failure,
+        ),
+      )
+      await assert.rejects(bench.run('FLUSHALL', []), {
+        code: 'OUTCOME_UNKNOWN',
+        message: /FLUSHALL stopped early .*; it may have deleted only a part, so repeat it$/,
+      })
+    }
+  })
+
+  it('keeps an error that a repetition would not resolve', async () => {
+    const bench = new Bench()
+    for (let shard = 0; shard < shardCount; shard++) bench.lead(shard, () => left(0))
+    await assert.rejects(bench.run('FLUSHALL', []), { code: 'LEVEL_TOO_LOW' })
+  })
+})
+
 describe('a read across shards', () => {
   const page = (cursor: string, ...keys: string[]): Settled => ({
     ok: true,
