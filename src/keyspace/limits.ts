@@ -94,6 +94,8 @@ export const limits = {
   /** The metadata of all members, and separately their assignments. Both fit into one reply in base64. */
   kafkaGroupBytesMax: 2 * 1024 * 1024,
   kafkaRebalanceMsMin: 100,
+  /** A request that waited longer than this has met a stalled shard. It exceeds the difference between the nodes' clocks. */
+  kafkaStallMs: 1_000,
   /** How long a Kafka group without members and offsets is retained. */
   kafkaUnusedGroupMs: 600_000,
 } as const

@@ -21,6 +21,8 @@ const protocolsOf = (...names: string[]) => names.map(name => ({ name, metadata:
 /** A shard with a group `g`. A member `name@instance` is static. Steps return an error's name, or the kind of the result. */
 class Fixture extends Shard {
   term = 1
+  /** How long its requests have waited for the shard. */
+  waitedMs = 0
 
   override apply(entry: Bytes) {
     this.entries.push(entry)
@@ -28,7 +30,8 @@ class Fixture extends Shard {
   }
 
   send<Result = { kind: string; error?: string }>(name: string, request: object): Result {
-    return JSON.parse(this.call(`GROUP.KAFKA.${name}`, 'g', JSON.stringify(request)) as string)
+    const text = JSON.stringify({ ...request, receivedMs: this.nowMs - this.waitedMs })
+    return JSON.parse(this.call(`GROUP.KAFKA.${name}`, 'g', text) as string)
   }
 
   private step(name: string, member: string, request: object): string {
@@ -288,6 +291,84 @@ describe('the session of a Kafka member', () => {
   it('ends at the next heartbeat of another member, without waiting for a sweep', () => {
     const shard = stable('a', 'b')
     shard.nowMs += sessionMs
+    assert.deepEqual([shard.beat('a', 1), shard.state], ['REBALANCE_IN_PROGRESS', 'PreparingRebalance a'])
+  })
+})
+
+describe('a Kafka group in a stalled shard', () => {
+  function beating(...members: string[]): Fixture {
+    const shard = stable(...members)
+    shard.level = 6
+    shard.waitBeating(1_000, 1, ...members)
+    return shard
+  }
+
+  /** The requests that follow arrived when the stall began. */
+  function stall(shard: Fixture, ms: number): void {
+    shard.nowMs += ms
+    shard.waitedMs += ms
+  }
+
+  it('keeps the members whose heartbeats were waiting', () => {
+    const shard = beating('a', 'b')
+    stall(shard, 3 * sessionMs)
+    assert.deepEqual([shard.beat('a', 1), shard.beat('b', 1), shard.state], ['done', 'done', 'Stable a b'])
+  })
+
+  it('keeps them if a sweep comes first, or if only a commit was waiting', () => {
+    const shard = beating('a', 'b')
+    for (let round = 0; round < 2; round++) {
+      stall(shard, 3 * sessionMs)
+      shard.sweep()
+      assert.equal(shard.commit('a', 1, round), 'done')
+      shard.waitedMs = 0
+      assert.deepEqual([shard.beat('a', 1), shard.beat('b', 1), shard.state], ['done', 'done', 'Stable a b'])
+    }
+  })
+
+  it('keeps them if another stall comes between their heartbeats', () => {
+    const shard = beating('a', 'b', 'c')
+    for (const member of ['a', 'b', 'c']) {
+      stall(shard, 2 * sessionMs)
+      assert.equal(shard.beat(member, 1), 'done')
+    }
+    assert.equal(shard.state, 'Stable a b c')
+  })
+
+  it('extends a rebalance', () => {
+    const shard = beating('a', 'b')
+    shard.rejoin('a')
+    stall(shard, 2 * rebalanceMs)
+    assert.equal(shard.beat('b', 1), 'REBALANCE_IN_PROGRESS')
+    shard.waitedMs = 0
+    shard.rejoin('b')
+    assert.equal(shard.joined('a'), '2 range a a b')
+  })
+
+  it('removes a silent member once the shard has been available for its session, however often it stalls', () => {
+    const shard = beating('a', 'b', 'silent')
+    for (let availableMs = 1_000; availableMs < sessionMs; availableMs += 1_000) {
+      stall(shard, 5_000)
+      assert.deepEqual([shard.beat('a', 1), shard.beat('b', 1)], ['done', 'done'])
+      shard.waitedMs = 0
+      shard.nowMs += 1_000
+    }
+    assert.deepEqual([shard.beat('a', 1), shard.state], ['REBALANCE_IN_PROGRESS', 'PreparingRebalance a b'])
+  })
+
+  it('gives one grace period if all members are silent, which the next request ends', () => {
+    const [silent, resumed] = [beating('a', 'b'), beating('a', 'b')]
+    silent.wait(sessionMs + limits.groupGraceMs - 1_001)
+    assert.equal(silent.state, 'Stable a b')
+    silent.wait(1)
+    assert.equal(silent.state, 'Empty')
+    resumed.wait(sessionMs)
+    assert.deepEqual([resumed.beat('a', 1), resumed.state], ['REBALANCE_IN_PROGRESS', 'PreparingRebalance a'])
+  })
+
+  it('is applied as before below feature level 6', () => {
+    const shard = stable('a', 'b')
+    stall(shard, sessionMs)
     assert.deepEqual([shard.beat('a', 1), shard.state], ['REBALANCE_IN_PROGRESS', 'PreparingRebalance a'])
   })
 })

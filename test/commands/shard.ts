@@ -24,6 +24,8 @@ export class Shard {
   readonly rows = new MemoryRows()
   readonly machine: StateMachine
   readonly entries: Bytes[] = []
+  /** The feature level that its writes record. */
+  level = 1
   nowMs = 1_700_000_000_000
   /** The database of the following calls. */
   database = 0
@@ -62,8 +64,8 @@ export class Shard {
 
   applyOperations(operations: readonly Operation[], session: SessionUse | null = null): Applied {
     const { database } = this
-    const envelope = { timestampMs: this.nowMs, session, operations }
-    return this.apply(encodeEnvelope(database === 0 ? envelope : { ...envelope, level: 4, database }))
+    const level = Math.max(this.level, database === 0 ? 1 : 4)
+    return this.apply(encodeEnvelope({ timestampMs: this.nowMs, session, operations, level, database }))
   }
 
   private parse(name: string, args: (string | Bytes)[]) {

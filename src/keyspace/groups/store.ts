@@ -143,8 +143,8 @@ export class GroupStore {
     for (const [id, member] of members) this.saveMember(name, id, member)
   }
 
-  beat(name: string, id: string, timeoutMs: number): void {
-    this.keys.rows.put(groupKeys.beats(name) + id, encodeBeat({ lastMs: this.nowMs, timeoutMs }))
+  beat(name: string, id: string, timeoutMs: number, lastMs = this.nowMs): void {
+    this.keys.rows.put(groupKeys.beats(name) + id, encodeBeat({ lastMs, timeoutMs }))
   }
 
   beatOf(name: string, id: string): Beat {

@@ -20,6 +20,7 @@ import {
   offsetsShape,
   parseRequest,
   readRequest,
+  receivedMsOf,
   syncShape,
 } from './requests.ts'
 
@@ -53,10 +54,10 @@ function define<Request extends object>({
       checkGroup(about, group!)
       parseRequest(shape, request!)
     },
-    run(keyspace, [group, request]) {
-      const value = fromUtf8(
-        JSON.stringify(run(keyspace.groups.kafka, group!, parseRequest(shape, request!))),
-      )
+    run({ groups, keys }, [group, bytes]) {
+      const request = parseRequest(shape, bytes!)
+      if (access === 'write') groups.kafka.noteRequest(group!, receivedMsOf(request) ?? keys.logNowMs)
+      const value = fromUtf8(JSON.stringify(run(groups.kafka, group!, request)))
       if (value.length > limits.replyBytesMax)
         throw new RoundhouseError('REPLY_TOO_LARGE', {
           max: limits.replyBytesMax,

@@ -121,3 +121,10 @@ export function parseRequest<Request extends object>(shape: Shape<Request>, byte
     accepted: `a JSON object with ${Object.keys(shape).join(', ')}, within the limits of groups`,
   })
 }
+
+/** Any write may say when its coordinator received it. Earlier releases ignore the field, so an invalid one is no error. */
+export function receivedMsOf(request: object): number | undefined {
+  return 'receivedMs' in request && integer(1)(request.receivedMs)
+    ? (request.receivedMs as number)
+    : undefined
+}

@@ -123,6 +123,22 @@ export class KafkaGroup {
     else this.completeJoinIfReady()
   }
 
+  /** Extends every timeout, because the members could not reach the shard for this long. */
+  extendTimeouts(stalledMs: number): void {
+    const { name, row, store, nowMs } = this
+    const later = (sinceMs: number) => Math.min(nowMs, sinceMs + stalledMs)
+    row.sinceMs = later(row.sinceMs)
+    row.resumedMs = later(row.resumedMs)
+    row.pending = row.pending.map(each => ({ ...each, sinceMs: later(each.sinceMs) }))
+    for (const { id, sessionMs } of this.members.values())
+      store.beat(name, id, sessionMs, later(store.beatOf(name, id).lastMs))
+  }
+
+  /** Whether a deadline has passed. */
+  get isOverdue(): boolean {
+    return this.nextDeadlineMs() <= this.nowMs
+  }
+
   /** Stores the group and schedules its next sweep. */
   save(): void {
     const { name, shared, row, members, store } = this
@@ -131,16 +147,21 @@ export class KafkaGroup {
     shared.members = members.size
     shared.streams = unionOf([...members.values()].flatMap(({ reads }) => reads))
     shared.emptySinceMs = members.size > 0 ? null : (shared.emptySinceMs ?? this.nowMs)
+    const dueMs = row.isGraced === true ? this.nowMs + limits.groupGraceMs : this.nextDeadlineMs()
+    if (dueMs !== shared.filedMs) store.file(name, shared, dueMs)
+    store.save(name, shared)
+  }
+
+  private nextDeadlineMs(): number {
+    const { shared, row, members } = this
     const phaseEndMs = this.phaseEndMs()
-    const dueMs = Math.min(
+    return Math.min(
       kafkaExpiryMs(shared, row) ?? Infinity,
       row.state === 'PreparingRebalance' ? phaseEndMs : Infinity,
       row.delayedUntilMs > this.nowMs ? row.delayedUntilMs : Infinity,
       ...row.pending.map(each => this.deadline(each.sinceMs, each.sessionMs)),
       ...Array.from(members.values(), member => this.deadlineOf(member, phaseEndMs)),
     )
-    if (dueMs !== shared.filedMs) store.file(name, shared, dueMs)
-    store.save(name, shared)
   }
 
   /** The rebalance timeout has passed. A static member that has not rejoined stays until its session ends (KIP-345). */

@@ -11,10 +11,12 @@
  * - A generation has one leader, one protocol that all members support, and one set of assignments.
  * - While the group has members, only a member of the current generation can commit.
  * - A group with members has a deadline in the due index, so no request waits forever.
+ * - The time for which requests wait for a stalled shard does not count toward any timeout (`noteRequest`).
  */
 import { RoundhouseError } from '../../../errors.ts'
 import { type Bytes, quote, toLatin1 } from '../../../lib/bytes.ts'
 import type { Keys } from '../../keys.ts'
+import { limits } from '../../limits.ts'
 import { Partitions } from '../../streams/partitions.ts'
 import type { GroupRow } from '../rows.ts'
 import type { GroupStore } from '../store.ts'
@@ -38,6 +40,9 @@ import {
 import { KafkaGroupReads } from './reads.ts'
 import { type KafkaGroupRow, type KafkaMember, kafkaRows, newKafkaGroup, noAssignment } from './rows.ts'
 
+/** The feature level from which stalls extend the timeouts. */
+const stallLevel = 6
+
 export class KafkaGroups {
   readonly reads: KafkaGroupReads
   private readonly keys: Keys
@@ -47,6 +52,28 @@ export class KafkaGroups {
     this.keys = keys
     this.store = store
     this.reads = new KafkaGroupReads(keys, store)
+  }
+
+  /**
+   * Must precede every write of a client. `receivedMs` is the cluster time at which its coordinator received it. If that is
+   * long ago, the shard was stalled, for example by a script, and the heartbeats of other members may still be waiting.
+   * Timeouts are extended and not restarted, so that frequent stalls cannot keep a dead member in the group.
+   */
+  noteRequest(groupName: Bytes, receivedMs: number): void {
+    const { level, logNowMs: nowMs } = this.keys
+    const name = toLatin1(groupName)
+    const row = level < stallLevel ? undefined : this.reads.row(name)
+    if (row === undefined) return
+    const { stalledUntilMs = 0, isGraced } = row
+    // The requests that waited together report the same stall.
+    const stalledMs =
+      nowMs - receivedMs > limits.kafkaStallMs ? nowMs - Math.max(receivedMs, stalledUntilMs) : 0
+    if (stalledMs === 0 && isGraced === false) return
+    const group = this.open(name, this.store.load(name)!, row)
+    if (stalledMs > 0) group.extendTimeouts(stalledMs)
+    row.stalledUntilMs = stalledMs > 0 ? nowMs : stalledUntilMs
+    row.isGraced = false
+    group.save()
   }
 
   /** Throws GROUP_FULL. */
@@ -112,7 +139,7 @@ export class KafkaGroups {
     const row =
       shared !== undefined && shared.filedMs <= this.keys.logNowMs ? this.reads.row(name) : undefined
     if (row !== undefined) {
-      this.sweep(name, shared!, row)
+      this.sweep(name, shared!, row, false)
       found = this.current(name, request)
     }
     if ('error' in found) return found
@@ -197,13 +224,20 @@ export class KafkaGroups {
     kafkaRows(this.keys.rows, name).group.delete()
   }
 
-  /** Applies the deadlines of a group that has Kafka rows. Returns the number of rows touched. */
-  sweep(name: string, shared: GroupRow, row: KafkaGroupRow): number {
+  /**
+   * Applies the deadlines of a group that has Kafka rows. Returns the number of rows touched.
+   *
+   * The shard's own sweep can overtake the requests that waited during a stall, so it gives them one grace period. That
+   * delays nothing while a member is alive, because its next request ends the period.
+   */
+  sweep(name: string, shared: GroupRow, row: KafkaGroupRow, mayOvertake = true): number {
     const { logNowMs: nowMs } = this.keys
     if ((kafkaExpiryMs(shared, row) ?? Infinity) <= nowMs) return this.store.drop(name, shared)
     const group = this.open(name, shared, row)
     const count = group.members.size
-    group.expire()
+    // A sweep records no feature level. The field exists only once the group has seen a request of `stallLevel`.
+    if (row.isGraced !== undefined) row.isGraced = mayOvertake && !row.isGraced && group.isOverdue
+    if (row.isGraced !== true) group.expire()
     group.save()
     return 1 + count
   }

@@ -68,7 +68,10 @@ export class KafkaGroupReads {
   }
 
   private waiting(group: Bytes): Waiting {
-    return { kind: 'waiting', dueMs: this.store.load(toLatin1(group))!.filedMs }
+    const name = toLatin1(group)
+    // A grace period postpones the sweep, but not the deadline that a waiting member asks to apply.
+    const dueMs = this.row(name)!.isGraced === true ? 0 : this.store.load(name)!.filedMs
+    return { kind: 'waiting', dueMs }
   }
 
   /** A missing group has no offsets. */

@@ -35,6 +35,10 @@ export interface KafkaGroupRow {
   term: number
   /** When the shard last became available again. Members could not reach it before, so no timeout starts earlier. */
   resumedMs: number
+  /** The timeouts have been extended for all stalls up to this time. Like `isGraced`, it requires feature level 6. */
+  stalledUntilMs?: number
+  /** A sweep has found a deadline that had passed, and no request has arrived since. */
+  isGraced?: boolean
   /** IDs that MEMBER_ID_REQUIRED has handed out, and that have not joined yet. */
   pending: readonly { readonly id: string; readonly sinceMs: number; readonly sessionMs: number }[]
 }

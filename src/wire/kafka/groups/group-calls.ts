@@ -16,8 +16,13 @@ import { KafkaError } from '../errors.ts'
 /** A waiting request polls, because a timeout or a request at another node can end its wait. */
 const pollMs = { min: 20, max: 250 } as const
 
+/** The node's status is too expensive to build for each request, so its time is extrapolated for this long. */
+const timeAgeMsMax = 1_000
+
 interface NodeState {
   readonly sessions: Sessions
+  /** When the time of `sessions` was set, on the monotonic clock. */
+  timeSetMs: number
   /** Ends the pauses of the waiting requests, by group. Each connection has at most one. */
   readonly waiters: Map<string, Set<() => void>>
 }
@@ -40,8 +45,16 @@ export class GroupCalls {
     } catch (error) {
       throw hasCode(error) ? new KafkaError('INVALID_GROUP_ID', error.message) : error
     }
-    this.node = nodeStates.get(context.options) ?? { sessions: new Sessions(), waiters: new Map() }
-    nodeStates.set(context.options, this.node)
+    const { options } = context
+    this.node = nodeStates.get(options) ?? {
+      sessions: new Sessions(),
+      timeSetMs: -Infinity,
+      waiters: new Map(),
+    }
+    nodeStates.set(options, this.node)
+    if (options.clock.now() < this.node.timeSetMs + timeAgeMsMax) return
+    this.node.sessions.time.set(options.node.status().timeMs)
+    this.node.timeSetMs = options.clock.now()
   }
 
   /** For a read, or a write that may be repeated. */
@@ -59,7 +72,6 @@ export class GroupCalls {
    */
   async writeOnce(command: string, request?: object): Promise<Reply> {
     const { sessions } = this.node
-    if (sessions.time.isUnsure) sessions.time.set(this.context.options.node.status().timeMs)
     const taken = sessions.take()
     try {
       const session = taken && { id: taken.id, sequence: taken.sequence, ackedBelow: taken.ackedBelow() }
@@ -124,7 +136,10 @@ export class GroupCalls {
     session: Session | null,
   ): Promise<Reply> {
     const { service, options } = this.context
-    const args = request === undefined ? [this.group] : [this.group, fromUtf8(JSON.stringify(request))]
+    // The group learns from this how long its shard has kept the request waiting.
+    const receivedMs = Math.floor(this.node.sessions.time.now())
+    const args = [this.group]
+    if (request !== undefined) args.push(fromUtf8(JSON.stringify({ ...request, receivedMs })))
     return (await service.execute(plainCall(command, args, options.messageTimeoutMs, session))).reply
   }
 }
