@@ -366,6 +366,15 @@ describe('a Kafka group in a stalled shard', () => {
     assert.deepEqual([resumed.beat('a', 1), resumed.state], ['REBALANCE_IN_PROGRESS', 'PreparingRebalance a'])
   })
 
+  it('starts its first generation at the heartbeat that follows the initial delay', () => {
+    const shard = new Fixture()
+    shard.level = 6
+    shard.join('a', { delayMs: 500 })
+    shard.nowMs += 500
+    shard.beat('', -1)
+    assert.equal(shard.joined('a'), '1 range a a')
+  })
+
   it('is applied as before below feature level 6', () => {
     const shard = stable('a', 'b')
     stall(shard, sessionMs)

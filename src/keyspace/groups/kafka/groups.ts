@@ -73,6 +73,8 @@ export class KafkaGroups {
     if (stalledMs > 0) group.extendTimeouts(stalledMs)
     row.stalledUntilMs = stalledMs > 0 ? nowMs : stalledUntilMs
     row.isGraced = false
+    // Saving schedules no initial delay that has already ended.
+    group.completeJoinIfReady()
     group.save()
   }
 
