@@ -248,6 +248,15 @@ const definitions = {
     'precondition',
     f => `ERR stream exists: ${f.stream}; delete it first, or use the existing stream`,
   ),
+  STREAM_CHANGED: define<{ stream: string }>(
+    'precondition',
+    f => `ERR stream ${f.stream} was changed by another request at the same time: try again`,
+  ),
+  STREAMS_FULL: define<{ what: string; max: number }>(
+    'exhausted',
+    f =>
+      `STREAMS_FULL a cluster can have at most ${f.max} ${f.what}: delete streams that are no longer needed`,
+  ),
   STREAM_IN_USE: define<{ stream: string; fence: string }>(
     'precondition',
     f => `ERR stream in use: fence ${f.fence} writes to ${f.stream}; delete the fence first`,

@@ -105,7 +105,7 @@ export function guardedService(service: Service, guard: Guard): Service {
   }
   /** An unknown ID may belong to a deleted stream, so it requires the right on all streams. */
   const streamObject = (id: number) => {
-    const found = service.streams.list().find(each => each.id === id)
+    const found = service.streams.known(id)
     return found === undefined ? 'stream:*' : objectOf('stream', found.name)
   }
 
@@ -275,12 +275,21 @@ function guardedStreams(
   return {
     create: options =>
       administer(`create stream ${options.name}`, object(options.name), () => streams.create(options)),
-    change: (name, retention) =>
-      administer(`change stream ${name}`, object(name), () => streams.change(name, retention)),
-    delete: name => administer(`delete stream ${name}`, object(name), () => streams.delete(name)),
+    change: (name, changes) =>
+      administer(`change stream ${name}`, object(name), () => streams.change(name, changes)),
+    delete: (name, id) => administer(`delete stream ${name}`, object(name), () => streams.delete(name, id)),
     list() {
       guard.rights()
       return streams.list().filter(({ name }) => knows(name))
+    },
+    known(stream) {
+      guard.rights()
+      const found = streams.known(stream)
+      return found !== undefined && knows(found.name) ? found : undefined
+    },
+    async current(name) {
+      authorizeKnown(name)
+      return streams.current(name)
     },
     async catchUp() {
       guard.rights()

@@ -16,7 +16,6 @@ import {
   type NodeRecord,
   type Operation,
   type ShardRecord,
-  type StreamRecord,
   storeExpected,
 } from './metadata.ts'
 import { newProducerId } from './producer-ids.ts'
@@ -39,9 +38,9 @@ import {
   shardKey,
   store,
   storeCluster,
-  streamsKey,
   text,
 } from './rows.ts'
+import { StreamCatalogReader } from './stream-catalog.ts'
 import { nextStreamOf, streamCommands } from './streams.ts'
 
 /**
@@ -420,7 +419,7 @@ export const metaCommands: CommandTable = new Map(
 /** Reads the metadata through `get`, which returns the bytes of a row. An unchanged row keeps its parsed object. */
 export class MetadataReader {
   private readonly seen = new Map<string, { readonly bytes: Bytes; readonly value: unknown }>()
-  private readonly noStreams: ClusterMetadata['streams'] = new Map()
+  private readonly catalog = new StreamCatalogReader()
   private last: ClusterMetadata | null = null
 
   read(get: (key: Bytes) => Bytes | undefined): ClusterMetadata | null {
@@ -435,9 +434,7 @@ export class MetadataReader {
       const row = get(shardKey(group))
       if (row !== undefined) shards.set(group, this.cached<ShardRecord>(`shard ${group}`, row))
     }
-    const [streamRow, fenceRow] = [get(streamsKey), get(fencesKey)]
-    const byName = (records: StreamRecord[]) => new Map(records.map(each => [each.name, each]))
-    const streams = streamRow === undefined ? this.noStreams : this.cached('streams', streamRow, byName)
+    const fenceRow = get(fencesKey)
     const level = cluster.level ?? 1
     this.last = {
       ...cluster,
@@ -445,20 +442,16 @@ export class MetadataReader {
       nextStream: nextStreamOf(cluster),
       nodes,
       shards,
-      streams,
+      streams: this.catalog.read(get),
       ...(fenceRow && { fences: this.cached<FenceCatalog>('fences', fenceRow) }),
     }
     return this.last
   }
 
-  /** Parses a row and calls `create` only if the bytes have changed since the last read. */
-  private cached<Row, Value = Row>(name: string, bytes: Bytes, create?: (row: Row) => Value): Value {
+  /** Parses a row only if its bytes have changed since the last read. */
+  private cached<Row>(name: string, bytes: Bytes): Row {
     const seen = this.seen.get(name)
-    let value = seen?.value as Value
-    if (seen === undefined || !equalBytes(seen.bytes, bytes)) {
-      const row = JSON.parse(toUtf8(bytes))
-      value = create === undefined ? row : create(row)
-    }
+    const value = seen !== undefined && equalBytes(seen.bytes, bytes) ? seen.value : JSON.parse(toUtf8(bytes))
     this.seen.set(name, { bytes, value })
     return value
   }

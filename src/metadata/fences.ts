@@ -17,9 +17,9 @@ import {
   type Shape,
   store,
   storeCluster,
-  streamsKey,
   text,
 } from './rows.ts'
+import { StreamCatalog } from './stream-catalog.ts'
 
 export const fenceCatalogLimits = {
   /** The limit per namespace. Every write to a geo object checks all fences of its namespace. */
@@ -54,7 +54,7 @@ const createShape: Shape<CreateFenceRequest> = {
 const create = define<CreateFenceRequest>('META.FENCE.CREATE', createShape, (keyspace, request) => {
   const cluster = loadCluster(keyspace)
   const { namespace, name, stream, streamId } = request
-  const streams = load<StreamRecord[]>(keyspace, streamsKey) ?? []
+  const streams = new StreamCatalog(keyspace).all()
   if (!streams.some(each => each.id === streamId)) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
   const { version, nextFence, fences } = loadFences(keyspace)
   const known = fences.find(each => each.namespace === namespace && each.name === name)
@@ -108,7 +108,7 @@ const read = define<object>(
   keyspace => {
     const catalog = loadFences(keyspace)
     const used = new Set(catalog.fences.map(({ streamId }) => streamId))
-    const streams = (load<StreamRecord[]>(keyspace, streamsKey) ?? []).filter(each => used.has(each.id))
+    const streams = new StreamCatalog(keyspace).all().filter(each => used.has(each.id))
     return json({ ...catalog, streams } satisfies KnownFences)
   },
   'read',

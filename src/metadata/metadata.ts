@@ -1,6 +1,7 @@
 import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import type { Member } from '../shard/configuration.ts'
+import type { TopicConfigs } from './topic-configs.ts'
 
 /**
  * The group ID of the meta shard, which holds the cluster metadata: the members, the cluster's settings, each shard's
@@ -137,6 +138,10 @@ export interface StreamRecord {
   readonly compactAfterMs?: number
   /** Absent if the stream uses the default. */
   readonly partitioner?: Partitioner
+  /** Absent if no Kafka client has set any. */
+  readonly configs?: TopicConfigs
+  /** The number of changes to this record since feature level 6. Absent: 0. */
+  readonly revision?: number
   /** The creation time by the log clock of the meta shard. */
   readonly createdMs: number
   /** The nonce of the request that created the stream. */

@@ -19,10 +19,14 @@ export function partitionKey({ name, slots }: StreamPlacement, partition: number
     : fromUtf8(`{${tagOfSlot(slot)}}${name}/${partition}`)
 }
 
+function slotOfPartition({ name, slots }: StreamPlacement, partition: number): number {
+  return slots?.[partition] ?? slotOf(fromUtf8(`${name}/${partition}`))
+}
+
 /** The stream's first partition in the shard, to which the shard writes its own records. Null if there is none. */
 export function partitionIn(stream: StreamRecord, shard: number, shardCount: number): number | null {
   for (let partition = 0; partition < stream.partitions; partition++)
-    if (shardOfSlot(slotOf(partitionKey(stream, partition)), shardCount) === shard) return partition
+    if (shardOfSlot(slotOfPartition(stream, partition), shardCount) === shard) return partition
   return null
 }
 
@@ -42,11 +46,16 @@ export interface SlotChoiceInput {
 }
 
 /**
- * Chooses the slots of a new stream, spread over as many shards and leaders as possible. Ties go first to the slot that
+ * Chooses the slots of a stream's partitions after those in `existing`, spread over as many shards and leaders as possible. Ties go first to the slot that
  * follows from the name, which saves a hop for clients that know only names, and then to the shard with the fewest
  * partitions. Returns null if the name has a hash tag.
  */
-export function chooseSlots(name: string, partitions: number, input: SlotChoiceInput): number[] | null {
+export function chooseSlots(
+  name: string,
+  partitions: number,
+  input: SlotChoiceInput,
+  existing: readonly number[] = [],
+): number[] | null {
   const { shardCount, streams, leaderOf, random } = input
   const named = Array.from({ length: partitions }, (_, partition) => fromUtf8(`${name}/${partition}`))
   if (hashTag(named[0]!).length < named[0]!.length) return null
@@ -54,10 +63,15 @@ export function chooseSlots(name: string, partitions: number, input: SlotChoiceI
   const held = new Array<number>(shardCount).fill(0)
   for (const stream of streams)
     for (let partition = 0; partition < stream.partitions; partition++)
-      held[shardOfSlot(slotOf(partitionKey(stream, partition)), shardCount)]!++
+      held[shardOfSlot(slotOfPartition(stream, partition), shardCount)]!++
   const own = new Array<number>(shardCount).fill(0)
   const ownOfLeader = new Map(leaders.map(leader => [leader, 0]))
-  return named.map(key => {
+  const take = (shard: number) => {
+    own[shard]!++
+    ownOfLeader.set(leaders[shard]!, ownOfLeader.get(leaders[shard]!)! + 1)
+  }
+  for (const slot of existing) take(shardOfSlot(slot, shardCount))
+  return named.slice(existing.length).map(key => {
     const slot = slotOf(key)
     const natural = shardOfSlot(slot, shardCount)
     const cost = (shard: number) => [
@@ -68,8 +82,7 @@ export function chooseSlots(name: string, partitions: number, input: SlotChoiceI
     ]
     let best = natural
     for (let shard = 0; shard < shardCount; shard++) if (isLess(cost(shard), cost(best))) best = shard
-    own[best]!++
-    ownOfLeader.set(leaders[best]!, ownOfLeader.get(leaders[best]!)! + 1)
+    take(best)
     if (best === natural) return slot
     const { from, to } = slotsOfShard(best, shardCount)
     // A random slot lets partitions separate when they are restored into a cluster with more shards.
@@ -106,4 +119,6 @@ export interface PartitionLocation {
   readonly key: Bytes
   /** Present if the stream is compacted. */
   readonly isCompacted?: true
+  /** Present if the stream has Kafka's `LogAppendTime`. */
+  readonly usesAppendTime?: true
 }

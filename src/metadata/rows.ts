@@ -8,7 +8,8 @@ import type { BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from '.
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
- * The rows are `cluster` (ID, settings and counters), `nodes`, `streams`, `fences`, `producer` and `shard:<group>`.
+ * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `producer`, `shard:<group>` and those of
+ * stream-catalog.ts.
  */
 
 export interface ClusterRow {
@@ -31,7 +32,6 @@ export interface ClusterRow {
 
 export const clusterKey = fromUtf8('cluster')
 export const nodesKey = fromUtf8('nodes')
-export const streamsKey = fromUtf8('streams')
 export const fencesKey = fromUtf8('fences')
 export const shardKey = (group: number) => fromUtf8(`shard:${group}`)
 

@@ -18,29 +18,28 @@ import {
   id,
   json,
   list,
-  load,
   loadCluster,
   ofLevel3,
   optional,
   type Shape,
-  store,
   storeCluster,
-  streamsKey,
   text,
 } from './rows.ts'
+import { StreamCatalog } from './stream-catalog.ts'
+import { checkConfigs, configsField, isTopicConfigs, type TopicConfigs } from './topic-configs.ts'
 
 /**
- * The limits of the stream catalog, which is one row of the meta shard. The catalog assigns stream IDs and never reuses
- * one. All stored data refers to the ID, so a stream that is recreated under an old name starts empty. Only
- * META.STREAM.EXTEND changes a stream's partition count, because that moves keys between partitions.
+ * The limits of the stream catalog (stream-catalog.ts). The catalog assigns stream IDs and never reuses one. All stored
+ * data refers to the ID, so a stream that is recreated under an old name starts empty. A stream can gain partitions, but
+ * never loses one.
  */
 export const streamLimits = {
   nameBytesMax: 255,
   /** The limit per stream. */
   partitionsMax: 1024,
   /** The limits per cluster. Each partition is a log with its own files on every replica. */
-  streamsMax: 1_000,
-  allPartitionsMax: 10_000,
+  streamsMax: 20_000,
+  allPartitionsMax: 50_000,
   retentionMsMin: 1_000,
   compactAfterMsMin: 1_000,
   /** Leaves the same number of IDs available above it. */
@@ -48,6 +47,9 @@ export const streamLimits = {
   /** Retention by size deletes whole 64 MiB segments, so a smaller limit could not be met. */
   retentionBytesMin: 64 * 1024 * 1024,
 } as const
+
+/** The limits per cluster below feature level 6. */
+const unpagedLimits = { streamsMax: 1_000, allPartitionsMax: 10_000 } as const
 
 /** The stream for Proglog clients, whose API has no stream names. It is created on first use. */
 export const defaultStream = 'default'
@@ -67,6 +69,8 @@ export interface CreateStreamRequest {
 export const recordedSlotsLevel = 3
 /** The first feature level at which a stream can have a partitioner other than the default. */
 export const partitionerLevel = 5
+/** The first feature level at which a stream has Kafka configs, and at which its partitions and compaction can change. */
+export const alterationLevel = 6
 
 export interface PlaceStreamRequest extends CreateStreamRequest {
   /** The permanent slot of each partition. */
@@ -75,6 +79,8 @@ export interface PlaceStreamRequest extends CreateStreamRequest {
   readonly compactAfterMs?: number
   /** Absent for the default. The sender must have checked that the cluster is at `partitionerLevel`. */
   readonly partitioner?: Partitioner
+  /** The sender must have checked that the cluster is at `alterationLevel`. */
+  readonly configs?: TopicConfigs
   /** The lowest ID to assign, so that a restored stream never has an ID that readers of the old one still hold. */
   readonly leastId?: number
 }
@@ -89,11 +95,18 @@ export interface FindStreamRequest {
   readonly name: string
 }
 
-/** An absent field is left unchanged, and null removes the limit. */
-export interface ChangeStreamRequest extends DeleteStreamRequest {
+/** An absent field is left unchanged, and null removes the setting. All but the retention need `alterationLevel`. */
+export interface ChangedSettings {
   readonly retentionMs?: number | null
   readonly retentionBytes?: number | null
+  readonly compactAfterMs?: number | null
+  /** Replaces all configs. */
+  readonly configs?: TopicConfigs
+  /** The change fails with STREAM_CHANGED unless the stream has this revision. */
+  readonly ifRevision?: number
 }
+
+export interface ChangeStreamRequest extends DeleteStreamRequest, ChangedSettings {}
 
 /** Throws INVALID_ARGUMENT. */
 export function checkStreamName(name: string): void {
@@ -147,8 +160,6 @@ function checkAtLeast(
 }
 
 const retention = (value: unknown) => value === null || id(value)
-const loadStreams = (keyspace: Parameters<Command['run']>[0]) =>
-  load<StreamRecord[]>(keyspace, streamsKey) ?? []
 
 const createShape: Shape<CreateStreamRequest> = {
   name: text,
@@ -171,11 +182,13 @@ const place = define<PlaceStreamRequest>(
     slots: list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax),
     compactAfterMs: optional(id),
     partitioner: optional(isPartitioner),
+    configs: optional(isTopicConfigs),
     leastId: optional(value => id(value) && (value as number) <= streamLimits.leastIdMax),
   },
   (keyspace, request) => {
     const { slots, partitions, compactAfterMs } = request
     checkCompactAfter(compactAfterMs)
+    checkConfigs(request.configs)
     if (slots.length !== partitions)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `${slots.length} slots`,
@@ -185,6 +198,7 @@ const place = define<PlaceStreamRequest>(
       slots,
       ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
       ...partitionerField(request.partitioner),
+      ...configsField(request.configs),
     })
   },
 )
@@ -192,20 +206,20 @@ const place = define<PlaceStreamRequest>(
 function addStream(
   keyspace: Keyspace,
   request: CreateStreamRequest & Pick<PlaceStreamRequest, 'leastId'>,
-  placement: Pick<StreamRecord, 'slots' | 'compactAfterMs' | 'partitioner'>,
+  placement: Pick<StreamRecord, 'slots' | 'compactAfterMs' | 'partitioner' | 'configs'>,
 ): Reply {
   const cluster = loadCluster(keyspace)
   const { name, partitions, retentionMs, retentionBytes, nonce, ifMissing, leastId = 0 } = request
   checkStreamName(name)
   checkPartitions(partitions)
   checkRetention(request)
-  const streams = loadStreams(keyspace)
-  const known = streams.find(each => each.name === name)
+  const catalog = new StreamCatalog(keyspace)
+  const known = catalog.find(name)
   if (known !== undefined) {
     if (ifMissing || known.nonce === nonce) return json(known)
     throw new RoundhouseError('STREAM_EXISTS', { stream: name })
   }
-  checkCapacity(streams, partitions)
+  checkCapacity(catalog, 1, partitions)
   const stream: StreamRecord = {
     name,
     id: Math.max(nextStreamOf(cluster), leastId),
@@ -216,18 +230,19 @@ function addStream(
     createdMs: keyspace.nowMs,
     nonce,
   }
-  store(keyspace, streamsKey, [...streams, stream])
+  catalog.put(stream)
   storeCluster(keyspace, { ...cluster, nextStream: stream.id + 1 })
   return json(stream)
 }
 
-function checkCapacity(streams: readonly StreamRecord[], partitions: number): void {
-  const { streamsMax, allPartitionsMax } = streamLimits
-  if (streams.length >= streamsMax)
-    throw new RoundhouseError('OVERLOADED', { what: 'streams of the cluster', max: streamsMax })
-  const all = streams.reduce((sum, each) => sum + each.partitions, partitions)
-  if (all > allPartitionsMax)
-    throw new RoundhouseError('OVERLOADED', { what: 'partitions of all streams', max: allPartitionsMax })
+/** Throws STREAMS_FULL unless the catalog can take that many more streams and partitions. */
+function checkCapacity(catalog: StreamCatalog, streams: number, partitions: number): void {
+  const { streamsMax, allPartitionsMax } = catalog.isPaged ? streamLimits : unpagedLimits
+  const { totals } = catalog
+  if (totals.streams + streams > streamsMax)
+    throw new RoundhouseError('STREAMS_FULL', { what: 'streams', max: streamsMax })
+  if (totals.partitions + partitions > allPartitionsMax)
+    throw new RoundhouseError('STREAMS_FULL', { what: 'partitions', max: allPartitionsMax })
 }
 
 /**
@@ -235,13 +250,12 @@ function checkCapacity(streams: readonly StreamRecord[], partitions: number): vo
  */
 const remove = define<DeleteStreamRequest>('META.STREAM.DELETE', { name: text, id }, (keyspace, request) => {
   const cluster = loadCluster(keyspace)
-  const streams = loadStreams(keyspace)
-  const left = streams.filter(each => each.name !== request.name || each.id !== request.id)
-  if (left.length === streams.length) return json({})
+  const catalog = new StreamCatalog(keyspace)
+  if (catalog.find(request.name)?.id !== request.id) return json({})
   const fence = loadFences(keyspace).fences.find(({ streamId }) => streamId === request.id)
   if (fence !== undefined)
     throw new RoundhouseError('STREAM_IN_USE', { stream: request.name, fence: fence.name })
-  store(keyspace, streamsKey, left)
+  catalog.remove(request.name)
   storeCluster(keyspace, cluster)
   return json({})
 })
@@ -251,28 +265,45 @@ const changeShape: Shape<ChangeStreamRequest> = {
   id,
   retentionMs: optional(retention),
   retentionBytes: optional(retention),
+  compactAfterMs: optional(retention),
+  configs: optional(isTopicConfigs),
+  ifRevision: optional(id),
 }
 
 /** Throws NO_SUCH_STREAM. */
 function findStream(keyspace: Keyspace, name: string, id?: number): StreamRecord {
-  const known = loadStreams(keyspace).find(each => each.name === name && (id === undefined || each.id === id))
-  if (known === undefined) throw new RoundhouseError('NO_SUCH_STREAM', { stream: name })
+  const known = new StreamCatalog(keyspace).find(name)
+  if (known === undefined || known.id !== (id ?? known.id))
+    throw new RoundhouseError('NO_SUCH_STREAM', { stream: name })
   return known
 }
 
 function storeChanged(keyspace: Keyspace, cluster: ClusterRow, changed: StreamRecord): Reply {
-  const streams = loadStreams(keyspace).map(each => (each.id === changed.id ? changed : each))
-  store(keyspace, streamsKey, streams)
+  const catalog = new StreamCatalog(keyspace)
+  const stream = catalog.isPaged ? { ...changed, revision: revisionOf(changed) + 1 } : changed
+  catalog.put(stream)
   storeCluster(keyspace, cluster)
-  return json(changed)
+  return json(stream)
 }
 
 const change = define<ChangeStreamRequest>('META.STREAM.CHANGE', changeShape, (keyspace, request) => {
   const cluster = loadCluster(keyspace)
   checkRetention(request)
+  checkCompactAfter(request.compactAfterMs)
+  checkConfigs(request.configs)
   const known = findStream(keyspace, request.name, request.id)
+  if (request.ifRevision !== undefined && request.ifRevision !== revisionOf(known))
+    throw new RoundhouseError('STREAM_CHANGED', { stream: known.name })
   const { retentionMs = known.retentionMs, retentionBytes = known.retentionBytes } = request
-  const changed: StreamRecord = { ...known, retentionMs, retentionBytes }
+  const { compactAfterMs = known.compactAfterMs, configs = known.configs } = request
+  // JSON omits the undefined fields.
+  const changed = {
+    ...known,
+    retentionMs,
+    retentionBytes,
+    compactAfterMs: compactAfterMs ?? undefined,
+    configs: configsField(configs).configs,
+  } as StreamRecord
   if (JSON.stringify(changed) === JSON.stringify(known)) return json(known)
   return storeChanged(keyspace, cluster, changed)
 })
@@ -283,10 +314,7 @@ export interface ExtendStreamRequest extends DeleteStreamRequest {
   readonly slots: readonly number[]
 }
 
-/**
- * Appends partitions in additional slots, for streams to which each shard writes its own records. This changes which
- * partition a producer's key maps to.
- */
+/** Appends partitions in the given slots. This changes which partition a producer's key maps to. */
 const extend = define<ExtendStreamRequest>(
   'META.STREAM.EXTEND',
   {
@@ -300,7 +328,9 @@ const extend = define<ExtendStreamRequest>(
     const known = findStream(keyspace, name, id)
     if (known.partitions !== partitions) return json(known)
     checkPartitions(partitions + slots.length)
-    checkCapacity(loadStreams(keyspace), slots.length)
+    const catalog = new StreamCatalog(keyspace)
+    // Below feature level 6, this fails in a cluster that cannot take another stream.
+    checkCapacity(catalog, catalog.isPaged ? 0 : 1, slots.length)
     const placement = known.slots ?? slotsByName(name, partitions)
     const extended = { ...known, partitions: partitions + slots.length, slots: [...placement, ...slots] }
     return storeChanged(keyspace, cluster, extended)
@@ -323,6 +353,8 @@ const find = define<FindStreamRequest>(
 
 /** Returns the current epoch, which a node's local metadata must reach to be up to date. */
 const epoch = define<object>('META.EPOCH', {}, keyspace => json(loadCluster(keyspace).epoch), 'read')
+
+export const revisionOf = ({ revision = 0 }: Pick<StreamRecord, 'revision'>) => revision
 
 export function nextStreamOf(cluster: ClusterRow): number {
   return cluster.nextStream ?? 1

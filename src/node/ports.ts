@@ -10,6 +10,8 @@ import type { Slices } from '../lib/slices.ts'
 import type { RestoreRequest } from '../metadata/backups.ts'
 import type { BackupRecord, StreamRecord } from '../metadata/metadata.ts'
 import type { PartitionLocation } from '../metadata/partition-slots.ts'
+import type { ChangedSettings } from '../metadata/streams.ts'
+import type { TopicConfigs } from '../metadata/topic-configs.ts'
 import type {
   Outbox,
   PeerMessage,
@@ -426,10 +428,27 @@ export interface StreamOptions {
   readonly compactAfterMs?: number
   /** The hash that maps keys to partitions. Absent: the default. */
   readonly partitioner?: Partitioner
+  readonly configs?: TopicConfigs
   /** The minimum ID for the new stream. By default it gets the next free one. */
   readonly leastId?: number
   /** If true, an existing stream with this name is not an error. */
   readonly ifMissing: boolean
+}
+
+export interface ProducedEncoded {
+  /** The offset of the first record. For a duplicate, it is the original one. */
+  readonly offset: number
+  /** The partition's start. */
+  readonly start: number
+  /** The time of the append. It is unknown for a duplicate that other records have followed. */
+  readonly timestampMs?: number | undefined
+}
+
+export interface StreamChanges extends ChangedSettings {
+  /** The new number of partitions, which cannot be less than the current one. */
+  readonly partitions?: number
+  /** The change fails with STREAM_CHANGED unless the stream has this ID. */
+  readonly ifId?: number
 }
 
 export interface PartitionStatus {
@@ -468,22 +487,25 @@ export interface LogServer {
 export interface StreamService {
   create(options: StreamOptions): Promise<StreamRecord>
   /** Absent fields are left unchanged. */
-  change(
-    name: string,
-    retention: { readonly retentionMs?: number | null; readonly retentionBytes?: number | null },
-  ): Promise<StreamRecord>
-  /** Resolves once the stream accepts no more records. Existing records are deleted asynchronously. */
-  delete(name: string): Promise<void>
+  change(name: string, changes: StreamChanges): Promise<StreamRecord>
+  /**
+   * Resolves once the stream accepts no more records. Existing records are deleted asynchronously. With `id`, a stream
+   * that has another ID counts as missing.
+   */
+  delete(name: string, id?: number): Promise<void>
   /** Sorted by name. */
   list(): readonly StreamRecord[]
+  /** Returns the stream with this name or ID if `list` has it. */
+  known(stream: string | number): StreamRecord | undefined
+  /** Reads the stream's record linearizably. It does not create `default`. */
+  current(name: string): Promise<StreamRecord>
   /** Waits briefly until `list` shows the changes made through other nodes. It gives up if the meta shard is unavailable. */
   catchUp(): Promise<void>
   describe(name: string): Promise<StreamDescription>
   /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
   truncate(name: string, partition: number, before: number): Promise<number>
   produce(batch: Batch): Promise<Produced>
-  /** Returns the offset of the first record, which for a duplicate is the original one, and the partition's start. */
-  produceEncoded(batch: EncodedBatch): Promise<{ readonly offset: number; readonly start: number }>
+  produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded>
   /** Returns an ID that no other idempotent producer has. */
   newProducerId(): Promise<number>
   /** Like `seek`, but a record that has a producer's timestamp is compared by that. Null if no record matches. */

@@ -80,6 +80,8 @@ const descriptions: Record<ErrorCode, string> = {
   STALE_GENERATION: 'The consumer used an outdated generation of its group.',
   STORAGE_FAILED: 'The storage of the node failed. The other replicas decide the outcome of the write.',
   STORE_MISMATCH: 'The node ID is registered with a different data directory. Use `roundhouse replace`.',
+  STREAMS_FULL: 'The cluster has reached its limit of streams or partitions.',
+  STREAM_CHANGED: 'Other requests kept changing the stream while this one tried to.',
   STREAM_EXISTS: 'A stream with this name already exists.',
   PRODUCER_FENCED: 'An idempotent Kafka producer sent a batch with an earlier epoch than its last one.',
   PRODUCER_SEQUENCE:

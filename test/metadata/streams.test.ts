@@ -109,12 +109,13 @@ describe('META.STREAM.CREATE', () => {
 
   it('rejects streams beyond the limits of the cluster', () => {
     const meta = bootstrapped()
+    meta.level = 6
     const { partitionsMax, allPartitionsMax } = streamLimits
     for (let i = 0; i < Math.floor(allPartitionsMax / partitionsMax); i++)
       meta.create(`s${i}`, { partitions: partitionsMax })
-    assert.throws(() => meta.create('more', { partitions: partitionsMax }), rejection('OVERLOADED'))
+    assert.throws(() => meta.create('more', { partitions: partitionsMax }), rejection('STREAMS_FULL'))
     meta.create('fits', { partitions: allPartitionsMax % partitionsMax })
-    assert.throws(() => meta.create('one more'), rejection('OVERLOADED'))
+    assert.throws(() => meta.create('one more'), rejection('STREAMS_FULL'))
   })
 
   it('rejects a malformed request', () => {
@@ -189,5 +190,53 @@ describe('the cluster metadata', () => {
   it('has no streams until one is created', () => {
     const { streams, nextStream } = bootstrapped().metadata
     assert.deepEqual([streams.size, nextStream], [0, 1])
+  })
+})
+
+describe('the catalog from feature level 6', () => {
+  const names = (meta: Catalog) => [...meta.metadata.streams.keys()].sort()
+
+  it('keeps the streams of earlier levels, and its pages if an entry of such a level follows', () => {
+    const meta = bootstrapped()
+    const [first] = ['a', 'b'].map(name => meta.create(name))
+    assert.deepEqual(names(meta), ['a', 'b'])
+    meta.level = 6
+    meta.create('c')
+    assert.deepEqual(meta.metadata.streams.get('a'), first)
+    meta.level = 5
+    meta.create('d')
+    meta.run('META.STREAM.DELETE', first)
+    assert.deepEqual(names(meta), ['b', 'c', 'd'])
+    assert.throws(() => meta.create('b'), rejection('STREAM_EXISTS'))
+  })
+
+  it('takes more than 1,000 streams, and parses only the page that has changed', () => {
+    const meta = bootstrapped()
+    for (let i = 0; i < 10; i++) meta.create(`wide${i}`, { partitions: 1_000 })
+    assert.throws(() => meta.create('more'), /at most 10000 partitions/)
+    meta.level = 6
+    for (let i = 0; i < 1_200; i++) meta.create(`s${i}`)
+    const before = meta.metadata.streams
+    meta.create('more')
+    const parsed = [...meta.metadata.streams].filter(([name, stream]) => before.get(name) !== stream)
+    assert.equal(meta.metadata.streams.size, 1_211)
+    assert.ok(parsed.length < 20, `${parsed.length} streams were parsed`)
+  })
+
+  it('changes a stream only at the expected revision', () => {
+    const meta = bootstrapped()
+    meta.level = 6
+    const { name, id } = meta.create('a')
+    const change = (settings: object) =>
+      meta.run<StreamRecord>('META.STREAM.CHANGE', { name, id, ...settings })
+    const configs = { 'cleanup.policy': 'compact' }
+    const changed = change({ compactAfterMs: 1_000, configs, ifRevision: 0 })
+    assert.deepEqual([changed.compactAfterMs, changed.configs, changed.revision], [1_000, configs, 1])
+    assert.throws(() => change({ retentionMs: 1_000, ifRevision: 0 }), rejection('STREAM_CHANGED'))
+    assert.deepEqual(change({ configs }), changed)
+    const cleared = change({ compactAfterMs: null, configs: {} })
+    assert.deepEqual(['compactAfterMs' in cleared, 'configs' in cleared], [false, false])
+    assert.throws(() => change({ configs: { a: 1 } }), rejection('INVALID_ARGUMENT'))
+    assert.throws(() => change({ configs: { a: 'x'.repeat(5_000) } }), rejection('TOO_LARGE'))
   })
 })

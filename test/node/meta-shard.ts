@@ -40,10 +40,15 @@ export class MetaShard {
   private readonly machine = new StateMachine(this.rows, metaCommands)
   private readonly reader = new MetadataReader()
   private index = 0
+  /** The feature level of the next entries. */
+  level = 1
 
   apply(command: string, request: unknown): Applied {
     const operations = [{ command, args: [fromUtf8(JSON.stringify(request))] }]
-    return this.machine.apply(++this.index, encodeEnvelope({ timestampMs: 0, session: null, operations }))
+    return this.machine.apply(
+      ++this.index,
+      encodeEnvelope({ timestampMs: 0, session: null, operations, level: this.level }),
+    )
   }
 
   /** Returns the command's reply or throws its error. */

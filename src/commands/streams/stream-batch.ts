@@ -39,8 +39,12 @@ function hasExtensions(packed: Bytes): boolean {
  * Returns the number of records. It creates no objects for them, because there may be millions. Throws
  * INVALID_ARGUMENT, TOO_LARGE.
  */
-export function checkPacked(packed: Bytes, recordsMax: number, earlier = 0): number {
-  const { valueBytesMax } = limits
+export function checkPacked(
+  packed: Bytes,
+  recordsMax: number,
+  earlier = 0,
+  recordBytesMax: number = limits.valueBytesMax,
+): number {
   const notPacked = (reason: string) =>
     new RoundhouseError('INVALID_ARGUMENT', {
       what: `records of ${packed.length} bytes: ${reason}`,
@@ -51,8 +55,8 @@ export function checkPacked(packed: Bytes, recordsMax: number, earlier = 0): num
     for (const walk = new PackedWalk(packed); walk.next(); ) {
       if (earlier + ++records > recordsMax) throw notPacked(`more than ${recordsMax} in a call`)
       const bytes = walk.to - walk.from
-      if (bytes > valueBytesMax)
-        throw new RoundhouseError('TOO_LARGE', { what: 'record', bytes, max: valueBytesMax })
+      if (bytes > recordBytesMax)
+        throw new RoundhouseError('TOO_LARGE', { what: 'record', bytes, max: recordBytesMax })
       checkRecord(packed.subarray(walk.from, walk.to))
     }
   } catch (error) {

@@ -1,5 +1,9 @@
-/** The appends of Kafka producers. Both commands return the offset of the first record and the partition's start. */
+/**
+ * The appends of Kafka producers. Both commands return the offset of the first record, the partition's start and, if the
+ * batch is the partition's last, the time of its append.
+ */
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { limits } from '../../keyspace/limits.ts'
 import type { BatchSequence } from '../../keyspace/streams/producers.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Reply, write } from '../command.ts'
@@ -8,6 +12,8 @@ import { checkPacked, packedOf } from './stream-batch.ts'
 
 /** A producer's batch cannot be divided. This is more than fits in the 1 MiB that Kafka allows by default. */
 export const producedRecordsMax = 200_000
+
+const appendTimeLevel = 6
 
 const shared = { since: 5, isInternal: true, isRouted: true, mayBeAtomic: false, isPacked: true } as const
 
@@ -35,7 +41,7 @@ export const streamProduceOnce = write({
 
 function check(args: readonly Bytes[]): void {
   partitionOf(args)
-  checkPacked(args[3]!, producedRecordsMax)
+  checkPacked(args[3]!, producedRecordsMax, 0, limits.callBytesMax)
 }
 
 function sequenceOf(args: readonly Bytes[]): BatchSequence {
@@ -47,7 +53,7 @@ function sequenceOf(args: readonly Bytes[]): BatchSequence {
 }
 
 function produce(
-  { partitions, producers }: Keyspace,
+  { partitions, producers, level }: Keyspace,
   args: readonly Bytes[],
   batch: BatchSequence | null,
 ): Reply {
@@ -58,5 +64,8 @@ function produce(
   const isDeleted = partitions.find(id) === null && partitions.isGone(id.stream)
   const offset =
     batch === null || isDeleted ? append() : producers.appendOnce(id, batch, records.count, append)
-  return texts(offset, partitions.find(id)!.start)
+  const { start, end, timestampMs } = partitions.find(id)!
+  return level >= appendTimeLevel && end === offset + records.count
+    ? texts(offset, start, timestampMs)
+    : texts(offset, start)
 }

@@ -350,9 +350,9 @@ export class Partitions {
    */
   drop(next: number, alive: readonly number[]): number {
     const known = this.gone()
-    const reported = { next, alive }
+    const reported = { next, alive: alive.toSorted((a, b) => a - b) }
     const [longer, shorter] = known.next > next ? [known, reported] : [reported, known]
-    const both = longer.alive.filter(id => id < longer.next && !isGone(shorter, id)).sort((a, b) => a - b)
+    const both = longer.alive.filter(id => id < longer.next && !isGone(shorter, id))
     const merged = { next: longer.next, alive: [...new Set(both)] }
     if (merged.next === known.next && merged.alive.length === known.alive.length) return 0
     this.keys.rows.put(systemRows.streams, encodeGone(merged))
@@ -490,8 +490,14 @@ export function decodePartition(bytes: Bytes): Partition {
   }
 }
 
-function isGone({ next, alive }: GoneStreams, stream: number): boolean {
-  return stream < next && !alive.includes(stream)
+export function isGone({ next, alive }: GoneStreams, stream: number): boolean {
+  let low = 0
+  for (let high = alive.length; low < high; ) {
+    const middle = (low + high) >>> 1
+    if (alive[middle]! < stream) low = middle + 1
+    else high = middle
+  }
+  return stream < next && alive[low] !== stream
 }
 
 function encodeGone({ next, alive }: GoneStreams): Bytes {

@@ -33,13 +33,17 @@ export type BatchLimits = Readonly<Record<keyof typeof produceLimits, number>>
 export const kafkaLimits: BatchLimits = {
   ...produceLimits,
   recordsMax: producedRecordsMax,
-  keyBytesMax: produceLimits.recordBytesMax,
+  keyBytesMax: produceLimits.batchBytesMax,
   headersMax: 10_000,
-  headerNameBytesMax: produceLimits.recordBytesMax,
+  headerNameBytesMax: produceLimits.batchBytesMax,
 }
 
 /** A copy accepts every record that a stream can have. Each of its records also takes a timestamp argument. */
-export const copyLimits: BatchLimits = { ...kafkaLimits, recordsMax: 5_000 }
+export const copyLimits: BatchLimits = {
+  ...kafkaLimits,
+  recordsMax: 5_000,
+  recordBytesMax: produceLimits.batchBytesMax,
+}
 
 /** Encodes each record in its stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function encodeBatch(
@@ -62,7 +66,7 @@ export function packBatch(records: readonly ProducedRecord[], allowed: BatchLimi
   const walk = new PackedWalk(packed.bytes)
   for (const record of records) {
     walk.next()
-    checkEncoded(record, packed.bytes, walk.from, walk.to)
+    checkEncoded(record, packed.bytes, walk.from, walk.to, allowed)
   }
   const { length } = packed.bytes
   if (length > batchBytesMax) tooLarge('batch', length, batchBytesMax)
@@ -103,8 +107,13 @@ function checkNull({ value, isNull }: Pick<ProducedRecord, 'value' | 'isNull'>, 
 
 const positions = new RecordPositions()
 
-function checkEncoded({ crc }: ProducedRecord, bytes: Bytes, from: number, to: number): void {
-  const { recordBytesMax } = produceLimits
+function checkEncoded(
+  { crc }: ProducedRecord,
+  bytes: Bytes,
+  from: number,
+  to: number,
+  { recordBytesMax }: BatchLimits,
+): void {
   if (to - from > recordBytesMax) tooLarge('record', to - from, recordBytesMax)
   if (crc === undefined) return
   const record = bytes.subarray(from, to)

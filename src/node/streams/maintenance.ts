@@ -1,7 +1,9 @@
+import { type GoneStreams, isGone } from '../../keyspace/streams/partitions.ts'
 import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { ClusterMetadata, StreamRecord } from '../../metadata/metadata.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import { partitionKey } from '../../metadata/partition-slots.ts'
+import { tombstoneMsMinOf } from '../../metadata/topic-configs.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 
@@ -21,7 +23,7 @@ export interface MaintenanceOptions extends Pick<NodeContext, 'timeMs' | 'log' |
 export const maintenanceLimits = {
   /** Interval between checks of retention. */
   retainMs: 10_000,
-  /** How long a tombstone is retained. A consumer of a compacted stream must read it within this time. */
+  /** How long a tombstone is retained, unless its stream asks for longer. A consumer of a compacted stream must read it within this time. */
   deletionMs: 24 * 3_600_000,
   /** Interval between searches for partitions of deleted streams; a deletion triggers one at once. */
   sweepMs: 60_000,
@@ -29,16 +31,9 @@ export const maintenanceLimits = {
 } as const
 
 /**
- * The deleted streams: every ID below `next` except those in `alive`. Higher IDs may belong to streams that this copy of the
- * metadata does not have yet.
+ * Returns the deleted streams in a canonical form, in which `next - 1` is deleted unless nothing is. Creating a stream does
+ * not change it. Higher IDs may belong to streams that this copy of the metadata does not have yet.
  */
-export interface GoneStreams {
-  readonly next: number
-  /** In ascending order. */
-  readonly alive: readonly number[]
-}
-
-/** Returns a canonical form, in which `next - 1` is deleted unless nothing is. Creating a stream does not change it. */
 export function goneOf({
   streams,
   nextStream,
@@ -47,10 +42,6 @@ export function goneOf({
   let next = nextStream
   while (alive.at(-1) === next - 1) next = alive.pop()!
   return { next, alive }
-}
-
-function isGone({ next, alive }: GoneStreams, id: number): boolean {
-  return id < next && !alive.includes(id)
 }
 
 export class StreamMaintenance {
@@ -108,7 +99,9 @@ export class StreamMaintenance {
         for (const each of left) {
           const { stream, partition, key } = each
           const beforeMs = Math.max(0, this.options.timeMs() - stream.compactAfterMs!)
-          if (await this.compactStep({ key, id: stream.id, partition }, beforeMs, 'stale'))
+          if (
+            await this.compactStep({ key, id: stream.id, stream: stream.name, partition }, beforeMs, 'stale')
+          )
             unfinished.push(each)
         }
         left = unfinished
@@ -123,12 +116,15 @@ export class StreamMaintenance {
 
   /** Returns true if there may be more to compact and no other compaction is in progress. */
   private async compactStep(
-    { key, id, partition }: Pick<PartitionLocation, 'key' | 'id' | 'partition'>,
+    { key, id, stream, partition }: Omit<PartitionLocation, 'shard'>,
     beforeMs: number,
     read: Call['read'],
   ): Promise<boolean> {
     const partitionKey = [key, ...[id, partition].map(text)]
-    const deletedBeforeMs = text(Math.max(0, this.options.timeMs() - maintenanceLimits.deletionMs))
+    const ownMs = tombstoneMsMinOf(this.options.metadata()?.streams.get(stream) ?? {})
+    const deletedBeforeMs = text(
+      Math.max(0, this.options.timeMs() - Math.max(ownMs, maintenanceLimits.deletionMs)),
+    )
     const request = plainCall(
       'STREAM.COMPACTABLE',
       [...partitionKey, text(beforeMs), deletedBeforeMs],

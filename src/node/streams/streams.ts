@@ -1,5 +1,4 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
-import { partitionerField } from '../../api/streams/partitioner.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { recordsIn } from '../../commands/streams/records-reply.ts'
 import { streamBatch } from '../../commands/streams/stream-batch.ts'
@@ -14,28 +13,10 @@ import { rejectWhileRestoring } from '../../metadata/backups.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../metadata/metadata.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
-import {
-  argsOf,
-  chooseSlots,
-  partitionIn,
-  partitionKey,
-  slotsByName,
-  slotsInAllShards,
-} from '../../metadata/partition-slots.ts'
+import { argsOf, partitionKey } from '../../metadata/partition-slots.ts'
 import { newProducerId } from '../../metadata/producer-ids.ts'
-import {
-  type ChangeStreamRequest,
-  type CreateStreamRequest,
-  checkCompactAfter,
-  checkPartitions,
-  checkRetention,
-  checkStreamName,
-  type DeleteStreamRequest,
-  type ExtendStreamRequest,
-  type PlaceStreamRequest,
-  partitionerLevel,
-  recordedSlotsLevel,
-} from '../../metadata/streams.ts'
+import { checkStreamName, type DeleteStreamRequest } from '../../metadata/streams.ts'
+import { usesAppendTime } from '../../metadata/topic-configs.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { WaitRequest } from '../peer-methods.ts'
 import {
@@ -48,10 +29,12 @@ import {
   type LogServer,
   type PartitionStatus,
   type Produced,
+  type ProducedEncoded,
   type ProducedRecord,
   plainCall,
   type ReadOptions,
   type ReadRecords,
+  type StreamChanges,
   type StreamDescription,
   type StreamOptions,
   type StreamService,
@@ -61,6 +44,7 @@ import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
 import { AppendQueue } from './append-queue.ts'
 import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
+import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
 import { named, StreamNames } from './names.ts'
@@ -88,8 +72,9 @@ export class Streams implements StreamService {
   private readonly maintenance: StreamMaintenance
   private readonly appends: AppendQueue
   private readonly names: StreamNames
+  private readonly changes: CatalogChanges
   private readonly sync: CatalogSync
-  private ids: ReadonlySet<number> = new Set()
+  private streams: ClusterMetadata['streams'] = new Map()
   /** The round-robin counter for batches without a key or a session. */
   private turn: number
   readonly counters = { batches: 0, records: 0, reads: 0 }
@@ -99,6 +84,7 @@ export class Streams implements StreamService {
     this.names = new StreamNames(options, name =>
       this.create({ name, partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: true }),
     )
+    this.changes = new CatalogChanges(options, this.names)
     this.sync = new CatalogSync(options)
     this.tails = new StreamTails(options)
     this.maintenance = new StreamMaintenance({
@@ -138,12 +124,12 @@ export class Streams implements StreamService {
     this.tails.progressed(replica)
   }
 
-  registered({ streams, nextStream }: ClusterMetadata): void {
-    this.names.registered(nextStream)
-    const ids = new Set([...streams.values()].map(each => each.id))
-    const gone = [...this.ids].filter(id => !ids.has(id))
-    this.ids = ids
-    for (const id of gone) this.tails.dropped(id)
+  registered({ streams }: ClusterMetadata): void {
+    this.names.registered()
+    if (streams === this.streams) return
+    const gone = [...this.streams.values()].filter(({ name, id }) => streams.get(name)?.id !== id)
+    this.streams = streams
+    for (const { id } of gone) this.tails.dropped(id)
     if (gone.length > 0) this.sweep()
   }
 
@@ -158,96 +144,23 @@ export class Streams implements StreamService {
 
   // --- Metadata -----------------------------------------------------------------------------------------------------
 
-  async create(options: StreamOptions): Promise<StreamRecord> {
-    checkStreamName(options.name)
-    checkPartitions(options.partitions)
-    checkRetention(options)
-    checkCompactAfter(options.compactAfterMs)
-    const { name, partitions, retentionMs, retentionBytes, compactAfterMs, leastId, ifMissing } = options
-    const nonce = Math.floor(this.options.random.next() * 2 ** 48)
-    const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
-    const create = async () => this.names.note(await this.options.meta('META.STREAM.CREATE', request))
-    const slots = this.slotsFor(name, partitions)
-    const hashing = partitionerField(options.partitioner)
-    // A metadata leader of an earlier release would ignore the setting instead of rejecting it.
-    if ('partitioner' in hashing)
-      requireLevel(requireJoined(this.options.metadata()), 'a partitioner', partitionerLevel)
-    const hasMore = compactAfterMs !== undefined || leastId !== undefined || 'partitioner' in hashing
-    if (slots === null && !hasMore) return create()
-    const placement: PlaceStreamRequest = {
-      ...request,
-      slots: slots ?? slotsByName(name, partitions),
-      ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
-      ...(leastId === undefined ? {} : { leastId }),
-      ...hashing,
-    }
-    try {
-      return this.names.note(await this.options.meta('META.STREAM.PLACE', placement))
-    } catch (error) {
-      // The metadata leader has not reached the feature level yet.
-      if (hasMore || !hasCode(error, 'LEVEL_TOO_LOW')) throw error
-      return create()
-    }
+  create(options: StreamOptions): Promise<StreamRecord> {
+    return this.changes.create(options)
   }
 
-  /**
-   * Returns a stream with a partition in every shard, for records that the shards write themselves. If an existing stream
-   * lacks some, it adds them with `maySpread` and throws INVALID_ARGUMENT otherwise.
-   */
-  async inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
-    checkStreamName(name)
-    const { metadata, random, meta } = this.options
-    const { shardCount } = requireJoined(metadata()).settings
-    checkPartitions(shardCount)
-    const stream = this.names.note(
-      await meta<StreamRecord>('META.STREAM.PLACE', {
-        name,
-        partitions: shardCount,
-        retentionMs: null,
-        retentionBytes: null,
-        ifMissing: true,
-        nonce: Math.floor(random.next() * 2 ** 48),
-        slots: slotsInAllShards(shardCount, random),
-      } satisfies PlaceStreamRequest),
-    )
-    const missing = range(0, shardCount).filter(shard => partitionIn(stream, shard, shardCount) === null)
-    if (missing.length === 0) return stream
-    if (maySpread) {
-      const all = slotsInAllShards(shardCount, random)
-      const { id, partitions } = stream
-      const slots = missing.map(shard => all[shard]!)
-      return meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
-    }
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `stream ${name}, which lacks a partition in some shards`,
-      accepted:
-        'the stream of another fence, an unused name for a new stream, or SPREAD to add partitions to this one',
-    })
+  inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
+    return this.changes.inAllShards(name, maySpread)
   }
 
-  /** Returns null below the feature level that stores placements; the stream's name then determines its slots. */
-  private slotsFor(name: string, partitions: number): readonly number[] | null {
-    const { metadata, leaderOf, random } = this.options
-    const known = metadata()
-    if (known === null || known.level < recordedSlotsLevel) return null
-    const { streams, settings } = known
-    const around = { streams: streams.values(), shardCount: settings.shardCount, leaderOf, random }
-    return chooseSlots(name, partitions, around)
+  change(name: string, changes: StreamChanges): Promise<StreamRecord> {
+    return this.changes.change(name, changes)
   }
 
-  async change(
-    name: string,
-    retention: { readonly retentionMs?: number | null; readonly retentionBytes?: number | null },
-  ): Promise<StreamRecord> {
-    checkRetention(retention)
-    const { id } = await this.names.find(name)
-    const request: ChangeStreamRequest = { name: named(name), id, ...retention }
-    return this.options.meta('META.STREAM.CHANGE', request)
-  }
-
-  async delete(name: string): Promise<void> {
-    checkStreamName(named(name))
-    const stream = this.names.known(named(name)) ?? (await this.names.lookUp(named(name)))
+  async delete(name: string, ifId?: number): Promise<void> {
+    // The local record may be that of an earlier stream of the same name, and the current one would survive.
+    const stream = await this.current(name)
+    if (stream.id !== (ifId ?? stream.id))
+      throw new RoundhouseError('NO_SUCH_STREAM', { stream: stream.name })
     const { id, partitions } = stream
     await this.options.meta('META.STREAM.DELETE', { name: named(name), id } satisfies DeleteStreamRequest)
     this.names.forget(named(name))
@@ -266,6 +179,15 @@ export class Streams implements StreamService {
 
   list(): readonly StreamRecord[] {
     return this.names.all()
+  }
+
+  known(stream: string | number): StreamRecord | undefined {
+    return typeof stream === 'string' ? this.names.known(stream) : this.names.withId(stream)
+  }
+
+  async current(name: string): Promise<StreamRecord> {
+    checkStreamName(named(name))
+    return this.names.lookUp(named(name))
   }
 
   catchUp(): Promise<void> {
@@ -321,7 +243,7 @@ export class Streams implements StreamService {
   // --- Partition lookup ---------------------------------------------------------------------------------------------
 
   async find(name: string, partition: number, id = 0): Promise<PartitionLocation> {
-    let stream = await this.names.find(name)
+    let stream = await this.names.find(name, partition)
     // IDs only increase, so this node's metadata is stale.
     if (stream.id < id) stream = await this.names.refresh(stream.name)
     if (id !== 0 && stream.id !== id)
@@ -334,8 +256,15 @@ export class Streams implements StreamService {
     if (!Number.isInteger(partition) || partition < 0 || partition >= partitions)
       throw new RoundhouseError('NO_SUCH_PARTITION', { stream: name, partition, partitions })
     const key = partitionKey(stream, partition)
-    const location = { stream: name, id, partition, shard: this.shardOf(key), key }
-    return stream.compactAfterMs === undefined ? location : { ...location, isCompacted: true }
+    return {
+      stream: name,
+      id,
+      partition,
+      shard: this.shardOf(key),
+      key,
+      ...(stream.compactAfterMs === undefined ? {} : { isCompacted: true }),
+      ...(usesAppendTime(stream) ? { usesAppendTime: true } : {}),
+    }
   }
 
   private shardOf(key: Bytes): number {
@@ -348,7 +277,7 @@ export class Streams implements StreamService {
     const { session, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
     const packed = packBatch(this.storable(batch.records))
-    const found = this.names.find(batch.stream)
+    const found = this.names.find(batch.stream, batch.partition ?? 0)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, hasKeys(batch.records))
     const location = this.locationOf(stream, batch.partition ?? this.partitionOf(batch, stream))
@@ -377,10 +306,10 @@ export class Streams implements StreamService {
     return { partition: location.partition, offset, count: packed.count }
   }
 
-  async produceEncoded(batch: EncodedBatch): Promise<{ readonly offset: number; readonly start: number }> {
+  async produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded> {
     const { records, sequence, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
-    const found = this.names.find(batch.stream)
+    const found = this.names.find(batch.stream, batch.partition)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, batch.hasKeys)
     const args = [...argsOf(this.locationOf(stream, batch.partition)), records.bytes]
@@ -393,8 +322,8 @@ export class Streams implements StreamService {
     })
     this.counters.batches++
     this.counters.records += records.count
-    const [offset = 0, start = 0] = numbersOf(result)
-    return { offset, start }
+    const [offset = 0, start = 0, timestampMs] = numbersOf(result)
+    return { offset, start, timestampMs }
   }
 
   newProducerId(): Promise<number> {

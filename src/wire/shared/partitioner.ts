@@ -14,7 +14,7 @@ let hasher: ReturnType<typeof xxhash> | null = null
 export async function partitionerOf(streams: StreamService, name: string): Promise<Partitioner> {
   // If this node does not know the stream yet, `find` queries the meta shard.
   await streams.find(name, 0)
-  const stream = streams.list().find(each => each.name === name) ?? { partitions: 1 }
+  const stream = streams.known(name) ?? { partitions: 1 }
   hasher ??= xxhash()
   const { h64 } = await hasher
   return { partitions: stream.partitions, ofKey: key => partitionOfKey(h64, key, stream) }

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import { RemoteError, RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
-import { deferred } from '../../../src/lib/deferred.ts'
+import { deferred, deferred } from '../../../src/lib/deferred.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
@@ -108,7 +109,22 @@ describe('producing', () => {
     bench.onCall = () => count(41)
     assert.deepEqual(await bench.produce({ partition: 3 }), { partition: 3, offset: 41, count: 1 })
     assert.match(bench.calls[0]!, /^STREAM\.APPEND s\/3 7 3 /)
-    await assert.rejects(bench.produce({ partition: 4 }), code('NO_SUCH_PARTITION'))
+  })
+
+  it('asks the meta shard about a partition that it does not know, and keeps the order of its batches', async () => {
+    const bench = new Bench().know(stream('s', 7, 4))
+    const lookup = deferred<StreamRecord>()
+    bench.onMeta = () => lookup.promise
+    const first = bench.produce({ partition: 4 }, 'first')
+    await bench.produce({ partition: 3 })
+    const grown = { ...stream('s', 7, 5), revision: 1 }
+    bench.know(grown)
+    const second = bench.produce({ partition: 4, session: session(1) }, 'second')
+    await setImmediate()
+    assert.equal(bench.calls.length, 1)
+    lookup.resolve(grown)
+    await Promise.all([first, second])
+    await assert.rejects(bench.produce({ partition: 5 }), code('NO_SUCH_PARTITION'))
   })
 
   it('uses round robin by default, and sends a retry with a session to the same partition', async () => {

@@ -15,6 +15,7 @@ import type {
   ProducedRecord,
   ReadOptions,
   ReadRecords,
+  StreamChanges,
   StreamDescription,
   StreamOptions,
   StreamService,
@@ -59,9 +60,11 @@ export class FakeStreams implements StreamService {
     return record
   }
 
-  async change(name: string, retention: Partial<StreamOptions>): Promise<StreamRecord> {
+  async change(name: string, { compactAfterMs: _, ...changes }: StreamChanges): Promise<StreamRecord> {
     const stream = this.of(name)
-    stream.record = { ...stream.record, ...retention }
+    stream.record = { ...stream.record, ...changes }
+    while (stream.partitions.length < stream.record.partitions)
+      stream.partitions.push({ start: 0, stored: [] })
     return stream.record
   }
 
@@ -77,6 +80,14 @@ export class FakeStreams implements StreamService {
 
   list(): readonly StreamRecord[] {
     return [...this.streams.values()].map(each => each.record)
+  }
+
+  known(stream: string | number): StreamRecord | undefined {
+    return this.list().find(({ name, id }) => name === stream || id === stream)
+  }
+
+  async current(name: string): Promise<StreamRecord> {
+    return this.of(name).record
   }
 
   async catchUp(): Promise<void> {}

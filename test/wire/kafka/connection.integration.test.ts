@@ -47,10 +47,10 @@ describe('a Kafka connection', () => {
   it('responds to the requests before an invalid one, runs none after it, and logs the reason', async t => {
     const node = await start(t)
     const cases: readonly (readonly [Buffer, RegExp])[] = [
-      [encodeRequest({ ...apiVersionsSchema, key: 29 }, 0, {}), /API key 29 is not supported/],
+      [encodeRequest({ ...apiVersionsSchema, key: 4 }, 0, {}), /API key 4 is not supported/],
       [
-        encodeRequest(metadataSchema, 12, { topics: null }),
-        /Metadata version 12 is not supported: expected 0 to 9/,
+        encodeRequest(metadataSchema, 14, { topics: null }),
+        /Metadata version 14 is not supported: expected 0 to 13/,
       ],
       [framed(encodeRequest(metadataSchema, 1, { topics: [] }).subarray(4, -1)), /invalid Kafka request/],
       [Buffer.from('7fffffff', 'hex'), /the limit is 104857600/],

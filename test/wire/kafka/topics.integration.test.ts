@@ -6,6 +6,13 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { apis } from '../../../src/wire/kafka/apis.ts'
 import { formatOf, type RequestOf } from '../../../src/wire/kafka/codec/message.ts'
 import { errorCodes } from '../../../src/wire/kafka/errors.ts'
+import { deleteRecordsSchema } from '../../../src/wire/kafka/records/delete-records.ts'
+import {
+  alterConfigsSchema,
+  configOperations,
+  incrementalAlterConfigsSchema,
+} from '../../../src/wire/kafka/topics/alter-configs.ts'
+import { createPartitionsSchema } from '../../../src/wire/kafka/topics/create-partitions.ts'
 import { createTopicsSchema } from '../../../src/wire/kafka/topics/create-topics.ts'
 import { deleteTopicsSchema } from '../../../src/wire/kafka/topics/delete-topics.ts'
 import { describeConfigsSchema, resourceTypes } from '../../../src/wire/kafka/topics/describe-configs.ts'
@@ -13,6 +20,8 @@ import { metadataSchema } from '../../../src/wire/kafka/topics/metadata.ts'
 import { until } from '../grpc/harness.ts'
 import { randomMessage } from './random-messages.ts'
 import { RawKafkaClient } from './raw-client.ts'
+import { batchOf } from './records/batches.ts'
+import { fetchFrom, offsetAt, produce } from './records/calls.ts'
 
 let cluster: Cluster
 let clients: RawKafkaClient[]
@@ -44,10 +53,27 @@ async function configsOf(resourceName: string, resourceType: number = resourceTy
   return Object.fromEntries(results[0]!.configs.map(({ name, value }) => [name, value]))
 }
 
+/** Uses version 0, which has its own way to mark a default. */
+async function setConfigsOf(resourceName: string) {
+  const request = { resources: [{ resourceType: resourceTypes.topic, resourceName }] }
+  const { configs } = (await clients[1]!.call(describeConfigsSchema, request, 0)).results[0]!
+  return Object.fromEntries(configs.filter(each => !each.isDefault).map(({ name, value }) => [name, value]))
+}
+
+async function edit(resourceName: string, edits: readonly string[], through = client, validateOnly = false) {
+  const configs = edits.map(text => {
+    const [operation, name = '', value = null] = text.split(' ')
+    return { name, value, operation: configOperations[operation as keyof typeof configOperations] }
+  })
+  const resources = [{ resourceType: resourceTypes.topic, resourceName, configs }]
+  return (await through.call(incrementalAlterConfigsSchema, { resources, validateOnly })).responses[0]!
+    .errorCode
+}
+
 describe('Kafka metadata', () => {
   it('names the same brokers on every node, in every version', async () => {
     const expected = cluster.addresses.map((address, i) => `${i + 1} ${address}`)
-    for (let version = 0; version <= 9; version++) {
+    for (let version = 0; version <= 13; version++) {
       const { brokers } = await clients[version % 3]!.call(metadataSchema, { topics: [] }, version)
       assert.deepEqual(
         brokers.map(({ nodeId, host, port }) => `${nodeId} ${host}:${port}`),
@@ -103,24 +129,30 @@ describe('Kafka metadata', () => {
 })
 
 describe('Kafka topic administration', () => {
-  it('maps configs to retention and compaction', async () => {
+  it('maps configs to retention and compaction, and returns them as they were set', async () => {
     const cases: readonly (readonly [Record<string, string>, string])[] = [
-      [{ 'segment.bytes': '1000' }, 'delete -1 -1 60000'],
-      [{ 'retention.ms': '60000', 'retention.bytes': '1' }, 'delete 60000 67108864 60000'],
-      [{ 'retention.ms': '9223372036854775807' }, 'delete -1 -1 60000'],
+      [{ 'segment.bytes': '1000', 'local.retention.ms': '-2' }, 'null null null'],
+      [{ 'retention.ms': '60000', 'retention.bytes': '1' }, '60000 67108864 null'],
+      [{ 'retention.ms': '9223372036854775807' }, 'null null null'],
       [
         { 'cleanup.policy': 'compact', 'retention.ms': '5000', 'min.compaction.lag.ms': '0' },
-        'compact -1 -1 1000',
+        'null null 1000',
       ],
-      [{ 'cleanup.policy': 'delete, compact', 'retention.ms': '5000' }, 'compact,delete 5000 -1 60000'],
+      [{ 'cleanup.policy': 'delete, compact', 'retention.ms': '5000' }, '5000 null 60000'],
     ]
     for (const [i, [configs, expected]] of cases.entries()) {
       assert.equal((await create(`configured${i}`, configured(configs))).replicationFactor, 3)
-      const found = await configsOf(`configured${i}`)
-      const names = ['cleanup.policy', 'retention.ms', 'retention.bytes', 'min.compaction.lag.ms']
-      assert.equal(names.map(name => found[name]).join(' '), expected)
+      assert.deepEqual(await setConfigsOf(`configured${i}`), configs)
+      const stream = await http<Record<string, unknown>>(`/streams/configured${i}`)
+      assert.equal(`${stream.retention_ms} ${stream.retention_bytes} ${stream.compact_after_ms}`, expected)
     }
     assert.equal((await configsOf('1', resourceTypes.broker))['num.partitions'], '1')
+  })
+
+  it('accepts every config at the value that it reports', async () => {
+    const defaults = (await configsOf('configured0')) as Record<string, string>
+    assert.equal((await create('explicit', configured(defaults))).errorCode, 0)
+    assert.deepEqual(await setConfigsOf('explicit'), defaults)
   })
 
   it('rejects what it cannot create, with or without validateOnly', async () => {
@@ -135,7 +167,9 @@ describe('Kafka topic administration', () => {
       ['bad', configured({ 'retention.msec': '1' }), 'INVALID_CONFIG'],
       ['bad', configured({ 'retention.ms': '7d' }), 'INVALID_CONFIG'],
       ['bad', configured({ 'cleanup.policy': 'never' }), 'INVALID_CONFIG'],
-      ['bad', configured({ 'message.timestamp.type': 'LogAppendTime' }), 'INVALID_CONFIG'],
+      ['bad', configured({ 'message.timestamp.type': 'Now' }), 'INVALID_CONFIG'],
+      ['bad', configured({ 'max.message.bytes': '10000000' }), 'INVALID_CONFIG'],
+      ['bad', configured({ 'remote.storage.enable': 'true' }), 'INVALID_CONFIG'],
     ]
     for (const [name, topic, error] of cases)
       for (const validateOnly of [true, false])
@@ -149,17 +183,132 @@ describe('Kafka topic administration', () => {
     assert.equal((await find('bad')).errorCode, errorCodes.UNKNOWN_TOPIC_OR_PARTITION)
   })
 
-  it('does not take an empty name or an ID for another topic', async () => {
+  it('deletes nothing for an empty, missing or repeated name', async () => {
     await create('default')
     const { responses } = await client.call(deleteTopicsSchema, {
-      topics: [{ name: '' }, { name: null }, { name: 'none' }],
+      topics: [{ name: '' }, { name: null }, { name: 'none' }, { name: 'default' }, { name: 'default' }],
     })
-    const { UNKNOWN_TOPIC_OR_PARTITION: unknown, UNKNOWN_TOPIC_ID } = errorCodes
+    const { UNKNOWN_TOPIC_OR_PARTITION: unknown, INVALID_REQUEST } = errorCodes
     assert.deepEqual(
       responses.map(({ errorCode }) => errorCode),
-      [unknown, UNKNOWN_TOPIC_ID, unknown],
+      [unknown, INVALID_REQUEST, unknown, INVALID_REQUEST],
     )
     assert.equal((await find('default')).errorCode, 0)
+  })
+})
+
+describe('topic IDs', () => {
+  it('name one topic on every node, and never its successor', async () => {
+    const { topicId } = await create('identified')
+    const findById = async (through: RawKafkaClient) =>
+      (await through.call(metadataSchema, { topics: [{ name: null, topicId }] })).topics[0]!
+    const remove = async (name: string | null) =>
+      (await clients[2]!.call(deleteTopicsSchema, { topics: [{ name, topicId }] })).responses[0]!.errorCode
+    await until('the ID is known', async () => (await findById(clients[1]!)).name === 'identified')
+    assert.equal(await remove('identified'), errorCodes.INVALID_REQUEST)
+    await until('the topic is deleted', async () => (await remove(null)) === 0)
+    const next = await create('identified')
+    assert.notDeepEqual(next.topicId, topicId)
+    assert.deepEqual((await find('identified')).topicId, next.topicId)
+    assert.equal((await findById(client)).errorCode, errorCodes.UNKNOWN_TOPIC_ID)
+    assert.equal(await remove(null), errorCodes.UNKNOWN_TOPIC_ID)
+  })
+})
+
+describe('altering a topic', () => {
+  it('replaces all configs with AlterConfigs', async () => {
+    await create('replaced', configured({ 'cleanup.policy': 'compact', 'segment.ms': '100' }))
+    const configs = [{ name: 'retention.ms', value: '5000' }]
+    await client.call(alterConfigsSchema, {
+      resources: [{ resourceType: resourceTypes.topic, resourceName: 'replaced', configs }],
+    })
+    assert.deepEqual(await setConfigsOf('replaced'), { 'retention.ms': '5000' })
+    const stream = await http<Record<string, unknown>>('/streams/replaced')
+    assert.deepEqual([stream.retention_ms, stream.compact_after_ms], [5_000, null])
+  })
+
+  it('keeps the settings of other protocols, and the concurrent edits of other clients', async () => {
+    await http('/streams/edited?retention=1h', { method: 'PUT' })
+    const edits = ['append cleanup.policy compact', 'set segment.ms 100', 'set flush.ms 5']
+    assert.deepEqual(await Promise.all(edits.map((each, i) => edit('edited', [each], clients[i]))), [0, 0, 0])
+    const expected = { 'retention.ms': '3600000', 'cleanup.policy': 'delete,compact', 'segment.ms': '100' }
+    assert.deepEqual(await setConfigsOf('edited'), { ...expected, 'flush.ms': '5' })
+    assert.equal(await edit('edited', ['subtract cleanup.policy delete', 'delete flush.ms']), 0)
+    assert.deepEqual(await setConfigsOf('edited'), { ...expected, 'cleanup.policy': 'compact' })
+    assert.equal((await http<Record<string, unknown>>('/streams/edited')).retention_ms, null)
+  })
+
+  it('changes nothing if an edit is invalid or only validated', async () => {
+    await create('unedited')
+    const cases: readonly (readonly [string, keyof typeof errorCodes])[] = [
+      ['set retention.ms soon', 'INVALID_CONFIG'],
+      ['append retention.ms 1', 'INVALID_CONFIG'],
+      ['delete no.such.config', 'INVALID_CONFIG'],
+      ['set retention.ms', 'INVALID_REQUEST'],
+      ['delete segment.ms', 'INVALID_REQUEST'],
+    ]
+    for (const [text, error] of cases)
+      assert.equal(await edit('unedited', ['set segment.ms 1', text]), errorCodes[error], text)
+    assert.equal(await edit('unedited', ['set segment.ms 1'], client, true), 0)
+    assert.deepEqual(await setConfigsOf('unedited'), {})
+    assert.equal(await edit('none', []), errorCodes.UNKNOWN_TOPIC_OR_PARTITION)
+  })
+
+  it('adds partitions that every node serves at once, and never removes any', async () => {
+    await create('grown', { numPartitions: 2 })
+    const grow = async (count: number, validateOnly = false) =>
+      (await client.call(createPartitionsSchema, { topics: [{ name: 'grown', count }], validateOnly }))
+        .results[0]!.errorCode
+    await produce(client, 'grown', batchOf(['old']), 1)
+    for (const count of [1, 2, 1025]) assert.equal(await grow(count), errorCodes.INVALID_PARTITIONS)
+    assert.equal(await grow(9, true), 0)
+    for (const [i, through] of clients.entries()) {
+      assert.equal(await grow(3 + i), 0)
+      assert.equal((await produce(through, 'grown', batchOf(['new']), 2 + i)).baseOffset, 0)
+    }
+    assert.equal((await find('grown')).partitions.length, 5)
+    assert.equal((await fetchFrom(client, 'grown', 0, { partition: 1 })).records[0]?.value, 'old')
+  })
+})
+
+describe('the configs of a topic', () => {
+  it('limit a batch to max.message.bytes, below and above 1 MiB', async () => {
+    await create('sized', configured({ 'max.message.bytes': '1000' }))
+    const send = async (bytes: number) =>
+      (await produce(client, 'sized', batchOf(['x'.repeat(bytes)]))).errorCode
+    assert.deepEqual([await send(900), await send(1_000)], [0, errorCodes.MESSAGE_TOO_LARGE])
+    await edit('sized', ['set max.message.bytes 2100000'])
+    assert.deepEqual([await send(2_000_000), await send(2_100_000)], [0, errorCodes.MESSAGE_TOO_LARGE])
+    assert.equal((await fetchFrom(clients[1]!, 'sized', 1)).records[0]?.value?.length, 2_000_000)
+  })
+
+  it('replace the timestamps of later records with LogAppendTime', async () => {
+    await create('stamped')
+    await produce(client, 'stamped', batchOf([{ timestampMs: 7 }]))
+    await edit('stamped', ['set message.timestamp.type LogAppendTime'])
+    const send = async () =>
+      (await produce(client, 'stamped', batchOf([{ timestampMs: 8 }, { timestampMs: 9 }]))).logAppendTimeMs
+    const first = await send()
+    await until('time passes', () => Date.now() > first + 20)
+    const second = await send()
+    assert.ok(Math.abs(first - Date.now()) < 60_000 && second >= first)
+    const { records } = await fetchFrom(client, 'stamped', 0)
+    assert.deepEqual(
+      records.map(({ timestampMs }) => timestampMs),
+      [7, first, first, second, second],
+    )
+    assert.equal((await offsetAt(client, 'stamped', 8)).offset, 1)
+  })
+
+  it('protect the records of a topic that is only compacted', async () => {
+    await create('table', configured({ 'cleanup.policy': 'compact' }))
+    await produce(client, 'table', batchOf([{ key: 'k', value: 'v' }]))
+    const topics = [{ name: 'table', partitions: [{ partition: 0, offset: -1 }] }]
+    const empty = async () =>
+      (await clients[1]!.call(deleteRecordsSchema, { topics })).topics[0]!.partitions[0]!
+    assert.equal((await empty()).errorCode, errorCodes.POLICY_VIOLATION)
+    await edit('table', ['append cleanup.policy delete'])
+    assert.equal((await empty()).lowWatermark, 1)
   })
 })
 

@@ -8,6 +8,7 @@ import type { ClientConnection } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 import { loadCodec } from './compression.ts'
 import { compressionOf, decodeBatch } from './decode-batch.ts'
+import { applyTopicRules } from './topic-rules.ts'
 
 export const appendLineLimits = {
   /** The size of the converted batches in flight. Beyond it the next one waits, because a small request can expand a lot. */
@@ -37,13 +38,18 @@ export class AppendLine {
     return new Promise((resolve, reject) => {
       const start = async () => {
         await this.ready(batch)
+        // The configs of a topic that another node has just created must apply to its first batch too. If the lookup
+        // fails, so does the append.
+        if (streams.known(target.stream) === undefined) await streams.find(target.stream, 0).catch(() => {})
+        const recordBytesMax = applyTopicRules(batch, streams.known(target.stream) ?? { name: target.stream })
         // The client sends the batch again on another connection.
         if (target.signal?.aborted === true)
           throw new KafkaError('REQUEST_TIMED_OUT', 'the connection is closed')
-        this.run(streams, { ...target, ...decodeBatch(batch), order: this.connection.order }).then(
-          resolve,
-          reject,
-        )
+        this.run(streams, {
+          ...target,
+          ...decodeBatch(batch, recordBytesMax),
+          order: this.connection.order,
+        }).then(resolve, reject)
       }
       this.started = this.started.then(start).catch(reject)
     })
@@ -94,6 +100,6 @@ export class AppendLine {
  * after which it repeats them in order.
  */
 function isOlderThanStream(streams: StreamService, { stream, sequence }: EncodedBatch): boolean {
-  const createdMs = streams.list().find(({ name }) => name === stream)?.createdMs ?? 0
+  const createdMs = streams.known(stream)?.createdMs ?? 0
   return sequence !== null && producerCreatedMs(sequence.producer) <= createdMs
 }

@@ -30,7 +30,7 @@ export function compressionOf(batch: Buffer): number {
 }
 
 /** The batch's codec must be loaded (compression.ts). Throws KafkaError. */
-export function decodeBatch(batch: Buffer): DecodedBatch {
+export function decodeBatch(batch: Buffer, recordBytesMax = kafkaLimits.recordBytesMax): DecodedBatch {
   checkFrame(batch)
   const attributes = batch.readInt16BE(batchAt.attributes)
   if ((attributes & (batchAttributes.transactional | batchAttributes.control)) !== 0)
@@ -55,6 +55,7 @@ export function decodeBatch(batch: Buffer): DecodedBatch {
     input,
     count,
     (attributes & batchAttributes.appendTime) === 0 ? baseMs : null,
+    recordBytesMax,
   )
   const bytes = converter.convert()
   if (bytes.length > kafkaLimits.batchBytesMax)
@@ -97,6 +98,7 @@ class Converter {
   private readonly count: number
   /** Null if the producer left the timestamps to the server. */
   private readonly baseMs: number | null
+  private readonly recordBytesMax: number
   private readonly out: Uint8Array
   private written = 0
   private at = 0
@@ -104,10 +106,11 @@ class Converter {
   private end = 0
   private hasNullHeaders = false
 
-  constructor(input: Bytes, count: number, baseMs: number | null) {
+  constructor(input: Bytes, count: number, baseMs: number | null, recordBytesMax: number) {
     this.input = plainBytes(input)
     this.count = count
     this.baseMs = baseMs
+    this.recordBytesMax = recordBytesMax
     // A header takes at least two bytes of input, and one null bit.
     this.out = plainBytes(Buffer.allocUnsafe(input.length + (input.length >> 4) + count * growthBytesMax))
   }
@@ -150,7 +153,7 @@ class Converter {
       flags |= recordFlags.key
       size += sizedBytes(keyBytes)
     } else this.hasKeys = false
-    if (size > kafkaLimits.recordBytesMax) throw tooLarge('record', size, kafkaLimits.recordBytesMax)
+    if (size > this.recordBytesMax) throw tooLarge('record', size, this.recordBytesMax)
 
     const from = writeVarint(out, this.written, size)
     let next = from + sumBytes

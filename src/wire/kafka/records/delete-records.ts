@@ -2,7 +2,9 @@ import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import { array, int16, int32, int64, string, struct } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
-import { mapPartitions, respondToPartitions, streamName } from './partitions.ts'
+import { policiesOf, setConfigsOf } from '../topics/configs.ts'
+import { currentTopic } from '../topics/lookup.ts'
+import { mapPartitions, respondToPartitions } from './partitions.ts'
 
 export const deleteRecordsSchema = defineSchema({
   name: 'DeleteRecords',
@@ -31,26 +33,37 @@ const highWatermark = -1
 
 export const deleteRecords = defineApi(deleteRecordsSchema, {
   resource: 'topic',
-  handle: async ({ topics }, context) => ({
-    topics: await respondToPartitions(topics, (topic, { partition, offset }) =>
-      truncate(context, topic, partition, offset).then(
-        lowWatermark => ({ partition, lowWatermark }),
-        error => ({ partition, errorCode: context.failureOf(error).errorCode }),
-      ),
-    ),
-  }),
+  async handle({ topics }, context) {
+    const checks = new Map<string, Promise<void>>()
+    const responses = await respondToPartitions(topics, async (topic, { partition, offset }) => {
+      try {
+        if (!checks.has(topic)) checks.set(topic, checkPolicy(topic, context))
+        await checks.get(topic)
+        return { partition, lowWatermark: await truncate(context, topic, partition, offset) }
+      } catch (error) {
+        return { partition, errorCode: context.failureOf(error).errorCode }
+      }
+    })
+    return { topics: responses }
+  },
   reject: ({ topics }, { errorCode }) => ({
     topics: mapPartitions(topics, (_, { partition }) => ({ partition, errorCode })),
   }),
 })
 
+/** A topic that is only compacted holds the latest value of every key, so Kafka does not delete its records. */
+async function checkPolicy(topic: string, context: RequestContext): Promise<void> {
+  const policies = policiesOf(setConfigsOf(await currentTopic(topic, context)))
+  if (policies.includes('compact') && !policies.includes('delete'))
+    throw new KafkaError('POLICY_VIOLATION', `the cleanup.policy of ${topic} does not include delete`)
+}
+
 async function truncate(
   { service: { streams } }: RequestContext,
-  topic: string,
+  name: string,
   partition: number,
   offset: number,
 ): Promise<number> {
-  const name = streamName(topic)
   if (offset < highWatermark || !Number.isSafeInteger(offset))
     throw new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${offset} is not in any partition`)
   const before =

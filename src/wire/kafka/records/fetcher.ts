@@ -11,7 +11,7 @@ import type { StreamService } from '../../../node/ports.ts'
 import type { RequestContext } from '../api.ts'
 import { errorCodes, KafkaError } from '../errors.ts'
 import { batchAt } from './batch-format.ts'
-import { encodeBatch } from './encode-batch.ts'
+import { encodeAppendTimeBatches, encodeBatch } from './encode-batch.ts'
 import { forEachPartition, locate } from './partitions.ts'
 
 export const fetchLimits = {
@@ -156,7 +156,10 @@ export class Fetcher {
     cursor.end = Math.max(cursor.end, found.end)
     cursor.hasMore = false
     if (found.stored.length === 0) return
-    const batch = encodeBatch(found, next, location.isCompacted === true)
+    const isCompacted = location.isCompacted === true
+    const batch = location.usesAppendTime
+      ? encodeAppendTimeBatches(found, next, isCompacted, bytesMax)
+      : encodeBatch(found, next, isCompacted)
     const { length } = batch.bytes
     // The first record of the response may have any size, and that of a partition may exceed the partition's limit.
     if (

@@ -1,4 +1,5 @@
 /** Produce. A batch is acknowledged once it is durable on a majority, whatever `acks` asks for. */
+import { usesAppendTime } from '../../../metadata/topic-configs.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
 import { array, int16, int32, int64, nullableBytes, nullableString, string, struct } from '../codec/schema.ts'
@@ -67,8 +68,9 @@ export const produce = defineApi(produceSchema, {
       mapPartitions(request.topics, async (topic, { partition, records }) => {
         try {
           const target = { stream: streamName(topic), partition, ...limits }
-          const { offset, start } = await line.append(streams, target, records ?? noBatch)
-          return { partition, baseOffset: offset, logStartOffset: start }
+          const { offset, start, timestampMs } = await line.append(streams, target, records ?? noBatch)
+          const logAppendTimeMs = usesAppendTime(streams.known(topic) ?? {}) ? timestampMs : undefined
+          return { partition, baseOffset: offset, logStartOffset: start, logAppendTimeMs }
         } catch (error) {
           failure = context.failureOf(error)
           return { partition, errorCode: failure.errorCode }

@@ -2,129 +2,106 @@
 
 import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { streamLimits } from '../../../metadata/streams.ts'
-import { produceLimits } from '../../../node/streams/batch.ts'
-import { maintenanceLimits } from '../../../node/streams/maintenance.ts'
+import { configsBytesMax, type TopicConfigs } from '../../../metadata/topic-configs.ts'
 import { KafkaError } from '../errors.ts'
+import { type ConfigDefinition, configTable, defaultCompactAfterMs, itemsOf } from './config-table.ts'
 
-export type TopicSettings = Pick<StreamRecord, 'retentionMs' | 'retentionBytes' | 'compactAfterMs'>
+export type TopicSettings = Pick<
+  StreamRecord,
+  'retentionMs' | 'retentionBytes' | 'compactAfterMs' | 'configs'
+>
 
 export interface Config {
   readonly name: string
   readonly value: string
   readonly readOnly: boolean
   readonly configSource: number
+  readonly configType: number
 }
 
 export const configSources = { topic: 1, staticBroker: 4, default: 5 } as const
 
-const defaultCompactAfterMs = 60_000
+/** Throws INVALID_CONFIG. */
+export function definitionOf(name: string): ConfigDefinition {
+  const definition = configTable.get(name)
+  if (definition === undefined) throw new KafkaError('INVALID_CONFIG', `unknown topic config ${name}`)
+  return definition
+}
 
-const applied = [
-  'cleanup.policy',
-  'retention.ms',
-  'retention.bytes',
-  'min.compaction.lag.ms',
-  'message.timestamp.type',
-]
+/** Validates the configs that a client sets. A null value stands for the default. Throws INVALID_CONFIG. */
+export function parseConfigs(
+  given: Iterable<{ readonly name: string; readonly value: string | null }>,
+): TopicConfigs {
+  const configs: Record<string, string> = {}
+  for (const { name, value } of given) {
+    const { accepts, expected } = definitionOf(name)
+    if (value === null) continue
+    configs[name] = value.trim()
+    if (!accepts(configs[name]))
+      throw new KafkaError('INVALID_CONFIG', `invalid ${name} ${value.slice(0, 64)}: expected ${expected}`)
+  }
+  if (JSON.stringify(configs).length > configsBytesMax)
+    throw new KafkaError('INVALID_CONFIG', `the configs of a topic have at most ${configsBytesMax} bytes`)
+  return configs
+}
 
-/** These tune Kafka's storage and replication. Applications often set them, so they are accepted without effect. */
-const ignored = [
-  'compression.gzip.level',
-  'compression.lz4.level',
-  'compression.type',
-  'compression.zstd.level',
-  'delete.retention.ms',
-  'file.delete.delay.ms',
-  'flush.messages',
-  'flush.ms',
-  'index.interval.bytes',
-  'max.compaction.lag.ms',
-  'max.message.bytes',
-  'message.downconversion.enable',
-  'message.format.version',
-  'min.cleanable.dirty.ratio',
-  'min.insync.replicas',
-  'preallocate',
-  'segment.bytes',
-  'segment.index.bytes',
-  'segment.jitter.ms',
-  'segment.ms',
-  'unclean.leader.election.enable',
-]
+export function policiesOf(configs: TopicConfigs): string[] {
+  return itemsOf(configs['cleanup.policy'] ?? 'delete')
+}
 
 /**
- * Throws INVALID_CONFIG. Kafka's retention and compaction settings promise only that records stay at least that long, so a
- * value below a stream's minimum is raised to it.
+ * Kafka's retention and compaction configs promise only that records stay at least that long, so a value below a stream's
+ * minimum is raised to it.
  */
-export function settingsOf(
-  configs: readonly { readonly name: string; readonly value: string | null }[],
-): TopicSettings {
-  const given = new Map<string, string>()
-  for (const { name, value } of configs) {
-    if (!applied.includes(name) && !ignored.includes(name))
-      throw new KafkaError(
-        'INVALID_CONFIG',
-        `unsupported topic config ${name}: expected one of ${applied.join(', ')}`,
-      )
-    if (value !== null) given.set(name, value.trim())
-  }
-  const invalid = (name: string, expected: string) =>
-    new KafkaError('INVALID_CONFIG', `invalid ${name} ${given.get(name)}: expected ${expected}`)
+export function settingsOf(configs: TopicConfigs): TopicSettings {
   /** Returns null for "no limit", which Kafka's tools also write as the largest int64. */
-  const amount = (name: string, min: number): number | null => {
-    const text = given.get(name) ?? '-1'
-    if (!/^(-1|\d{1,19})$/.test(text)) throw invalid(name, 'an integer, or -1 for no limit')
-    return text === '-1' || !Number.isSafeInteger(Number(text)) ? null : Math.max(min, Number(text))
+  const amount = (name: string, fallback: number, min: number): number | null => {
+    const value = Number(configs[name] ?? fallback)
+    return value < 0 || !Number.isSafeInteger(value) ? null : Math.max(min, value)
   }
-  if ((given.get('message.timestamp.type') ?? 'CreateTime') !== 'CreateTime')
-    throw invalid('message.timestamp.type', 'CreateTime')
-  const policies = (given.get('cleanup.policy') ?? 'delete').split(',').map(each => each.trim())
-  if (policies.some(each => each !== 'delete' && each !== 'compact'))
-    throw invalid('cleanup.policy', 'delete, compact or both')
-  const retentionMs = amount('retention.ms', streamLimits.retentionMsMin)
-  const retentionBytes = amount('retention.bytes', streamLimits.retentionBytesMin)
-  const lagMs = amount('min.compaction.lag.ms', streamLimits.compactAfterMsMin)
-  const compactAfterMs = given.has('min.compaction.lag.ms')
-    ? (lagMs ?? Number.MAX_SAFE_INTEGER)
-    : defaultCompactAfterMs
+  const policies = policiesOf(configs)
+  // Without the policy `delete`, Kafka ignores retention. Applying it would delete the latest values of keys.
+  const isDeleting = policies.includes('delete')
+  const lagMs = amount('min.compaction.lag.ms', defaultCompactAfterMs, streamLimits.compactAfterMsMin)
   return {
-    // Without the policy `delete`, Kafka ignores retention. Applying it would delete the latest values of keys.
-    ...(policies.includes('delete')
-      ? { retentionMs, retentionBytes }
-      : { retentionMs: null, retentionBytes: null }),
-    ...(policies.includes('compact') ? { compactAfterMs } : {}),
+    retentionMs: isDeleting ? amount('retention.ms', -1, streamLimits.retentionMsMin) : null,
+    retentionBytes: isDeleting ? amount('retention.bytes', -1, streamLimits.retentionBytesMin) : null,
+    ...(policies.includes('compact') ? { compactAfterMs: lagMs ?? Number.MAX_SAFE_INTEGER } : {}),
+    configs,
   }
 }
 
-export function configsOf(
-  { retentionMs, retentionBytes, compactAfterMs }: TopicSettings,
-  voters: number,
-): Config[] {
-  const settable = (
-    name: string,
-    value: string | number | null | undefined,
-    fallback: string | number,
-  ): Config => ({
+/**
+ * Returns the configs that are set. A stored one reads back unchanged, unless another protocol has since changed the setting
+ * that it stands for. `settingsOf` of the result always equals the stream's settings, so altering one config changes no other.
+ */
+export function setConfigsOf(stream: TopicSettings): TopicConfigs {
+  const { retentionMs, retentionBytes, compactAfterMs } = stream
+  // Backups and gRPC clients can store anything.
+  const configs = Object.fromEntries(
+    Object.entries(stream.configs ?? {}).filter(([name, value]) => configTable.get(name)?.accepts(value)),
+  )
+  const policies = policiesOf(configs)
+  const isCompacted = compactAfterMs !== undefined
+  const isLimited = retentionMs !== null || retentionBytes !== null
+  if (policies.includes('compact') !== isCompacted || (isLimited && !policies.includes('delete')))
+    configs['cleanup.policy'] = !isCompacted ? 'delete' : isLimited ? 'compact,delete' : 'compact'
+  const implied = settingsOf(configs)
+  if (implied.retentionMs !== retentionMs) configs['retention.ms'] = String(retentionMs ?? -1)
+  if (implied.retentionBytes !== retentionBytes) configs['retention.bytes'] = String(retentionBytes ?? -1)
+  if (implied.compactAfterMs !== compactAfterMs) configs['min.compaction.lag.ms'] = String(compactAfterMs)
+  return configs
+}
+
+/** Returns every config of a topic, set or not. */
+export function configsOf(stream: TopicSettings, voters: number): Config[] {
+  const configs = setConfigsOf(stream)
+  const majority = String(Math.floor(voters / 2) + 1)
+  return Array.from(configTable, ([name, { type, fallback }]) => ({
     name,
-    value: String(value ?? fallback),
+    value: configs[name] ?? (name === 'min.insync.replicas' ? majority : fallback),
     readOnly: false,
-    configSource: value == null ? configSources.default : configSources.topic,
-  })
-  const fixed = (name: string, value: string | number): Config => ({
-    ...settable(name, null, value),
-    readOnly: true,
-  })
-  const compacting = retentionMs === null && retentionBytes === null ? 'compact' : 'compact,delete'
-  return [
-    settable('cleanup.policy', compactAfterMs === undefined ? null : compacting, 'delete'),
-    fixed('compression.type', 'uncompressed'),
-    fixed('delete.retention.ms', maintenanceLimits.deletionMs),
-    fixed('max.message.bytes', produceLimits.recordBytesMax),
-    fixed('message.timestamp.type', 'CreateTime'),
-    settable('min.compaction.lag.ms', compactAfterMs, defaultCompactAfterMs),
-    fixed('min.insync.replicas', Math.floor(voters / 2) + 1),
-    settable('retention.bytes', retentionBytes, -1),
-    settable('retention.ms', retentionMs, -1),
-    fixed('unclean.leader.election.enable', 'false'),
-  ]
+    configSource: name in configs ? configSources.topic : configSources.default,
+    configType: type,
+  }))
 }

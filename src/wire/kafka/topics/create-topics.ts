@@ -1,5 +1,5 @@
-import { hasCode, isTransient } from '../../../errors.ts'
-import { streamLimits } from '../../../metadata/streams.ts'
+import { alterationLevel, streamLimits } from '../../../metadata/streams.ts'
+import { usesAppendTime } from '../../../metadata/topic-configs.ts'
 import { kafkaSettings } from '../../shared/options.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { BrokerView } from '../brokers.ts'
@@ -16,14 +16,22 @@ import {
   struct,
   uuid,
 } from '../codec/schema.ts'
-import { type Failure, KafkaError } from '../errors.ts'
-import { configsOf, settingsOf } from './configs.ts'
-import { checkTopicName, createTopic, findTopic, mapTopics, mayAdminister } from './lookup.ts'
+import { KafkaError } from '../errors.ts'
+import { changeTopics, noAssignments } from './administration.ts'
+import { configsOf, parseConfigs, settingsOf } from './configs.ts'
+import {
+  checkTopicName,
+  createTopic,
+  findTopic,
+  noTopicId,
+  requireAdministration,
+  topicIdOf,
+} from './lookup.ts'
 
 export const createTopicsSchema = defineSchema({
   name: 'CreateTopics',
   key: 19,
-  versions: [2, 7],
+  versions: [0, 7],
   flexibleSince: 5,
   request: struct({
     topics: array(
@@ -36,16 +44,16 @@ export const createTopicsSchema = defineSchema({
       }),
     ),
     timeoutMs: int32.default(60_000),
-    validateOnly: boolean.default(false),
+    validateOnly: boolean.since(1).default(false),
   }),
   response: struct({
-    throttleTimeMs: int32.default(0),
+    throttleTimeMs: int32.since(2).default(0),
     topics: array(
       struct({
         name: string,
-        topicId: uuid.since(7).default(Buffer.alloc(16)),
+        topicId: uuid.since(7).default(noTopicId),
         errorCode: int16.default(0),
-        errorMessage: nullableString.default(null),
+        errorMessage: nullableString.since(1).default(null),
         numPartitions: int32.since(5).default(-1),
         replicationFactor: int16.since(5).default(-1),
         configs: nullableArray(
@@ -65,25 +73,20 @@ export const createTopicsSchema = defineSchema({
 })
 
 type NewTopic = RequestOf<typeof createTopicsSchema>['topics'][number]
-type Result = ResponseOf<typeof createTopicsSchema>['topics'][number]
+type Result = Omit<ResponseOf<typeof createTopicsSchema>['topics'][number], 'name'>
 
 export const createTopics = defineApi(createTopicsSchema, {
   resource: 'topic',
   async handle({ topics, validateOnly }, context) {
     if (validateOnly) await context.service.streams.catchUp()
     const brokers = context.brokers()
-    const byName = new Map(topics.map(topic => [topic.name, topic]))
-    const repeated = new Set(topics.filter(topic => byName.get(topic.name) !== topic).map(({ name }) => name))
-    const results = await mapTopics([...byName.values()], context, async (topic): Promise<Result> => {
-      try {
-        if (repeated.has(topic.name))
-          throw new KafkaError('INVALID_REQUEST', 'the request repeats this topic')
-        return await create(topic, validateOnly, brokers, context)
-      } catch (error) {
-        return { name: topic.name, ...administrationFailure(error, context) }
-      }
-    })
-    return { topics: results }
+    const results = await changeTopics(
+      topics,
+      ({ name }) => name,
+      context,
+      topic => create(topic, validateOnly, brokers, context),
+    )
+    return { topics: results.map(({ topic, outcome }) => ({ name: topic.name, ...outcome })) }
   },
   reject: ({ topics }, failure) => ({ topics: topics.map(({ name }) => ({ name, ...failure })) }),
 })
@@ -99,14 +102,24 @@ async function create(
   checkPlacement(topic, brokers)
   const partitions =
     numPartitions === -1 ? (context.options.kafka ?? kafkaSettings).defaultPartitions : numPartitions
-  const settings = settingsOf(topic.configs)
-  if (!isDryRun) await createTopic({ name, partitions, ...settings, ifMissing: false }, context)
-  else if (!mayAdminister(name, context))
-    throw new KafkaError('TOPIC_AUTHORIZATION_FAILED', `the rules do not allow admin on stream:${name}`)
-  else if ((await findTopic(name, context)) !== null)
-    throw new KafkaError('TOPIC_ALREADY_EXISTS', `topic exists: ${name}`)
+  const { configs = {}, ...rest } = settingsOf(parseConfigs(topic.configs))
+  // Until the cluster can store configs, only their retention and compaction apply.
+  const isStored = brokers.status.level >= alterationLevel || usesAppendTime({ configs })
+  const settings = isStored ? { ...rest, configs } : rest
   const { voters } = brokers
-  return { name, numPartitions: partitions, replicationFactor: voters, configs: configsOf(settings, voters) }
+  const result = {
+    numPartitions: partitions,
+    replicationFactor: voters,
+    configs: configsOf(settings, voters),
+  }
+  if (!isDryRun) {
+    const stream = await createTopic({ name, partitions, ...settings, ifMissing: false }, context)
+    return { ...result, topicId: topicIdOf(stream) }
+  }
+  requireAdministration(name, context)
+  if ((await findTopic(name, context)) !== null)
+    throw new KafkaError('TOPIC_ALREADY_EXISTS', `topic exists: ${name}`)
+  return result
 }
 
 /** Every topic gets the cluster's replication factor. As in Kafka, a request for more replicas than nodes fails. */
@@ -114,11 +127,7 @@ function checkPlacement(
   { numPartitions, replicationFactor, assignments }: NewTopic,
   { status }: BrokerView,
 ): void {
-  if (assignments.length > 0)
-    throw new KafkaError(
-      'INVALID_REPLICA_ASSIGNMENT',
-      'replica assignments are not supported, because the cluster places replicas itself: give a partition count',
-    )
+  if (assignments.length > 0) throw noAssignments()
   const isWithin = (value: number, max: number) => value === -1 || (value >= 1 && value <= max)
   const { partitionsMax } = streamLimits
   if (!isWithin(numPartitions, partitionsMax))
@@ -132,12 +141,4 @@ function checkPlacement(
       'INVALID_REPLICATION_FACTOR',
       `invalid replication factor ${replicationFactor}: expected 1 to ${nodes}, the number of nodes`,
     )
-}
-
-/** Admin clients do not know the codes that make a producer retry. */
-export function administrationFailure(error: unknown, { failureOf }: RequestContext): Failure {
-  if (!hasCode(error) || !isTransient(error)) return failureOf(error)
-  return failureOf(
-    new KafkaError(error.code === 'OVERLOADED' ? 'POLICY_VIOLATION' : 'REQUEST_TIMED_OUT', error.message),
-  )
 }

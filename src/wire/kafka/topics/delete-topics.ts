@@ -1,26 +1,25 @@
-import { defineApi } from '../api.ts'
+import { hasCode } from '../../../errors.ts'
+import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf } from '../codec/message.ts'
 import { array, int16, int32, nullableString, string, struct, uuid } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
-import { administrationFailure } from './create-topics.ts'
-import { findTopic, mapTopics, unknownTopic } from './lookup.ts'
-
-const noId = Buffer.alloc(16)
+import { changeTopics } from './administration.ts'
+import { currentTopic, knownTopicWithId, noTopicId, topicIdOf, unknownTopicId } from './lookup.ts'
 
 export const deleteTopicsSchema = defineSchema({
   name: 'DeleteTopics',
   key: 20,
-  versions: [1, 6],
+  versions: [0, 6],
   flexibleSince: 4,
   request: struct({
-    topics: array(struct({ name: nullableString, topicId: uuid.default(noId) }))
+    topics: array(struct({ name: nullableString, topicId: uuid.default(noTopicId) }))
       .since(6)
       .default([]),
     topicNames: array(string).until(5).default([]),
     timeoutMs: int32.default(60_000),
   }),
   response: struct({
-    throttleTimeMs: int32.default(0),
+    throttleTimeMs: int32.since(1).default(0),
     responses: array(
       struct({
         name: nullableString,
@@ -35,25 +34,31 @@ export const deleteTopicsSchema = defineSchema({
 export const deleteTopics = defineApi(deleteTopicsSchema, {
   resource: 'topic',
   async handle(request, context) {
-    // A stale catalog could name an earlier topic of the same name, and the current one would survive.
-    await context.service.streams.catchUp()
-    const responses = await mapTopics(topicsOf(request), context, async topic => {
-      const { name } = topic
-      try {
-        if (name === null)
-          throw new KafkaError('UNKNOWN_TOPIC_ID', 'topics have no IDs: delete the topic by name')
-        if ((await findTopic(name, context)) === null) throw unknownTopic(name)
-        await context.service.streams.delete(name)
-        return topic
-      } catch (error) {
-        return { ...topic, ...administrationFailure(error, context) }
-      }
-    })
-    return { responses }
+    // This node may not know an ID yet.
+    if (request.topics.some(({ name }) => name === null)) await context.service.streams.catchUp()
+    const keyOf = ({ name, topicId }: Topic) => `${topicId.toString('hex')} ${name}`
+    const results = await changeTopics(topicsOf(request), keyOf, context, topic => remove(topic, context))
+    return { responses: results.map(({ topic, outcome }) => ({ ...topic, ...outcome })) }
   },
   reject: (request, failure) => ({ responses: topicsOf(request).map(topic => ({ ...topic, ...failure })) }),
 })
 
-function topicsOf({ topics, topicNames }: RequestOf<typeof deleteTopicsSchema>) {
-  return [...topics, ...topicNames.map(name => ({ name, topicId: noId }))]
+type Request = RequestOf<typeof deleteTopicsSchema>
+type Topic = Request['topics'][number]
+
+function topicsOf({ topics, topicNames }: Request): Topic[] {
+  return [...topics, ...topicNames.map(name => ({ name, topicId: noTopicId }))]
+}
+
+async function remove({ name, topicId }: Topic, context: RequestContext): Promise<Topic> {
+  if ((name === null) === topicId.equals(noTopicId))
+    throw new KafkaError('INVALID_REQUEST', 'a topic to delete needs either a name or an ID, and not both')
+  const stream = name === null ? knownTopicWithId(topicId, context) : await currentTopic(name, context)
+  if (stream === null) throw unknownTopicId(topicId)
+  try {
+    await context.service.streams.delete(stream.name, stream.id)
+  } catch (error) {
+    throw name === null && hasCode(error, 'NO_SUCH_STREAM') ? unknownTopicId(topicId) : error
+  }
+  return { name: stream.name, topicId: topicIdOf(stream) }
 }

@@ -15,8 +15,9 @@ import {
   struct,
 } from '../codec/schema.ts'
 import { KafkaError } from '../errors.ts'
+import { administrationFailure } from './administration.ts'
+import { configTypes } from './config-table.ts'
 import { type Config, configSources, configsOf } from './configs.ts'
-import { administrationFailure } from './create-topics.ts'
 import { findTopic, mapTopics, unknownTopic } from './lookup.ts'
 
 export const resourceTypes = { topic: 2, broker: 4 } as const
@@ -24,7 +25,8 @@ export const resourceTypes = { topic: 2, broker: 4 } as const
 export const describeConfigsSchema = defineSchema({
   name: 'DescribeConfigs',
   key: 32,
-  versions: [1, 2],
+  versions: [0, 4],
+  flexibleSince: 4,
   request: struct({
     resources: array(
       struct({
@@ -33,7 +35,8 @@ export const describeConfigsSchema = defineSchema({
         configurationKeys: nullableArray(string).default(null),
       }),
     ),
-    includeSynonyms: boolean.default(false),
+    includeSynonyms: boolean.since(1).default(false),
+    includeDocumentation: boolean.since(3).default(false),
   }),
   response: struct({
     throttleTimeMs: int32.default(0),
@@ -48,9 +51,12 @@ export const describeConfigsSchema = defineSchema({
             name: string,
             value: nullableString,
             readOnly: boolean,
-            configSource: int8,
+            isDefault: boolean.until(0),
+            configSource: int8.since(1),
             isSensitive: boolean.default(false),
-            synonyms: array(struct({ name: string, value: nullableString, source: int8 })).default([]),
+            synonyms: array(struct({ name: string, value: nullableString, source: int8 })).since(1),
+            configType: int8.since(3),
+            documentation: nullableString.since(3).default(null),
           }),
         ).default([]),
       }),
@@ -60,7 +66,7 @@ export const describeConfigsSchema = defineSchema({
 
 export const describeConfigs = defineApi(describeConfigsSchema, {
   resource: 'topic',
-  async handle({ resources }, context) {
+  async handle({ resources, includeSynonyms }, context) {
     await context.service.streams.catchUp()
     const brokers = context.brokers()
     const results = await mapTopics(resources, context, async ({ configurationKeys: keys, ...resource }) => {
@@ -71,7 +77,8 @@ export const describeConfigs = defineApi(describeConfigsSchema, {
           brokers,
           context,
         )
-        return { ...resource, configs: configs.filter(({ name }) => !keys?.length || keys.includes(name)) }
+        const wanted = configs.filter(({ name }) => !keys?.length || keys.includes(name))
+        return { ...resource, configs: wanted.map(config => entryOf(config, includeSynonyms)) }
       } catch (error) {
         return { ...resource, ...administrationFailure(error, context) }
       }
@@ -80,6 +87,13 @@ export const describeConfigs = defineApi(describeConfigsSchema, {
   },
   reject: ({ resources }, failure) => ({ results: resources.map(resource => ({ ...resource, ...failure })) }),
 })
+
+/** A config has no other source that it overrides, so it is its only synonym. */
+function entryOf(config: Config, hasSynonyms: boolean) {
+  const { name, value, configSource: source } = config
+  const synonyms = hasSynonyms ? [{ name, value, source }] : []
+  return { ...config, isDefault: source === configSources.default, synonyms }
+}
 
 async function configsOfResource(
   type: number,
@@ -114,5 +128,6 @@ async function configsOfResource(
     value: String(value),
     readOnly: true,
     configSource: configSources.staticBroker,
+    configType: typeof value === 'boolean' ? configTypes.boolean : configTypes.long,
   }))
 }

@@ -1,16 +1,16 @@
-/** Finding topics by name. A topic is a stream. */
+/** Finding topics by name or ID. A topic is a stream. */
 
 import { objectOf } from '../../../auth/rules/rights.ts'
 import { hasCode } from '../../../errors.ts'
 import type { StreamRecord } from '../../../metadata/metadata.ts'
-import { defaultStream } from '../../../metadata/streams.ts'
+import { defaultStream, streamLimits } from '../../../metadata/streams.ts'
 import type { StreamOptions } from '../../../node/ports.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 
 const topicLimits = {
-  /** The topics in one request: ten times as many as a cluster can have. */
-  topicsMax: 10_000,
+  /** The topics in one request. */
+  topicsMax: 2 * streamLimits.streamsMax,
   /** Each missing topic costs a call to the meta shard. */
   concurrentMax: 16,
 } as const
@@ -34,7 +34,53 @@ export async function findTopic(name: string, { service }: RequestContext): Prom
     if (hasCode(error, 'NO_SUCH_STREAM', 'INVALID_ARGUMENT')) return null
     throw error
   }
-  return streams.list().find(stream => stream.name === name) ?? null
+  return streams.known(name) ?? null
+}
+
+/** Returns the topic's latest record, for a request that must not act on a stale one. Throws KafkaError, DENIED. */
+export async function currentTopic(name: string, { service }: RequestContext): Promise<StreamRecord> {
+  if (name === '') throw unknownTopic(name)
+  try {
+    return await service.streams.current(name)
+  } catch (error) {
+    throw hasCode(error, 'NO_SUCH_STREAM', 'INVALID_ARGUMENT') ? unknownTopic(name) : error
+  }
+}
+
+/** Stands for an ID that is absent or unknown. */
+export const noTopicId = Buffer.alloc(16)
+
+/**
+ * A topic's ID is the random nonce of its stream, followed by the stream's ID, in 8 bytes each. The cluster never reuses a
+ * stream ID, and the nonce distinguishes the topics of different clusters.
+ */
+export function topicIdOf({ nonce, id }: Pick<StreamRecord, 'nonce' | 'id'>): Buffer {
+  const bytes = Buffer.allocUnsafe(16)
+  bytes.writeBigUInt64BE(BigInt(nonce))
+  bytes.writeBigUInt64BE(BigInt(id), 8)
+  return bytes
+}
+
+/** Returns null if this node does not know the ID, or if the caller has no right on the topic. */
+export function knownTopicWithId(topicId: Buffer, { service }: RequestContext): StreamRecord | null {
+  const stream = service.streams.known(Number(topicId.readBigUInt64BE(8)))
+  return stream !== undefined && topicIdOf(stream).equals(topicId) ? stream : null
+}
+
+/** Like `knownTopicWithId` for all IDs of a request. It also finds a topic that another node has just created. */
+export async function findTopicsById(
+  topicIds: readonly Buffer[],
+  context: RequestContext,
+): Promise<(StreamRecord | null)[]> {
+  const find = () => topicIds.map(topicId => knownTopicWithId(topicId, context))
+  const found = find()
+  if (!found.includes(null)) return found
+  await context.service.streams.catchUp()
+  return find()
+}
+
+export function unknownTopicId(topicId: Buffer): KafkaError {
+  return new KafkaError('UNKNOWN_TOPIC_ID', `no topic has the ID ${topicId.toString('base64url')}`)
 }
 
 /** Uses the partitioner of Kafka's Java client, so that our own producers send a key to the same partition. */
@@ -48,6 +94,12 @@ export function unknownTopic(name: string): KafkaError {
 
 export function mayAdminister(name: string, { principal }: RequestContext): boolean {
   return principal.allows('admin', objectOf('stream', name))
+}
+
+/** For a dry run, which makes no call that would check the right. Throws KafkaError. */
+export function requireAdministration(name: string, context: RequestContext): void {
+  if (!mayAdminister(name, context))
+    throw new KafkaError('TOPIC_AUTHORIZATION_FAILED', `the rules do not allow admin on stream:${name}`)
 }
 
 /** Runs `serve`, which must not throw, for the topics of a request, a few at a time. Stops if the client leaves. */

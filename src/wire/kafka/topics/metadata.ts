@@ -1,11 +1,11 @@
-import { type Action, objectOf } from '../../../auth/rules/rights.ts'
 import { hasCode, isTransient } from '../../../errors.ts'
 import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { partitionKey } from '../../../metadata/partition-slots.ts'
 import { kafkaSettings } from '../../shared/options.ts'
 import { defineApi, type RequestContext } from '../api.ts'
+import { clusterOperations, operationsOmitted, topicOperations } from '../authorized-operations.ts'
 import type { BrokerView } from '../brokers.ts'
-import { defineSchema, type ResponseOf } from '../codec/message.ts'
+import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
 import {
   array,
   boolean,
@@ -15,21 +15,30 @@ import {
   nullableString,
   string,
   struct,
+  uuid,
 } from '../codec/schema.ts'
 import { errorCodes } from '../errors.ts'
-import { checkTopicName, createTopic, findTopic, mapTopics, mayAdminister, unknownTopic } from './lookup.ts'
-
-const operationsOmitted = -(2 ** 31)
+import {
+  checkTopicName,
+  createTopic,
+  findTopic,
+  knownTopicWithId,
+  mapTopics,
+  mayAdminister,
+  noTopicId,
+  topicIdOf,
+  unknownTopic,
+} from './lookup.ts'
 
 export const metadataSchema = defineSchema({
   name: 'Metadata',
   key: 3,
-  versions: [0, 9],
+  versions: [0, 13],
   flexibleSince: 9,
   request: struct({
-    topics: nullableArray(struct({ name: string })),
+    topics: nullableArray(struct({ topicId: uuid.since(10).default(noTopicId), name: nullableString })),
     allowAutoTopicCreation: boolean.since(4).default(true),
-    includeClusterAuthorizedOperations: boolean.since(8).default(false),
+    includeClusterAuthorizedOperations: boolean.since(8).until(10).default(false),
     includeTopicAuthorizedOperations: boolean.since(8).default(false),
   }),
   response: struct({
@@ -40,7 +49,8 @@ export const metadataSchema = defineSchema({
     topics: array(
       struct({
         errorCode: int16.default(0),
-        name: string,
+        name: nullableString,
+        topicId: uuid.since(10).default(noTopicId),
         isInternal: boolean.since(1).default(false),
         partitions: array(
           struct({
@@ -57,27 +67,34 @@ export const metadataSchema = defineSchema({
         topicAuthorizedOperations: int32.since(8).default(operationsOmitted),
       }),
     ),
-    clusterAuthorizedOperations: int32.since(8).default(operationsOmitted),
+    clusterAuthorizedOperations: int32.since(8).until(10).default(operationsOmitted),
+    errorCode: int16.since(13).default(0),
   }),
 })
 
 type Topic = ResponseOf<typeof metadataSchema>['topics'][number]
+type Wanted = NonNullable<RequestOf<typeof metadataSchema>['topics']>[number]
+
+/** The first version whose response can have a topic without a name. */
+const namelessVersion = 12
 
 export const metadata = defineApi(metadataSchema, {
   resource: 'topic',
   async handle(request, context) {
     const { service, version } = context
     const isAll = request.topics === null || (version === 0 && request.topics.length === 0)
-    const names = isAll ? [] : [...new Set(request.topics!.map(({ name }) => name))]
-    if (isAll || names.length > 0) await service.streams.catchUp()
-    const listed = service.streams.list()
-    const known = new Map(listed.map(stream => [stream.name, stream]))
+    const keyOf = (topic: Wanted) =>
+      isById(topic) ? `id ${topic.topicId.toString('hex')}` : `name ${topic.name}`
+    const wanted = [...new Map(request.topics?.map(topic => [keyOf(topic), topic])).values()]
+    if (isAll || wanted.length > 0) await service.streams.catchUp()
     const found = isAll
-      ? listed
-      : await mapTopics(
-          names,
-          context,
-          async name => known.get(name) ?? lookUp(name, request.allowAutoTopicCreation, context),
+      ? service.streams.list()
+      : await mapTopics(wanted, context, async topic =>
+          isById(topic)
+            ? (knownTopicWithId(topic.topicId, context) ??
+              failed(topic, errorCodes.UNKNOWN_TOPIC_ID, context))
+            : (service.streams.known(topic.name!) ??
+              lookUp(topic.name!, request.allowAutoTopicCreation, context)),
         )
     const brokers = context.brokers()
     if (brokers.status.shardCount === 0) {
@@ -87,6 +104,7 @@ export const metadata = defineApi(metadataSchema, {
     }
     const describe = (stream: StreamRecord): Topic => ({
       name: stream.name,
+      topicId: topicIdOf(stream),
       partitions: partitionsOf(stream, brokers),
       topicAuthorizedOperations: request.includeTopicAuthorizedOperations
         ? topicOperations(stream.name, context)
@@ -99,23 +117,34 @@ export const metadata = defineApi(metadataSchema, {
         ? clusterOperations(context)
         : undefined,
       controllerId: brokers.controller.nodeId,
-      topics: found.map(each => ('errorCode' in each ? each : describe(each))),
+      topics: found.map(each => ('nonce' in each ? describe(each) : each)),
     }
   },
   reject({ topics }, { errorCode, errorMessage }, context) {
     if (topics !== null && topics.length > 0)
-      return { brokers: [context.brokers().self], topics: topics.map(({ name }) => ({ name, errorCode })) }
+      return {
+        brokers: [context.brokers().self],
+        topics: topics.map(topic => failed(topic, errorCode, context)),
+      }
     // The response has no error field of its own.
     context.connection.close(errorMessage)
     return null
   },
 })
 
+/** An ID takes precedence, because some clients send an empty name with it. */
+const isById = ({ name, topicId }: Wanted) => name === null || !topicId.equals(noTopicId)
+
+function failed(topic: Wanted, errorCode: number, { version }: RequestContext): Topic {
+  if (!isById(topic)) return { name: topic.name, errorCode }
+  return { name: version < namelessVersion ? '' : null, topicId: topic.topicId, errorCode }
+}
+
 async function lookUp(
   name: string,
   allowsCreation: boolean,
   context: RequestContext,
-): Promise<StreamRecord | { readonly name: string; readonly errorCode: number }> {
+): Promise<StreamRecord | Topic> {
   const { autoCreatesTopics, defaultPartitions } = context.options.kafka ?? kafkaSettings
   try {
     const stream = await findTopic(name, context)
@@ -147,31 +176,4 @@ function partitionsOf(stream: StreamRecord, brokers: BrokerView): Topic['partiti
       offlineReplicas: all.filter(id => !live.includes(id)),
     }
   })
-}
-
-/** The bits of Kafka's ACL operations. */
-const operations = {
-  read: 1 << 3,
-  write: 1 << 4,
-  create: 1 << 5,
-  delete: 1 << 6,
-  describe: 1 << 8,
-  describeConfigs: 1 << 10,
-  idempotentWrite: 1 << 12,
-} as const
-const describing = operations.describe | operations.describeConfigs
-
-function topicOperations(name: string, { principal }: RequestContext): number {
-  const given = (action: Action, bits: number) =>
-    principal.allows(action, objectOf('stream', name)) ? bits : 0
-  return (
-    describing |
-    given('consume', operations.read) |
-    given('produce', operations.write) |
-    given('admin', operations.create | operations.delete)
-  )
-}
-
-function clusterOperations(context: RequestContext): number {
-  return describing | operations.idempotentWrite | (mayAdminister('*', context) ? operations.create : 0)
 }

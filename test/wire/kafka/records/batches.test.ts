@@ -154,7 +154,7 @@ describe('the batches of a connection', () => {
       held.bytes += bytes
     }
     const line = new AppendLine({ order: new CallOrder(), charge })
-    const streams = { produceEncoded, list: () => [{ name: 's', createdMs: 5 }] } as unknown as StreamService
+    const streams = { produceEncoded, known: () => ({ name: 's', createdMs: 5 }) } as unknown as StreamService
     return { held, append: (batch: Buffer) => line.append(streams, target, batch) }
   }
 

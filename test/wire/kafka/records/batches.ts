@@ -105,7 +105,8 @@ export function recordsOf(bytes: Buffer | null): (KafkaRecord & { readonly offse
   const baseOffset = Number(batch.readBigInt64BE(0))
   const records = Array.from({ length: batch.readInt32BE(57) }, () => {
     const end = number() + at++
-    const timestampMs = Number(batch.readBigInt64BE(27)) + number()
+    const ownMs = Number(batch.readBigInt64BE(27)) + number()
+    const timestampMs = (batch.readInt16BE(21) & 8) === 0 ? ownMs : Number(batch.readBigInt64BE(35))
     const record = { timestampMs, offset: baseOffset + number(), key: text(), value: text() }
     const headers = Array.from({ length: number() }, () => [text()!, text()] as const)
     assert.equal(at, end)

@@ -1,0 +1,48 @@
+/**
+ * The Kafka configs of a stream. They are stored as the client set them, so that they read back unchanged. Those that a stream
+ * has as settings of its own, such as the retention, take effect through these (wire/kafka/topics/configs.ts).
+ */
+import { RoundhouseError } from '../errors.ts'
+import { fromUtf8 } from '../lib/bytes.ts'
+
+export type TopicConfigs = Readonly<Record<string, string>>
+
+interface Configured {
+  readonly configs?: TopicConfigs
+}
+
+/** The size of a stream's configs in JSON. All of Kafka's configs together take less than half of it. */
+export const configsBytesMax = 4_096
+
+export function isTopicConfigs(value: unknown): value is TopicConfigs {
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) return false
+  return Object.values(value).every(each => typeof each === 'string')
+}
+
+/** Throws TOO_LARGE. */
+export function checkConfigs(configs: TopicConfigs = {}): void {
+  const bytes = fromUtf8(JSON.stringify(configs)).length
+  if (bytes > configsBytesMax)
+    throw new RoundhouseError('TOO_LARGE', { what: 'Kafka configs', bytes, max: configsBytesMax })
+}
+
+/** The field to store. It is absent if there are no configs. */
+export function configsField(configs: TopicConfigs = {}): Configured {
+  return Object.keys(configs).length === 0 ? {} : { configs }
+}
+
+/** Whether the time of the append replaces the timestamps of Kafka producers. */
+export function usesAppendTime({ configs }: Configured): boolean {
+  return configs?.['message.timestamp.type'] === 'LogAppendTime'
+}
+
+/** The limit of a Kafka producer's batch as it is sent. Null if the stream has none of its own. */
+export function messageBytesMaxOf({ configs }: Configured): number | null {
+  const bytes = Number(configs?.['max.message.bytes'])
+  return Number.isSafeInteger(bytes) ? bytes : null
+}
+
+/** How long tombstones stay at least. It is 0 unless the stream has a time of its own. */
+export function tombstoneMsMinOf({ configs }: Configured): number {
+  return Number(configs?.['delete.retention.ms']) || 0
+}

@@ -1,0 +1,35 @@
+/** The caller's rights, as the bit sets of Kafka's ACL operations. */
+import { type Action, objectOf } from '../../auth/rules/rights.ts'
+import type { RequestContext } from './api.ts'
+import { mayAdminister } from './topics/lookup.ts'
+
+/** The value if the request did not ask for them. */
+export const operationsOmitted = -(2 ** 31)
+
+const operations = {
+  read: 1 << 3,
+  write: 1 << 4,
+  create: 1 << 5,
+  delete: 1 << 6,
+  alter: 1 << 7,
+  describe: 1 << 8,
+  describeConfigs: 1 << 10,
+  alterConfigs: 1 << 11,
+  idempotentWrite: 1 << 12,
+} as const
+const describing = operations.describe | operations.describeConfigs
+
+export function topicOperations(name: string, { principal }: RequestContext): number {
+  const given = (action: Action, bits: number) =>
+    principal.allows(action, objectOf('stream', name)) ? bits : 0
+  return (
+    describing |
+    given('consume', operations.read) |
+    given('produce', operations.write) |
+    given('admin', operations.create | operations.delete | operations.alter | operations.alterConfigs)
+  )
+}
+
+export function clusterOperations(context: RequestContext): number {
+  return describing | operations.idempotentWrite | (mayAdminister('*', context) ? operations.create : 0)
+}

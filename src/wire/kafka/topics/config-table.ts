@@ -1,0 +1,138 @@
+/** Every topic config of Kafka 2.8 to 4.x, with its type and the value that a topic has if it is not set. */
+import { produceLimits } from '../../../node/streams/batch.ts'
+import { maintenanceLimits } from '../../../node/streams/maintenance.ts'
+
+/** Kafka's numbers for the types. */
+export const configTypes = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const
+
+export interface ConfigDefinition {
+  readonly type: number
+  readonly fallback: string
+  /** Completes the sentence "expected …". */
+  readonly expected: string
+  accepts(value: string): boolean
+}
+
+const longMax = 2n ** 63n - 1n
+
+function integer(
+  type: number,
+  fallback: number | bigint,
+  min: number,
+  max: bigint,
+  why = '',
+): ConfigDefinition {
+  return {
+    type,
+    fallback: String(fallback),
+    expected: max === longMax ? `an integer of at least ${min}` : `an integer from ${min} to ${max}${why}`,
+    accepts: value => /^[+-]?\d{1,19}$/.test(value) && BigInt(value) >= min && BigInt(value) <= max,
+  }
+}
+
+const int = (fallback: number, min: number, max = 2 ** 31 - 1, why = '') =>
+  integer(configTypes.int, fallback, min, BigInt(max), why)
+const long = (fallback: number | bigint, min: number) => integer(configTypes.long, fallback, min, longMax)
+
+function matching(type: number, fallback: string, pattern: RegExp, expected: string): ConfigDefinition {
+  return { type, fallback, expected, accepts: value => pattern.test(value) }
+}
+
+const boolean = (fallback: boolean) =>
+  matching(configTypes.boolean, String(fallback), /^(true|false)$/i, 'true or false')
+
+/** The first choice is the default. */
+function oneOf(...choices: string[]): ConfigDefinition {
+  return {
+    type: configTypes.string,
+    fallback: choices[0]!,
+    expected: `one of ${choices.join(', ')}`,
+    accepts: value => choices.includes(value),
+  }
+}
+
+export function itemsOf(list: string): string[] {
+  return list.trim() === '' ? [] : list.split(',').map(item => item.trim())
+}
+
+function listOf(fallback: string, item: RegExp, expected: string): ConfigDefinition {
+  return {
+    type: configTypes.list,
+    fallback,
+    expected,
+    accepts: value => itemsOf(value).every(each => item.test(each)),
+  }
+}
+
+const replicas = listOf('', /^(\*|\d+:\d+)$/, 'PARTITION:BROKER pairs, or *')
+
+export const defaultCompactAfterMs = 60_000
+
+/** These change how a topic behaves. */
+const applied = {
+  'cleanup.policy': listOf('delete', /^(compact|delete)$/, 'delete, compact or both'),
+  'delete.retention.ms': long(maintenanceLimits.deletionMs, 0),
+  'max.message.bytes': int(
+    produceLimits.recordBytesMax,
+    0,
+    produceLimits.batchBytesMax,
+    ', the limit of a batch',
+  ),
+  'message.timestamp.type': oneOf('CreateTime', 'LogAppendTime'),
+  'min.compaction.lag.ms': long(defaultCompactAfterMs, 0),
+  'retention.bytes': long(-1, -1),
+  'retention.ms': long(-1, -1),
+}
+
+/** These tune Kafka's own storage and replication. Applications often set them, so they are stored without effect. */
+const stored = {
+  'compression.gzip.level': int(-1, -1, 9),
+  'compression.lz4.level': int(9, 1, 17),
+  'compression.type': oneOf('producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'),
+  'compression.zstd.level': int(3, -131_072, 22),
+  'file.delete.delay.ms': long(60_000, 0),
+  'flush.messages': long(longMax, 1),
+  'flush.ms': long(longMax, 0),
+  'follower.replication.throttled.replicas': replicas,
+  'index.interval.bytes': int(4_096, 0),
+  'leader.replication.throttled.replicas': replicas,
+  'local.retention.bytes': long(-2, -2),
+  'local.retention.ms': long(-2, -2),
+  'max.compaction.lag.ms': long(longMax, 1),
+  'message.downconversion.enable': boolean(true),
+  'message.format.version': matching(
+    configTypes.string,
+    '3.0-IV1',
+    /^\d+(\.\d+)+(-IV\d+)?$/,
+    'a version of Kafka',
+  ),
+  'message.timestamp.after.max.ms': long(longMax, 0),
+  'message.timestamp.before.max.ms': long(longMax, 0),
+  'message.timestamp.difference.max.ms': long(longMax, 0),
+  'min.cleanable.dirty.ratio': {
+    type: configTypes.double,
+    fallback: '0.5',
+    expected: 'a number from 0 to 1',
+    accepts: (value: string) => /^[\d.]/.test(value) && Number(value) <= 1,
+  },
+  'min.insync.replicas': int(1, 1),
+  preallocate: boolean(false),
+  'remote.log.copy.disable': boolean(false),
+  'remote.log.delete.on.disable': boolean(false),
+  'remote.storage.enable': matching(
+    configTypes.boolean,
+    'false',
+    /^false$/i,
+    'false, because there is no tiered storage',
+  ),
+  'segment.bytes': int(2 ** 30, 14),
+  'segment.index.bytes': int(10 * 2 ** 20, 4),
+  'segment.jitter.ms': long(0, 0),
+  'segment.ms': long(7 * 24 * 3_600_000, 1),
+  'unclean.leader.election.enable': boolean(false),
+}
+
+/** Sorted by name. */
+export const configTable: ReadonlyMap<string, ConfigDefinition> = new Map(
+  Object.entries({ ...applied, ...stored }).sort(([a], [b]) => (a < b ? -1 : 1)),
+)
