@@ -34,7 +34,7 @@ export function kafkaClient(socket: Socket, login?: string): Client {
   })
   return {
     socket,
-    request: () => send(() => client.call(fetchSchema, topicWith({ partition: 0, fetchOffset: 0 }))),
+    request: () => send(() => client.call(fetchSchema, topicWith({ partition: 0, fetchOffset: 0 }), 12)),
     oversized: () =>
       send(() =>
         client.call(

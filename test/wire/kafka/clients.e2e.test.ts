@@ -96,10 +96,8 @@ describe('Kafka clients', { concurrency: 4 }, () => {
     assert.equal(await committed(), 4)
     await admin.deleteTopicRecords({ topic, partitions: [{ partition: 0, offset: '3' }] })
     assert.equal((await admin.fetchTopicOffsets(topic)).find(({ partition }) => partition === 0)!.low, '3')
-    await assert.rejects(
-      admin.createPartitions({ topicPartitions: [{ topic, count: 8 }] }),
-      /does not support/,
-    )
+    await admin.createPartitions({ topicPartitions: [{ topic, count: 8 }] })
+    assert.equal((await admin.fetchTopicOffsets(topic)).length, 8)
     await admin.deleteGroups([topic])
     await admin.deleteTopics({ topics: [topic] })
     assert.ok(!(await admin.listTopics()).includes(topic))

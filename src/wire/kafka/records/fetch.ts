@@ -1,6 +1,6 @@
 /** Fetch, without fetch sessions: every request names all its partitions. fetcher.ts reads them. */
 import { defineApi } from '../api.ts'
-import { defineSchema } from '../codec/message.ts'
+import { defineSchema, type RequestOf } from '../codec/message.ts'
 import {
   array,
   int8,
@@ -11,15 +11,19 @@ import {
   nullableBytes,
   string,
   struct,
+  uuid,
 } from '../codec/schema.ts'
 import { errorCodes } from '../errors.ts'
+import { findTopicsById, noTopicId } from '../topics/lookup.ts'
 import { Fetcher } from './fetcher.ts'
 import { mapPartitions } from './partitions.ts'
+
+const topic = { name: string.until(12).default(''), topicId: uuid.since(13).default(noTopicId) }
 
 export const fetchSchema = defineSchema({
   name: 'Fetch',
   key: 1,
-  versions: [4, 12],
+  versions: [4, 13],
   flexibleSince: 12,
   request: struct({
     replicaId: int32.default(-1),
@@ -31,7 +35,7 @@ export const fetchSchema = defineSchema({
     sessionEpoch: int32.since(7).default(-1),
     topics: array(
       struct({
-        name: string,
+        ...topic,
         partitions: array(
           struct({
             partition: int32,
@@ -44,7 +48,7 @@ export const fetchSchema = defineSchema({
         ),
       }),
     ),
-    forgottenTopics: array(struct({ name: string, partitions: array(int32) }))
+    forgottenTopics: array(struct({ ...topic, partitions: array(int32) }))
       .since(7)
       .default([]),
     rackId: string.since(11).default(''),
@@ -55,7 +59,7 @@ export const fetchSchema = defineSchema({
     sessionId: int32.since(7).default(0),
     topics: array(
       struct({
-        name: string,
+        ...topic,
         partitions: array(
           struct({
             partition: int32,
@@ -79,20 +83,30 @@ export const fetch = defineApi(fetchSchema, {
     // A positive epoch continues a session, and lists only the partitions that have changed.
     if (request.sessionEpoch > 0) return { errorCode: errorCodes.FETCH_SESSION_ID_NOT_FOUND, topics: [] }
     const fetcher = new Fetcher(request, context)
-    const cursors = mapPartitions(request.topics, (topic, partition) => fetcher.add(topic, partition))
+    const ids = context.version < 13 ? [] : request.topics.map(({ topicId }) => topicId)
+    const byId = await findTopicsById(ids, context)
+    if (byId.includes(null)) return failed(request, errorCodes.UNKNOWN_TOPIC_ID)
+    const named = request.topics.map((each, i) => ({ ...each, name: byId[i]?.name ?? each.name }))
+    const cursors = mapPartitions(named, (topic, partition) => fetcher.add(topic, partition))
     await fetcher.run()
-    return {
-      topics: mapPartitions(cursors, (_, { partition, errorCode, start, end, batches }) => ({
-        partition,
-        errorCode,
-        highWatermark: end,
-        lastStableOffset: end,
-        logStartOffset: start,
-        records: batches.length === 1 ? batches[0]! : Buffer.concat(batches),
-      })),
-    }
+    const topics = mapPartitions(cursors, (_, { partition, errorCode, start, end, batches }) => ({
+      partition,
+      errorCode,
+      highWatermark: end,
+      lastStableOffset: end,
+      logStartOffset: start,
+      records: batches.length === 1 ? batches[0]! : Buffer.concat(batches),
+    }))
+    return { topics: topics.map((each, i) => ({ ...each, topicId: ids[i] })) }
   },
-  reject: ({ topics }, { errorCode }) => ({
-    topics: mapPartitions(topics, (_, { partition }) => ({ partition, errorCode })),
-  }),
+  reject: (request, { errorCode }) => failed(request, errorCode),
 })
+
+function failed({ topics }: RequestOf<typeof fetchSchema>, errorCode: number) {
+  return {
+    topics: topics.map(each => ({
+      ...each,
+      partitions: each.partitions.map(({ partition }) => ({ partition, errorCode })),
+    })),
+  }
+}

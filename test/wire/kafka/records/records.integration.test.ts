@@ -130,7 +130,11 @@ describe('Produce and Fetch', () => {
       await produce(client, 'sized', batchOf(range(5).map(() => 'x'.repeat(1_000))), partition)
     const counts = async (maxBytes: number, partitionMaxBytes: number) => {
       const partitions = [0, 1].map(partition => ({ partition, fetchOffset: 0, partitionMaxBytes }))
-      const { topics } = await client.call(fetchSchema, { maxBytes, topics: [{ name: 'sized', partitions }] })
+      const { topics } = await client.call(
+        fetchSchema,
+        { maxBytes, topics: [{ name: 'sized', partitions }] },
+        12,
+      )
       return topics[0]!.partitions.map(({ records }) => recordsOf(records).length)
     }
     assert.deepEqual(await counts(1, 1), [1, 0])
