@@ -274,6 +274,11 @@ const definitions = {
     f =>
       `ERR producer ${f.producer} sent sequence ${f.sequence}, but is new to the partition and must start at 0`,
   ),
+  PRODUCER_FORGOTTEN: define<{ producer: number; sequence: number }>(
+    'precondition',
+    f =>
+      `ERR producer ${f.producer} sent sequence ${f.sequence}, but the partition may have forgotten its earlier batches: it must start again at 0`,
+  ),
   FENCE_EXISTS: define<{ fence: string }>(
     'precondition',
     f => `ERR fence exists: ${f.fence} has a different area, stream or event list; delete it first`,
@@ -409,6 +414,11 @@ const definitions = {
   GROUP_FULL: define<{ what: string; max: number }>(
     'exhausted',
     f => `GROUP_FULL ${f.what}: the limit is ${f.max}`,
+  ),
+  GROUPS_FULL: define<{ max: number }>(
+    'exhausted',
+    f =>
+      `GROUPS_FULL a shard can have at most ${f.max} consumer groups with members: stop consumers that are no longer needed`,
   ),
   STORAGE_FAILED: define<{ what: string; why: string }>(
     'unavailable',

@@ -67,7 +67,7 @@ export const limits = {
    * shortened by the same amount.
    */
   sessionAheadMs: 300_000,
-  /** Consumer groups per shard, followed by the limits of one group. */
+  /** Consumer groups per shard, followed by the limits of one group. See `largeGroupLimits` for later levels. */
   groupsMax: 1_000,
   groupNameBytesMax: 255,
   groupMembersMax: 256,
@@ -98,6 +98,16 @@ export const limits = {
   kafkaStallMs: 1_000,
   /** How long a Kafka group without members and offsets is retained. */
   kafkaUnusedGroupMs: 600_000,
+} as const
+
+/** From this feature level, a group can read every stream of a cluster, and empty groups give way to new ones. */
+export const largeGroupLimits = {
+  level: 6,
+  groupsMax: 10_000,
+  /** The empty groups that a full shard deletes at once. Finding them takes a scan of all its groups. */
+  evictedGroups: 100,
+  groupOffsetsMax: 65_536,
+  kafkaStreamsMax: 20_000,
 } as const
 
 /** The feature level that introduced `commandLimits` and `largestLimits`. */

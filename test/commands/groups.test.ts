@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { DescribedGroup } from '../../src/commands/groups/group-describe.ts'
+import { levelOf } from '../../src/commands/machine/release.ts'
+import { commands } from '../../src/commands/table.ts'
 import type { Partition } from '../../src/keyspace/groups/rows.ts'
-import { limits } from '../../src/keyspace/limits.ts'
+import { largeGroupLimits, limits } from '../../src/keyspace/limits.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { readMembership } from './membership.ts'
 import { plain, rejection, Shard } from './shard.ts'
 
@@ -447,6 +450,26 @@ describe('limits of groups', () => {
     assert.throws(() => shard.join('a'), rejection('GROUP_FULL'))
     shard.call('GROUP.DELETE', 'g0')
     shard.join('a')
+  })
+
+  it('let the groups that have been empty longest give way to new ones, from feature level 6', () => {
+    const shard = new Fixture()
+    shard.level = 6
+    shard.join('a', { timeout: limits.groupTimeoutMsMax })
+    const { groupsMax, evictedGroups } = largeGroupLimits
+    for (let group = 1; group <= groupsMax; group++, shard.nowMs++)
+      shard.call('GROUP.RESET', `g${group}`, '1', '0', '0')
+    const offsetsOf = (group: number) => (shard.call('GROUP.OFFSETS', `g${group}`) as unknown[]).length
+    assert.deepEqual([1, evictedGroups, evictedGroups + 1, groupsMax].map(offsetsOf), [0, 0, 1, 1])
+    assert.equal(shard.beat('a', 1).assigned, '0 1 2 3')
+  })
+
+  it('need feature level 6 for a Kafka request with more streams than an earlier release accepts', () => {
+    const levelFor = (count: number) => {
+      const request = JSON.stringify({ streams: new Array(count).fill(1) })
+      return levelOf([{ command: 'GROUP.KAFKA.OFFSETS', args: ['g', request].map(fromUtf8) }], commands)
+    }
+    assert.deepEqual([levelFor(limits.kafkaStreamsMax), levelFor(limits.kafkaStreamsMax + 1)], [5, 6])
   })
 })
 

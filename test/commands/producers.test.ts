@@ -3,7 +3,9 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { levelOf } from '../../src/commands/machine/release.ts'
 import { commands } from '../../src/commands/table.ts'
-import { producerIdsPerMs, producerLimits } from '../../src/keyspace/streams/producers.ts'
+import { Keyspace } from '../../src/keyspace/keyspace.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
+import { Producers, producerIdsPerMs, producerLimits } from '../../src/keyspace/streams/producers.ts'
 import {
   encodeRecord,
   encodeRecords,
@@ -92,6 +94,49 @@ describe('an idempotent producer', () => {
     send(0)
     shard.call('STREAM.DROP', '2')
     assert.throws(() => send(0), rejection('NO_SUCH_STREAM'))
+  })
+})
+
+describe('an idempotent producer from feature level 6', () => {
+  const current = () => Object.assign(new Shard(), { level: 6 })
+
+  it('cannot skip its first batch at any age', () => {
+    const shard = current()
+    const send = producerOf(shard, shard.nowMs - 10 * producerLimits.idleMs)
+    assert.throws(() => send(1), rejection('PRODUCER_FORGOTTEN'))
+    assert.deepEqual([send(0), send(1)], [0, 1])
+  })
+
+  it('keeps its row while it is idle, even one of an earlier level', () => {
+    const shard = new Shard()
+    const send = producerOf(shard)
+    for (const [sequence, level] of [5, 6, 5].entries()) {
+      shard.level = level
+      assert.equal(send(sequence), sequence)
+    }
+    shard.nowMs += 10 * producerLimits.idleMs
+    shard.sweep()
+    assert.deepEqual([send(2), send(3), rowsFrom(shard, 'e')], [2, 3, 0])
+  })
+
+  it('loses its row to a new producer if it is the least recently used, and must then start over', () => {
+    const keyspace = new Keyspace(new MemoryRows())
+    const producers = new Producers(keyspace.keys, 3)
+    const minuteMs = producerLimits.precisionMs
+    let minute = 0
+    const send = (createdMinute: number, sequence: number) => {
+      keyspace.startEntry(++minute, minute * minuteMs, 1, 6)
+      const batch = { producer: createdMinute * minuteMs * producerIdsPerMs, epoch: 0, sequence }
+      return producers.appendOnce({ stream: 1, partition: 0 }, batch, 1, () => minute)
+    }
+    for (let i = 0; i < 20; i++) {
+      send(0, i)
+      send(minute, 0)
+    }
+    assert.equal([...keyspace.keys.rows.range('j', 'k')].length, 2 * 3 + 1)
+    assert.throws(() => send(1, 1), rejection('PRODUCER_FORGOTTEN'))
+    assert.throws(() => send(minute, 1), rejection('PRODUCER_UNKNOWN'))
+    assert.equal(send(0, 19), 39)
   })
 })
 

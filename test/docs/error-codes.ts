@@ -22,6 +22,7 @@ const descriptions: Record<ErrorCode, string> = {
   EMPTY_KEY: 'The key is empty.',
   FENCE_EXISTS: 'A fence with this name exists with a different definition.',
   GROUP_ACTIVE: 'The consumer group has active members.',
+  GROUPS_FULL: 'A shard has reached its limit of consumer groups with members.',
   GROUP_FULL: 'A consumer group limit was reached.',
   GROUP_STRATEGY: 'The consumer group uses a different assignment strategy.',
   HASH_VALUE_NOT_INTEGER: 'The hash field does not hold an integer.',
@@ -84,6 +85,8 @@ const descriptions: Record<ErrorCode, string> = {
   STREAM_CHANGED: 'Other requests kept changing the stream while this one tried to.',
   STREAM_EXISTS: 'A stream with this name already exists.',
   PRODUCER_FENCED: 'An idempotent Kafka producer sent a batch with an earlier epoch than its last one.',
+  PRODUCER_FORGOTTEN:
+    'An idempotent Kafka producer continued on a partition that may no longer have its state.',
   PRODUCER_SEQUENCE:
     "A batch of an idempotent Kafka producer is neither the partition's next one nor one of its last five.",
   PRODUCER_UNKNOWN: "An idempotent Kafka producer's first batch to a partition does not start at sequence 0.",

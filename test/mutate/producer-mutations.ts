@@ -8,8 +8,8 @@ export const producerMutations: readonly Mutation[] = [
     name: 'producer-starts-anywhere',
     reason: "A producer's second batch overtakes its failed first one, which is then lost.",
     file,
-    find: 'if (isYoung && sequence !== 0)',
-    replace: 'if (isYoung && sequence < 0)',
+    find: 'if (sequence !== 0) this.rejectUnknown',
+    replace: 'if (sequence < 0) this.rejectUnknown',
   },
   {
     name: 'producer-skips-batch',

@@ -134,7 +134,7 @@ export class Producers {
         this.violated(`the batch ${textOf(batch, 0)} is acknowledged at ${batch.offset} and at ${offset}`)
       batch.offset ??= offset
     } catch (error) {
-      if (!hasCode(error, 'PRODUCER_SEQUENCE', 'PRODUCER_UNKNOWN', 'PRODUCER_FENCED'))
+      if (!hasCode(error, 'PRODUCER_SEQUENCE', 'PRODUCER_UNKNOWN', 'PRODUCER_FORGOTTEN', 'PRODUCER_FENCED'))
         return this.failed(error as Error)
       this.cluster.coverage.see('batchOutOfOrder')
       // A client cannot recover from this. A clock that is years ahead may rightly have expired the producer.

@@ -1,7 +1,8 @@
+import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import { equalBytes } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
-import { limits } from '../limits.ts'
+import { largeGroupLimits, limits } from '../limits.ts'
 import {
   dueKey,
   emptyRow,
@@ -12,6 +13,7 @@ import {
   systemRows,
   writeCount,
 } from '../rows/rows.ts'
+import { isGone, Partitions } from '../streams/partitions.ts'
 import type { Strategy } from './assignment.ts'
 import {
   type Beat,
@@ -56,8 +58,14 @@ export class GroupStore {
     return bytes && decodeGroup(bytes)
   }
 
+  private get isLarge(): boolean {
+    return this.keys.level >= largeGroupLimits.level
+  }
+
+  /** Throws GROUP_FULL, GROUPS_FULL. */
   create(name: string, strategy: Strategy): GroupRow {
-    if (this.count >= limits.groupsMax) throwFull('groups in this shard', limits.groupsMax)
+    if (!this.isLarge && this.count >= limits.groupsMax) throwFull('groups in this shard', limits.groupsMax)
+    if (this.count >= largeGroupLimits.groupsMax) this.evictAbandoned()
     writeCount(this.keys.rows, systemRows.groups, this.count + 1)
     const row: GroupRow = {
       incarnation: this.keys.birth(),
@@ -72,6 +80,20 @@ export class GroupStore {
     }
     this.setEmpty(name, row)
     return row
+  }
+
+  /** Deletes the empty groups that are closest to their expiry. Groups that have no offsets to lose go first. */
+  private evictAbandoned(): void {
+    const { groupsMax, evictedGroups } = largeGroupLimits
+    const empty = [...this.all()].filter(([, row]) => row.emptySinceMs !== null)
+    if (empty.length === 0) throw new RoundhouseError('GROUPS_FULL', { max: groupsMax })
+    const expiryMs = ({ emptySinceMs, offsets }: GroupRow) =>
+      emptySinceMs! + (offsets > 0 ? limits.groupEmptyMs : limits.kafkaUnusedGroupMs)
+    // The sort is stable and the groups are in name order, so every replica chooses the same ones.
+    empty.sort(([, a], [, b]) => expiryMs(a) - expiryMs(b))
+    // If most groups are active, the few empty ones may only be restarting.
+    const count = Math.min(evictedGroups, Math.ceil(empty.length / 10))
+    for (const [name, row] of empty.slice(0, count)) this.drop(name, row)
   }
 
   /** Deletes the group and returns the number of rows removed. */
@@ -163,12 +185,21 @@ export class GroupStore {
     { offset, metadata, ...partition }: Partition & Pick<OffsetRow, 'offset' | 'metadata'>,
     generation = row.generation,
   ): void {
-    if (this.offsetOf(row, partition) === undefined && ++row.offsets > limits.groupOffsetsMax)
-      throwFull('offsets of this group', limits.groupOffsetsMax)
+    if (this.offsetOf(row, partition) === undefined) {
+      const { groupOffsetsMax } = this.isLarge ? largeGroupLimits : limits
+      if (this.isLarge && row.offsets >= groupOffsetsMax) this.removeOffsetsOfDeleted(row)
+      if (++row.offsets > groupOffsetsMax) throwFull('offsets of this group', groupOffsetsMax)
+    }
     this.keys.rows.put(
       groupKeys.offsets(row.incarnation) + partitionKey(partition),
       encodeOffset({ offset, metadata, generation, committedMs: this.nowMs }),
     )
+  }
+
+  /** The limit exceeds the partitions of a cluster, so the offsets of deleted streams always make up the difference. */
+  private removeOffsetsOfDeleted(row: GroupRow): void {
+    const gone = new Partitions(this.keys).gone()
+    for (const each of this.offsets(row, null)) if (isGone(gone, each.stream)) this.removeOffset(row, each)
   }
 
   removeOffset(row: GroupRow, partition: Partition): void {

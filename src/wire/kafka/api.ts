@@ -22,6 +22,8 @@ export interface ClientConnection {
   charge(bytes: number): void
   /** Responds to the requests that have started, and closes. `reason` is logged. */
   close(reason: string): void
+  /** Logs why a request has failed, for a response that has no field for a message. */
+  report(api: string, reason: string): void
   /** Logs in with SASL/PLAIN. */
   readonly sasl: SaslExchange
 }

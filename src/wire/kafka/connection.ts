@@ -102,6 +102,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     this.pipeline.drain()
   }
 
+  report(api: string, reason: string): void {
+    this.connection.reportDenied(api, reason)
+  }
+
   interrupt(): void {
     this.onInterrupt.abort()
   }
@@ -144,7 +148,8 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
       if (api.isPublic !== true) this.connection.admit(context.principal, 'client', `call ${schema.name}`)
       response = await api.handle(request, context)
     } catch (error) {
-      if (hasCode(error, 'UNAUTHENTICATED')) this.connection.reportDenied(schema.name, error.message)
+      if (hasCode(error, 'UNAUTHENTICATED', 'GROUP_FULL', 'GROUPS_FULL'))
+        this.report(schema.name, error.message)
       response = api.reject(request, context.failureOf(error), context)
     }
     measured?.kafkaRequests.observe(schema.name, clock.now() - startedMs)

@@ -4,9 +4,12 @@ import { after, before, describe, it } from 'node:test'
 import { Prng } from '../../../src/lib/prng.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { apis } from '../../../src/wire/kafka/apis.ts'
+import { describeClusterSchema } from '../../../src/wire/kafka/cluster/describe-cluster.ts'
+import { describeLogDirsSchema } from '../../../src/wire/kafka/cluster/describe-log-dirs.ts'
 import { formatOf, type RequestOf } from '../../../src/wire/kafka/codec/message.ts'
 import { errorCodes } from '../../../src/wire/kafka/errors.ts'
 import { deleteRecordsSchema } from '../../../src/wire/kafka/records/delete-records.ts'
+import { specialTimes } from '../../../src/wire/kafka/records/list-offsets.ts'
 import {
   alterConfigsSchema,
   configOperations,
@@ -312,13 +315,54 @@ describe('the configs of a topic', () => {
   })
 })
 
+describe('the cluster', () => {
+  it('is described with its brokers and the sizes of their partitions', async () => {
+    const { clusterId, brokers } = await client.call(describeClusterSchema, {})
+    assert.equal(clusterId, (await client.call(metadataSchema, { topics: [] })).clusterId)
+    assert.deepEqual(
+      brokers.map(({ nodeId }) => nodeId),
+      [1, 2, 3],
+    )
+    await create('measured', { numPartitions: 2 })
+    await produce(client, 'measured', batchOf(['x'.repeat(5_000)]), 1)
+    const { results } = await client.call(describeLogDirsSchema, {
+      topics: [{ name: 'measured', partitions: [0, 1] }],
+    })
+    assert.deepEqual(
+      results[0]!.topics[0]!.partitions.map(({ bytes }) => bytes >= 5_000),
+      [false, true],
+    )
+  })
+})
+
+describe('ListOffsets', () => {
+  it('finds the highest timestamp, and has no tiered storage', async () => {
+    await create('timed')
+    assert.equal((await offsetAt(client, 'timed', specialTimes.maxTimestamp)).offset, -1)
+    await produce(
+      client,
+      'timed',
+      batchOf([5, 2 ** 41 + 1, 2 ** 41 + 2, 2 ** 41 + 2, 9].map(timestampMs => ({ timestampMs }))),
+    )
+    const found = await Promise.all(Object.values(specialTimes).map(time => offsetAt(client, 'timed', time)))
+    assert.deepEqual(
+      found.map(({ offset }) => offset),
+      [5, 0, 2, 0, -1, -1],
+    )
+    assert.equal(
+      (await offsetAt(client, 'timed', specialTimes.maxTimestamp, 6)).errorCode,
+      errorCodes.UNSUPPORTED_VERSION,
+    )
+    assert.deepEqual((await offsetAt(client, 'timed', specialTimes.latest, 0)).oldStyleOffsets, [5])
+  })
+})
+
 describe('random Kafka requests', () => {
   it('get a response without an internal error, in every version of every API', async () => {
     const random = new Prng(48)
     await create('a', { numPartitions: 2 })
     for (const { schema } of apis.values())
-      for (let i = 0; i < 24; i++) {
-        const [min, max] = schema.versions
+      for (let [min, max] = schema.versions, i = 0; i < 3 * (max - min + 1); i++) {
         const version = min + (i % (max - min + 1))
         const request = randomMessage(schema.request, formatOf(schema, version), random) as { acks?: number }
         if (request.acks === 0) request.acks = 1

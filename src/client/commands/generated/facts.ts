@@ -237,6 +237,7 @@ export const commandFacts = {
   'GROUP.KAFKA.HEARTBEAT': { access: 'write', keys: 'first' },
   'GROUP.KAFKA.LEAVE': { access: 'write', keys: 'first' },
   'GROUP.KAFKA.COMMIT': { access: 'write', keys: 'first' },
+  'GROUP.KAFKA.UNCOMMIT': { access: 'write', keys: 'first' },
   'GROUP.KAFKA.OFFSETS': { access: 'read', keys: 'first' },
   'GROUP.KAFKA.DESCRIBE': { access: 'read', keys: 'first' },
   'GROUP.KAFKA.LIST': { access: 'read', keys: 'every-shard' },

@@ -13,10 +13,12 @@ import { checkGroup, json } from '../../shared/groups.ts'
 import { groupList } from '../group-list.ts'
 import {
   commitShape,
+  deleteOffsetsShape,
   identityShape,
   inGenerationShape,
   joinShape,
   leaveShape,
+  levelOfRequest,
   offsetsShape,
   parseRequest,
   readRequest,
@@ -25,7 +27,7 @@ import {
 } from './requests.ts'
 
 interface Definition<Request>
-  extends Pick<Command, 'name' | 'summary' | 'access' | 'frees' | 'isIdempotent'> {
+  extends Pick<Command, 'name' | 'summary' | 'access' | 'since' | 'frees' | 'isIdempotent'> {
   readonly shape: Shape<Request>
   /** By default the request names a member, whose ID only its owner knows. */
   readonly rights?: (request: Request) => GroupRights
@@ -45,9 +47,10 @@ function define<Request extends object>({
     return rights === undefined || typeof request === 'string' ? groupMember : rights(request)
   }
   return (access === 'read' ? read : write)({
+    since: 5,
     ...about,
     usage: 'group json',
-    since: 5,
+    sinceOf: ([, request]) => levelOfRequest(request!),
     mayBeAtomic: false,
     rights: rights === undefined ? groupMember : rightsOf,
     check([group, request]) {
@@ -139,6 +142,17 @@ const commit = define({
   run: (groups, group, request) => groups.commit(group, request),
 })
 
+const uncommit = define({
+  name: 'GROUP.KAFKA.UNCOMMIT',
+  summary: 'Deletes committed offsets of a stream, unless a member of the group reads it',
+  access: 'write',
+  since: 6,
+  frees: true,
+  shape: deleteOffsetsShape,
+  rights: ({ stream }) => consumes([stream]),
+  run: (groups, group, request) => groups.deleteOffsets(group, request),
+})
+
 const offsets = define({
   name: 'GROUP.KAFKA.OFFSETS',
   summary: 'Returns the committed offsets of a consumer group with their metadata',
@@ -178,6 +192,7 @@ export const kafkaGroupCommands = [
   heartbeat,
   leave,
   commit,
+  uncommit,
   offsets,
   describe,
   list,

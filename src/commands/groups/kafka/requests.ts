@@ -2,6 +2,7 @@
 import { RoundhouseError } from '../../../errors.ts'
 import type {
   CommitRequest,
+  DeleteOffsetsRequest,
   Identity,
   InGeneration,
   JoinRequest,
@@ -11,7 +12,7 @@ import type {
   SyncRequest,
 } from '../../../keyspace/groups/kafka/messages.ts'
 import type { Subscription } from '../../../keyspace/groups/rows.ts'
-import { limits } from '../../../keyspace/limits.ts'
+import { largeGroupLimits, limits } from '../../../keyspace/limits.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../lib/bytes.ts'
 import { fits, type Shape } from '../../../lib/shape.ts'
 
@@ -56,8 +57,8 @@ export const joinShape: Shape<JoinRequest> = {
   delayMs: integer(0, limits.groupTimeoutMsMax),
   protocolType: name,
   protocols: list(fits({ name, metadata: base64 }), limits.kafkaProtocolsMax),
-  reads: list(fits<Subscription>({ stream: id, partitions: id }), limits.kafkaStreamsMax),
-  allowed: list(id, limits.kafkaStreamsMax),
+  reads: list(fits<Subscription>({ stream: id, partitions: id }), largeGroupLimits.kafkaStreamsMax),
+  allowed: list(id, largeGroupLimits.kafkaStreamsMax),
 }
 
 const assignment = fits({
@@ -65,7 +66,7 @@ const assignment = fits({
   bytes: base64,
   partitions: list(
     fits({ stream: id, partitions: list(id, limits.groupPartitionsMax) }),
-    limits.kafkaStreamsMax,
+    largeGroupLimits.kafkaStreamsMax,
   ),
 })
 
@@ -92,11 +93,30 @@ const offset = fits<KafkaOffset>({
 
 export const commitShape: Shape<CommitRequest> = {
   ...inGenerationShape,
-  offsets: list(offset, limits.groupOffsetsMax),
+  offsets: list(offset, largeGroupLimits.groupOffsetsMax),
+}
+
+export const deleteOffsetsShape: Shape<DeleteOffsetsRequest> = {
+  stream: id,
+  partitions: list(id, limits.groupPartitionsMax),
 }
 
 export const offsetsShape: Shape<OffsetsRequest> = {
-  streams: value => value === null || list(id, limits.kafkaStreamsMax)(value),
+  streams: value => value === null || list(id, largeGroupLimits.kafkaStreamsMax)(value),
+}
+
+/** Returns the feature level that a request needs because of its long lists, which an earlier release would reject. */
+export function levelOfRequest(bytes: Bytes): number {
+  // An item takes at least two bytes.
+  const request = bytes.length <= 2 * limits.kafkaStreamsMax ? '' : readRequest<object>({}, bytes)
+  if (typeof request === 'string') return 1
+  const { reads, allowed, streams, assignments, offsets } = Object(request) as Record<string, unknown>
+  const isLong = (value: unknown, max: number) => Array.isArray(value) && value.length > max
+  const assigned = Array.isArray(assignments) ? assignments.map(each => each?.partitions) : []
+  const hasManyStreams = [reads, allowed, streams, ...assigned].some(each =>
+    isLong(each, limits.kafkaStreamsMax),
+  )
+  return hasManyStreams || isLong(offsets, limits.groupOffsetsMax) ? largeGroupLimits.level : 1
 }
 
 /** Returns the request, or a description of what is wrong with it. */

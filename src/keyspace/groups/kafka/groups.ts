@@ -24,6 +24,8 @@ import { KafkaGroup, kafkaExpiryMs, noteTerm } from './group.ts'
 import { findMember, holderOf, join } from './join.ts'
 import {
   type CommitRequest,
+  type DeleteOffsetsRequest,
+  type DeleteOffsetsResult,
   done,
   type Identity,
   type InGeneration,
@@ -196,6 +198,20 @@ export class KafkaGroups {
       this.renew(name, found.row, found.member)
     }
     for (const offset of request.offsets) this.store.putOffset(shared, offset)
+    this.store.save(name, shared)
+    return done
+  }
+
+  /** Deletes offsets of a stream that no member reads. */
+  deleteOffsets(groupName: Bytes, { stream, partitions }: DeleteOffsetsRequest): DeleteOffsetsResult {
+    const name = toLatin1(groupName)
+    const shared = this.store.load(name)
+    if (shared === undefined) return rejected('GROUP_ID_NOT_FOUND')
+    // What the members of another protocol type read is unknown.
+    const protocolType = this.reads.row(name)?.protocolType ?? 'consumer'
+    if (shared.members > 0 && protocolType !== 'consumer') return rejected('NON_EMPTY_GROUP')
+    if (shared.streams.some(read => read.stream === stream)) return { kind: 'subscribed' }
+    for (const partition of partitions) this.store.removeOffset(shared, { stream, partition })
     this.store.save(name, shared)
     return done
   }

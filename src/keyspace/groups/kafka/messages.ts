@@ -11,6 +11,8 @@ export type KafkaGroupError =
   | 'MEMBER_ID_REQUIRED'
   | 'GROUP_MAX_SIZE_REACHED'
   | 'FENCED_INSTANCE_ID'
+  | 'GROUP_ID_NOT_FOUND'
+  | 'NON_EMPTY_GROUP'
 
 export interface Rejected {
   readonly kind: 'rejected'
@@ -97,6 +99,14 @@ export interface KafkaOffset extends Partition {
 export interface CommitRequest extends InGeneration {
   readonly offsets: readonly KafkaOffset[]
 }
+
+export interface DeleteOffsetsRequest {
+  readonly stream: number
+  readonly partitions: readonly number[]
+}
+
+/** `subscribed`: a member reads the stream, so its offsets stay. */
+export type DeleteOffsetsResult = Outcome | { readonly kind: 'subscribed' }
 
 export interface OffsetsRequest {
   /** Null means all. */

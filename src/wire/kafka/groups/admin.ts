@@ -16,6 +16,8 @@ type Description = ResponseOf<typeof describeGroupsSchema>['groups'][number]
 
 /** The bits of READ, DELETE and DESCRIBE. The right to describe a group includes the other two. */
 const allOperations = (1 << 3) | (1 << 6) | (1 << 8)
+/** The first version in which a missing group is an error. */
+const notFoundVersion = 6
 
 export const describeGroups = defineApi(describeGroupsSchema, {
   resource: 'group',
@@ -38,12 +40,16 @@ export const describeGroups = defineApi(describeGroupsSchema, {
           budget.spend(memberId, groupInstanceId, clientId, memberMetadata, memberAssignment)
         groups.push({ ...group, ...operations })
       } catch (error) {
-        if (hasCode(error, 'NO_SUCH_GROUP')) groups.push({ groupId, groupState: 'Dead', ...operations })
-        else groups.push({ groupId, errorCode: context.failureOf(error).errorCode })
+        const isMissing = hasCode(error, 'NO_SUCH_GROUP')
+        groups.push({
+          groupId,
+          ...(isMissing ? { groupState: 'Dead', ...operations } : {}),
+          ...(isMissing && context.version < notFoundVersion ? {} : context.failureOf(error)),
+        })
       }
     return { groups }
   },
-  reject: ({ groups }, { errorCode }) => ({ groups: groups.map(groupId => ({ groupId, errorCode })) }),
+  reject: ({ groups }, failure) => ({ groups: groups.map(groupId => ({ groupId, ...failure })) }),
 })
 
 /** Throws NO_SUCH_GROUP. */
@@ -73,9 +79,12 @@ function describeOwn(
   { members, strategy }: DescribedGroup,
   context: RequestContext,
 ): Description {
-  const names = new Map(context.service.streams.list().map(({ id, name }) => [id, name]))
+  const { streams } = context.service
   const named = <Item extends { readonly stream: number }>(items: readonly Item[]) =>
-    items.flatMap(item => (names.has(item.stream) ? { ...item, topic: names.get(item.stream)! } : []))
+    items.flatMap(item => {
+      const topic = streams.known(item.stream)?.name
+      return topic === undefined ? [] : { ...item, topic }
+    })
   return {
     groupId,
     groupState: members.length === 0 ? 'Empty' : 'Stable',
@@ -94,7 +103,9 @@ function describeOwn(
 /** Clients concatenate the lists of all brokers, so each node lists only the groups that it coordinates. */
 export const listGroups = defineApi(listGroupsSchema, {
   resource: 'cluster',
-  async handle({ statesFilter }, context) {
+  async handle({ statesFilter, typesFilter }, context) {
+    if (typesFilter.length > 0 && !typesFilter.some(type => type.toLowerCase() === 'classic'))
+      return { groups: [] }
     const states = new Set(statesFilter.map(state => state.toLowerCase()))
     const groups = Array.from(await listCoordinated(context), ([groupId, text]) => {
       const space = text.indexOf(' ')

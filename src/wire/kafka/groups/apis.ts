@@ -3,6 +3,7 @@ import { deleteGroups, describeGroups, listGroups } from './admin.ts'
 import { consumerGroupHeartbeat } from './consumer-group-heartbeat.ts'
 import { joinGroup } from './join-group.ts'
 import { findCoordinator, heartbeat, leaveGroup, syncGroup } from './membership.ts'
+import { offsetDelete } from './offset-delete.ts'
 import { offsetCommit, offsetFetch } from './offsets.ts'
 
 /** The APIs that coordinate consumer groups and store their offsets. */
@@ -14,6 +15,7 @@ export const groupApis: readonly Api[] = [
   leaveGroup,
   offsetCommit,
   offsetFetch,
+  offsetDelete,
   describeGroups,
   listGroups,
   deleteGroups,

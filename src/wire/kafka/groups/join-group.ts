@@ -12,6 +12,8 @@ import { joinGroupSchema } from './schemas.ts'
 
 /** Clients of this version or later expect MEMBER_ID_REQUIRED. */
 const reservingVersion = 4
+/** Clients of this version or later can lead a generation without assigning its partitions. */
+const skippingVersion = 9
 /** The length of a client ID or instance ID within a member ID. */
 const prefixLengthMax = 200
 /** The group's streams can change between two attempts to prove the rights to them. */
@@ -26,10 +28,26 @@ export const joinGroup = defineApi(joinGroupSchema, {
     const result = await send(calls, join)
     if (result.kind === 'rejected' && result.error === 'MEMBER_ID_REQUIRED')
       return { errorCode: errorCodes.MEMBER_ID_REQUIRED, memberId: join.member }
+    if (result.kind === 'rejected' && result.error === 'GROUP_MAX_SIZE_REACHED')
+      context.connection.report(
+        'JoinGroup',
+        `a group has at most ${limits.kafkaMembersMax} members, with ${limits.kafkaGroupBytesMax} bytes of subscriptions`,
+      )
     const admitted = accepted(result)
-    if (admitted.kind === 'joined') return responseOf(join.member, admitted)
+    if (admitted.kind === 'joined') {
+      // A static member has restarted. If it leads the group, it must watch the topics of all members (KIP-814).
+      const current =
+        context.version < skippingVersion
+          ? null
+          : await calls.call<JoinResult>('GROUP.KAFKA.JOINED', identity)
+      const isLeader =
+        current?.kind === 'joined' &&
+        current.generation === admitted.generation &&
+        current.leader === join.member
+      return isLeader ? { ...responseOf(join, current), skipAssignment: true } : responseOf(join, admitted)
+    }
     try {
-      return responseOf(join.member, await calls.waitFor<JoinResult>('GROUP.KAFKA.JOINED', identity))
+      return responseOf(join, await calls.waitFor<JoinResult>('GROUP.KAFKA.JOINED', identity))
     } catch (error) {
       // The client never learns this ID, so the group would wait a whole session for the member. If the attempt to remove
       // it fails, that is what happens.
@@ -99,9 +117,8 @@ function joinRequestOf(request: RequestOf<typeof joinGroupSchema>, context: Requ
     delayMs: (context.options.kafka ?? kafkaSettings).groupDelayMs,
     protocolType,
     protocols: protocols.map(({ name, metadata }) => ({ name, metadata: metadata.toString('base64') })),
-    reads: context.service.streams
-      .list()
-      .filter(({ name }) => topics.has(name))
+    reads: [...topics]
+      .flatMap(name => context.service.streams.known(name) ?? [])
       .map(({ id, partitions }) => ({ stream: id, partitions })),
     allowed: [],
   }
@@ -111,9 +128,13 @@ function printable(text: string): string {
   return text.slice(0, prefixLengthMax).replaceAll(/[^ -~]/g, '_')
 }
 
-function responseOf(memberId: string, { generation, protocol, leader, members }: Joined) {
+function responseOf(
+  { member: memberId, protocolType }: JoinRequest,
+  { generation, protocol, leader, members }: Joined,
+) {
   return {
     generationId: generation,
+    protocolType,
     protocolName: protocol,
     leader,
     memberId,

@@ -50,7 +50,9 @@ export const syncGroup = defineApi(syncGroupSchema, {
     const sync: SyncRequest = { ...member, assignments: assignmentsOf(request, context) }
     accepted(await calls.write<SyncResult>('GROUP.KAFKA.SYNC', sync))
     const { bytes } = await calls.waitFor<SyncResult>('GROUP.KAFKA.ASSIGNMENT', member)
-    return { assignment: Buffer.from(bytes, 'base64') }
+    // A generation has one protocol, and the member has learned it from JoinGroup.
+    const { protocolType, protocolName } = request
+    return { protocolType, protocolName, assignment: Buffer.from(bytes, 'base64') }
   },
   reject: (_, { errorCode }) => ({ errorCode }),
 })
@@ -60,15 +62,13 @@ function assignmentsOf(
   { assignments }: RequestOf<typeof syncGroupSchema>,
   { service }: RequestContext,
 ): SyncRequest['assignments'] {
-  if (assignments.length === 0) return []
-  const streams = new Map(service.streams.list().map(stream => [stream.name, stream]))
   const converted = assignments
     .filter(({ memberId }) => isMemberId(memberId))
     .map(({ memberId, assignment }) => ({
       member: memberId,
       bytes: assignment.toString('base64'),
       partitions: decodeAssignment(assignment).flatMap(({ topic, partitions }) => {
-        const stream = streams.get(topic)
+        const stream = service.streams.known(topic)
         if (stream === undefined) return []
         return {
           stream: stream.id,

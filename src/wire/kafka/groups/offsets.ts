@@ -5,7 +5,9 @@ import { limits } from '../../../keyspace/limits.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import type { RequestOf, ResponseOf } from '../codec/message.ts'
 import { errorCodes } from '../errors.ts'
+import { topicIdOf } from '../topics/lookup.ts'
 import { accepted, GroupCalls, identityOf } from './group-calls.ts'
+import { type FindPartition, type Found, resolveTopics } from './offset-topics.ts'
 import { ResponseBudget } from './response-budget.ts'
 import { offsetCommitSchema, offsetFetchSchema } from './schemas.ts'
 
@@ -21,9 +23,10 @@ export const offsetCommit = defineApi(offsetCommitSchema, {
   async handle(request, context) {
     const calls = new GroupCalls(context, request.groupId)
     const member = { ...identityOf(request), generation: request.generationId }
-    const topics: { name: string; partitions: Committed[] }[] = []
-    for (const topic of request.topics)
-      topics.push({ name: topic.name, partitions: await check(topic, context) })
+    const finders = await resolveTopics(request.topics, context)
+    const topics: { name: string; topicId: Buffer; partitions: Committed[] }[] = []
+    for (const [i, topic] of request.topics.entries())
+      topics.push({ ...topic, partitions: await check(topic, finders[i]!) })
     const commit = async (partitions: readonly Committed[]): Promise<void> => {
       const offsets = partitions.flatMap(({ offset }) => offset ?? [])
       if (offsets.length === 0) return
@@ -44,8 +47,8 @@ export const offsetCommit = defineApi(offsetCommitSchema, {
     return { topics }
   },
   reject: ({ topics }, { errorCode }) => ({
-    topics: topics.map(({ name, partitions }) => ({
-      name,
+    topics: topics.map(({ partitions, ...topic }) => ({
+      ...topic,
       partitions: partitions.map(({ partitionIndex }) => ({ partitionIndex, errorCode })),
     })),
   }),
@@ -53,20 +56,20 @@ export const offsetCommit = defineApi(offsetCommitSchema, {
 
 function commitErrorOf(error: unknown, context: RequestContext): number {
   if (hasCode(error, 'DENIED')) return errorCodes.TOPIC_AUTHORIZATION_FAILED
+  if (hasCode(error, 'GROUP_FULL', 'GROUPS_FULL')) context.connection.report('OffsetCommit', error.message)
   if (hasCode(error, 'GROUP_FULL', 'TOO_LARGE', 'INVALID_ARGUMENT'))
     return errorCodes.INVALID_COMMIT_OFFSET_SIZE
   return context.failureOf(error).errorCode
 }
 
 async function check(
-  { name, partitions }: RequestOf<typeof offsetCommitSchema>['topics'][number],
-  context: RequestContext,
+  { partitions }: RequestOf<typeof offsetCommitSchema>['topics'][number],
+  find: FindPartition,
 ): Promise<Committed[]> {
-  const topic = await findTopic(name, context)
   const checked: Committed[] = []
   for (const { partitionIndex, committedOffset, committedMetadata } of partitions) {
     const metadata = committedMetadata ?? ''
-    const found = 'errorCode' in topic ? topic : await findTopic(name, context, partitionIndex)
+    const found = await find(partitionIndex)
     if ('errorCode' in found) checked.push({ partitionIndex, errorCode: found.errorCode })
     else if (Buffer.byteLength(metadata) > limits.offsetMetadataBytesMax)
       checked.push({ partitionIndex, errorCode: errorCodes.OFFSET_METADATA_TOO_LARGE })
@@ -78,28 +81,6 @@ async function check(
     }
   }
   return checked
-}
-
-/**
- * Confirms a missing topic with the cluster. If a stale catalog made OffsetFetch report no offset, the consumer would reset its
- * position and could skip records.
- */
-async function findTopic(
-  name: string,
-  { service }: RequestContext,
-  partition = 0,
-): Promise<{ readonly id: number } | { readonly errorCode: number }> {
-  const unknown = { errorCode: errorCodes.UNKNOWN_TOPIC_OR_PARTITION }
-  // Other protocols take an empty name for `default`.
-  if (name === '') return unknown
-  try {
-    return await service.streams.find(name, partition)
-  } catch (error) {
-    if (hasCode(error, 'DENIED')) return { errorCode: errorCodes.TOPIC_AUTHORIZATION_FAILED }
-    if (hasCode(error, 'NO_SUCH_STREAM', 'NO_SUCH_PARTITION') || (hasCode(error) && error.kind === 'invalid'))
-      return unknown
-    throw error
-  }
 }
 
 type FetchRequest = RequestOf<typeof offsetFetchSchema>['groups'][number]
@@ -140,27 +121,32 @@ export const offsetFetch = defineApi(offsetFetchSchema, {
 
 type RequestedTopic = NonNullable<FetchRequest['topics']>[number]
 
-function failed({ name, partitionIndexes }: RequestedTopic, errorCode: number): Fetched['topics'][number] {
-  return { name, partitions: partitionIndexes.map(partitionIndex => ({ partitionIndex, errorCode })) }
+function failed(
+  { partitionIndexes, ...topic }: RequestedTopic,
+  errorCode: number,
+): Fetched['topics'][number] {
+  return { ...topic, partitions: partitionIndexes.map(partitionIndex => ({ partitionIndex, errorCode })) }
 }
 
 async function fetchTopics(
-  { groupId, topics }: FetchRequest,
+  { groupId, topics }: Pick<FetchRequest, 'groupId' | 'topics'>,
   context: RequestContext,
 ): Promise<Fetched['topics']> {
   const calls = new GroupCalls(context, groupId)
   if (topics === null) {
-    const streams = context.service.streams.list()
-    const offsets = await readOffsets(
-      calls,
-      streams.map(({ id }) => id),
-    )
-    return streams
-      .map(({ id, name }) => ({ name, partitions: [...(offsets.get(id)?.values() ?? [])] }))
-      .filter(({ partitions }) => partitions.length > 0)
+    const offsets = await readAllOffsets(calls, context)
+    return [...offsets.keys()]
+      .flatMap(id => context.service.streams.known(id) ?? [])
+      .filter(({ id }) => offsets.get(id)!.size > 0)
+      .sort((a, b) => (a.name < b.name ? -1 : 1))
+      .map(stream => ({
+        name: stream.name,
+        topicId: topicIdOf(stream),
+        partitions: [...offsets.get(stream.id)!.values()],
+      }))
   }
-  const found: Awaited<ReturnType<typeof findTopic>>[] = []
-  for (const { name } of topics) found.push(await findTopic(name, context))
+  const found: Found[] = []
+  for (const find of await resolveTopics(topics, context)) found.push(await find(0))
   const offsets = await readOffsets(calls, [...new Set(found.flatMap(each => ('id' in each ? each.id : [])))])
   // An offset has up to 4 KiB of metadata, so repeating a partition must not multiply it.
   const returned = new Set<string>()
@@ -180,30 +166,51 @@ async function fetchTopics(
       returned.add(key)
       return ofStream.get(partitionIndex) ?? { partitionIndex }
     })
-    return { name: topic.name, partitions }
+    return { ...topic, partitions }
   })
 }
 
 type FetchedPartition = Fetched['topics'][number]['partitions'][number]
 
+type ByStream = Map<number, Map<number, FetchedPartition>>
+
 /** Returns the offsets by stream and partition. A stream that the caller may not consume is absent. */
-async function readOffsets(
-  calls: GroupCalls,
-  streams: readonly number[],
-): Promise<Map<number, Map<number, FetchedPartition>>> {
-  const byStream = new Map<number, Map<number, FetchedPartition>>()
-  if (streams.length === 0) return byStream
+async function readOffsets(calls: GroupCalls, streams: readonly number[]): Promise<ByStream> {
+  if (streams.length === 0) return new Map()
   try {
-    const offsets = await calls.call<KafkaOffset[]>('GROUP.KAFKA.OFFSETS', { streams })
-    for (const stream of streams) byStream.set(stream, new Map())
-    for (const { stream, partition, offset, metadata } of offsets)
-      byStream.get(stream)!.set(partition, { partitionIndex: partition, committedOffset: offset, metadata })
+    return byStream(await calls.call('GROUP.KAFKA.OFFSETS', { streams }), streams)
   } catch (error) {
     if (!hasCode(error, 'DENIED', 'REPLY_TOO_LARGE')) throw error
-    if (streams.length > 1)
-      for (const stream of streams)
-        for (const entry of await readOffsets(calls, [stream])) byStream.set(...entry)
-    else if (error.code !== 'DENIED') throw error
+    if (streams.length === 1 && error.code === 'DENIED') return new Map()
+    if (streams.length === 1) throw error
+    const half = streams.length >> 1
+    return new Map([
+      ...(await readOffsets(calls, streams.slice(0, half))),
+      ...(await readOffsets(calls, streams.slice(half))),
+    ])
   }
-  return byStream
+}
+
+async function readAllOffsets(calls: GroupCalls, context: RequestContext): Promise<ByStream> {
+  const { principal, service } = context
+  if (principal.allows('consume', 'stream:*'))
+    try {
+      return byStream(await calls.call('GROUP.KAFKA.OFFSETS', { streams: null }), [])
+    } catch (error) {
+      if (!hasCode(error, 'DENIED', 'REPLY_TOO_LARGE')) throw error
+    }
+  return readOffsets(
+    calls,
+    service.streams.list().map(({ id }) => id),
+  )
+}
+
+/** The result has an entry for each of `streams`, even if it has no offsets. */
+function byStream(offsets: readonly KafkaOffset[], streams: readonly number[]): ByStream {
+  const found: ByStream = new Map(streams.map(stream => [stream, new Map()]))
+  for (const { stream, partition, offset, metadata } of offsets) {
+    if (!found.has(stream)) found.set(stream, new Map())
+    found.get(stream)!.set(partition, { partitionIndex: partition, committedOffset: offset, metadata })
+  }
+  return found
 }

@@ -12,16 +12,25 @@ import {
   nullableString,
   string,
   struct,
+  uuid,
 } from '../codec/schema.ts'
+import { noTopicId } from '../topics/lookup.ts'
 
 const errorCode = int16.default(0)
 const throttleTimeSince = (version: number) => int32.since(version).default(0)
-const instanceSince = (version: number) => nullableString.since(version).default(null)
+const textSince = (version: number) => nullableString.since(version).default(null)
+
+/** The first version of OffsetCommit and OffsetFetch that names topics by ID. */
+export const topicIdVersion = 10
+const topic = {
+  name: string.until(topicIdVersion - 1).default(''),
+  topicId: uuid.since(topicIdVersion).default(noTopicId),
+}
 
 export const findCoordinatorSchema = defineSchema({
   name: 'FindCoordinator',
   key: 10,
-  versions: [0, 4],
+  versions: [0, 6],
   flexibleSince: 3,
   request: struct({
     key: string.until(3).default(''),
@@ -51,45 +60,50 @@ export const findCoordinatorSchema = defineSchema({
 export const joinGroupSchema = defineSchema({
   name: 'JoinGroup',
   key: 11,
-  versions: [0, 6],
+  versions: [0, 9],
   flexibleSince: 6,
   request: struct({
     groupId: string,
     sessionTimeoutMs: int32,
     rebalanceTimeoutMs: int32.since(1).default(-1),
     memberId: string,
-    groupInstanceId: instanceSince(5),
+    groupInstanceId: textSince(5),
     protocolType: string,
     protocols: array(struct({ name: string, metadata: bytes })),
+    reason: textSince(8),
   }),
   response: struct({
     throttleTimeMs: throttleTimeSince(2),
     errorCode,
     generationId: int32.default(-1),
+    protocolType: textSince(7),
     protocolName: string.default(''),
     leader: string.default(''),
+    skipAssignment: boolean.since(9).default(false),
     memberId: string,
-    members: array(struct({ memberId: string, groupInstanceId: instanceSince(5), metadata: bytes })).default(
-      [],
-    ),
+    members: array(struct({ memberId: string, groupInstanceId: textSince(5), metadata: bytes })).default([]),
   }),
 })
 
 export const syncGroupSchema = defineSchema({
   name: 'SyncGroup',
   key: 14,
-  versions: [0, 4],
+  versions: [0, 5],
   flexibleSince: 4,
   request: struct({
     groupId: string,
     generationId: int32,
     memberId: string,
-    groupInstanceId: instanceSince(3),
+    groupInstanceId: textSince(3),
+    protocolType: textSince(5),
+    protocolName: textSince(5),
     assignments: array(struct({ memberId: string, assignment: bytes })),
   }),
   response: struct({
     throttleTimeMs: throttleTimeSince(1),
     errorCode,
+    protocolType: textSince(5),
+    protocolName: textSince(5),
     assignment: bytes.default(Buffer.alloc(0)),
   }),
 })
@@ -103,7 +117,7 @@ export const heartbeatSchema = defineSchema({
     groupId: string,
     generationId: int32,
     memberId: string,
-    groupInstanceId: instanceSince(3),
+    groupInstanceId: textSince(3),
   }),
   response: struct({ throttleTimeMs: throttleTimeSince(1), errorCode }),
 })
@@ -111,19 +125,19 @@ export const heartbeatSchema = defineSchema({
 export const leaveGroupSchema = defineSchema({
   name: 'LeaveGroup',
   key: 13,
-  versions: [0, 4],
+  versions: [0, 5],
   flexibleSince: 4,
   request: struct({
     groupId: string,
     memberId: string.until(2).default(''),
-    members: array(struct({ memberId: string, groupInstanceId: instanceSince(3) }))
+    members: array(struct({ memberId: string, groupInstanceId: textSince(3), reason: textSince(5) }))
       .since(3)
       .default([]),
   }),
   response: struct({
     throttleTimeMs: throttleTimeSince(1),
     errorCode,
-    members: array(struct({ memberId: string, groupInstanceId: instanceSince(3), errorCode }))
+    members: array(struct({ memberId: string, groupInstanceId: textSince(3), errorCode }))
       .since(3)
       .default([]),
   }),
@@ -132,22 +146,23 @@ export const leaveGroupSchema = defineSchema({
 export const offsetCommitSchema = defineSchema({
   name: 'OffsetCommit',
   key: 8,
-  versions: [2, 8],
+  versions: [0, 10],
   flexibleSince: 8,
   request: struct({
     groupId: string,
-    generationId: int32.default(-1),
-    memberId: string.default(''),
-    groupInstanceId: instanceSince(7),
-    retentionTimeMs: int64.until(4).default(-1),
+    generationId: int32.since(1).default(-1),
+    memberId: string.since(1).default(''),
+    groupInstanceId: textSince(7),
+    retentionTimeMs: int64.since(2).until(4).default(-1),
     topics: array(
       struct({
-        name: string,
+        ...topic,
         partitions: array(
           struct({
             partitionIndex: int32,
             committedOffset: int64,
             committedLeaderEpoch: int32.since(6).default(-1),
+            commitTimestampMs: int64.since(1).until(1).default(-1),
             committedMetadata: nullableString.default(null),
           }),
         ),
@@ -156,14 +171,14 @@ export const offsetCommitSchema = defineSchema({
   }),
   response: struct({
     throttleTimeMs: throttleTimeSince(3),
-    topics: array(struct({ name: string, partitions: array(struct({ partitionIndex: int32, errorCode })) })),
+    topics: array(struct({ ...topic, partitions: array(struct({ partitionIndex: int32, errorCode })) })),
   }),
 })
 
-const requestedTopics = nullableArray(struct({ name: string, partitionIndexes: array(int32) })).default(null)
+const requestedTopics = nullableArray(struct({ ...topic, partitionIndexes: array(int32) })).default(null)
 const fetchedTopics = array(
   struct({
-    name: string,
+    ...topic,
     partitions: array(
       struct({
         partitionIndex: int32,
@@ -179,12 +194,19 @@ const fetchedTopics = array(
 export const offsetFetchSchema = defineSchema({
   name: 'OffsetFetch',
   key: 9,
-  versions: [1, 8],
+  versions: [0, 10],
   flexibleSince: 6,
   request: struct({
     groupId: string.until(7).default(''),
     topics: requestedTopics.until(7),
-    groups: array(struct({ groupId: string, topics: requestedTopics }))
+    groups: array(
+      struct({
+        groupId: string,
+        memberId: textSince(9),
+        memberEpoch: int32.since(9).default(-1),
+        topics: requestedTopics,
+      }),
+    )
       .since(8)
       .default([]),
     requireStable: boolean.since(7).default(false),
@@ -200,7 +222,7 @@ export const offsetFetchSchema = defineSchema({
 export const describeGroupsSchema = defineSchema({
   name: 'DescribeGroups',
   key: 15,
-  versions: [0, 5],
+  versions: [0, 6],
   flexibleSince: 5,
   request: struct({ groups: array(string), includeAuthorizedOperations: boolean.since(3).default(false) }),
   response: struct({
@@ -208,6 +230,7 @@ export const describeGroupsSchema = defineSchema({
     groups: array(
       struct({
         errorCode,
+        errorMessage: textSince(6),
         groupId: string,
         groupState: string.default(''),
         protocolType: string.default(''),
@@ -215,7 +238,7 @@ export const describeGroupsSchema = defineSchema({
         members: array(
           struct({
             memberId: string,
-            groupInstanceId: instanceSince(4),
+            groupInstanceId: textSince(4),
             clientId: string,
             clientHost: string,
             memberMetadata: bytes,
@@ -231,13 +254,23 @@ export const describeGroupsSchema = defineSchema({
 export const listGroupsSchema = defineSchema({
   name: 'ListGroups',
   key: 16,
-  versions: [0, 4],
+  versions: [0, 5],
   flexibleSince: 3,
-  request: struct({ statesFilter: array(string).since(4).default([]) }),
+  request: struct({
+    statesFilter: array(string).since(4).default([]),
+    typesFilter: array(string).since(5).default([]),
+  }),
   response: struct({
     throttleTimeMs: throttleTimeSince(1),
     errorCode,
-    groups: array(struct({ groupId: string, protocolType: string, groupState: string.since(4) })),
+    groups: array(
+      struct({
+        groupId: string,
+        protocolType: string,
+        groupState: string.since(4),
+        groupType: string.since(5).default('classic'),
+      }),
+    ),
   }),
 })
 
@@ -250,5 +283,22 @@ export const deleteGroupsSchema = defineSchema({
   response: struct({
     throttleTimeMs: throttleTimeSince(0),
     results: array(struct({ groupId: string, errorCode })),
+  }),
+})
+
+export const offsetDeleteSchema = defineSchema({
+  name: 'OffsetDelete',
+  key: 47,
+  versions: [0, 0],
+  request: struct({
+    groupId: string,
+    topics: array(struct({ name: string, partitions: array(struct({ partitionIndex: int32 })) })),
+  }),
+  response: struct({
+    errorCode,
+    throttleTimeMs: throttleTimeSince(0),
+    topics: array(
+      struct({ name: string, partitions: array(struct({ partitionIndex: int32, errorCode })) }),
+    ).default([]),
   }),
 })

@@ -80,6 +80,8 @@ export class AppendLine {
         this.failed.add(name)
       if (hasCode(error, 'PRODUCER_UNKNOWN') && !this.failed.has(name) && isOlderThanStream(streams, batch))
         throw new KafkaError('UNKNOWN_PRODUCER_ID', error.message)
+      if (hasCode(error, 'PRODUCER_FORGOTTEN') && this.failed.has(name))
+        throw new KafkaError('OUT_OF_ORDER_SEQUENCE_NUMBER', error.message)
       if (hasCode(error, 'INVALID_ARGUMENT')) throw new KafkaError('INVALID_RECORD', error.message)
       throw error
     } finally {

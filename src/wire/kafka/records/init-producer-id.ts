@@ -6,7 +6,7 @@ import { KafkaError } from '../errors.ts'
 export const initProducerIdSchema = defineSchema({
   name: 'InitProducerId',
   key: 22,
-  versions: [0, 3],
+  versions: [0, 5],
   flexibleSince: 2,
   request: struct({
     transactionalId: nullableString.default(null),

@@ -1,4 +1,5 @@
-import type { FoundTime } from '../../../node/ports.ts'
+import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
+import type { FoundTime, StreamService } from '../../../node/ports.ts'
 import { defineApi, type RequestContext } from '../api.ts'
 import { defineSchema } from '../codec/message.ts'
 import { array, int8, int16, int32, int64, string, struct } from '../codec/schema.ts'
@@ -8,7 +9,8 @@ import { locate, mapPartitions, respondToPartitions } from './partitions.ts'
 export const listOffsetsSchema = defineSchema({
   name: 'ListOffsets',
   key: 2,
-  versions: [1, 5],
+  versions: [0, 11],
+  flexibleSince: 6,
   request: struct({
     replicaId: int32.default(-1),
     isolationLevel: int8.since(2).default(0),
@@ -16,10 +18,16 @@ export const listOffsetsSchema = defineSchema({
       struct({
         name: string,
         partitions: array(
-          struct({ partition: int32, currentLeaderEpoch: int32.since(4).default(-1), timestampMs: int64 }),
+          struct({
+            partition: int32,
+            currentLeaderEpoch: int32.since(4).default(-1),
+            timestampMs: int64,
+            maxNumOffsets: int32.until(0).default(1),
+          }),
         ),
       }),
     ),
+    timeoutMs: int32.since(10).default(30_000),
   }),
   response: struct({
     throttleTimeMs: int32.since(2).default(0),
@@ -30,8 +38,9 @@ export const listOffsetsSchema = defineSchema({
           struct({
             partition: int32,
             errorCode: int16.default(0),
-            timestampMs: int64.default(-1),
-            offset: int64.default(-1),
+            oldStyleOffsets: array(int64).until(0).default([]),
+            timestampMs: int64.since(1).default(-1),
+            offset: int64.since(1).default(-1),
             leaderEpoch: int32.since(4).default(-1),
           }),
         ),
@@ -40,8 +49,18 @@ export const listOffsetsSchema = defineSchema({
   }),
 })
 
-/** Timestamps that stand for the ends of a partition. */
-export const specialTimes = { latest: -1, earliest: -2 } as const
+/** Timestamps that stand for a position. The last three concern tiered storage, and every record here is local. */
+export const specialTimes = {
+  latest: -1,
+  earliest: -2,
+  maxTimestamp: -3,
+  earliestLocal: -4,
+  latestTiered: -5,
+  earliestPendingUpload: -6,
+} as const
+
+/** The first version that knows each special time after `earliest`, in their order. */
+const specialVersions = [7, 8, 9, 11]
 
 export const listOffsets = defineApi(listOffsetsSchema, {
   resource: 'topic',
@@ -53,14 +72,20 @@ export const listOffsets = defineApi(listOffsetsSchema, {
       counts.set(name, ofTopic)
       for (const { partition } of partitions) ofTopic.set(partition, (ofTopic.get(partition) ?? 0) + 1)
     }
-    const responses = await respondToPartitions(topics, async (topic, { partition, timestampMs }) => {
-      if (counts.get(topic)!.get(partition)! > 1) return { partition, errorCode: errorCodes.INVALID_REQUEST }
-      try {
-        return { partition, ...(await find(context, topic, partition, timestampMs)) }
-      } catch (error) {
-        return { partition, errorCode: context.failureOf(error).errorCode }
-      }
-    })
+    const responses = await respondToPartitions(
+      topics,
+      async (topic, { partition, timestampMs, maxNumOffsets }) => {
+        if (counts.get(topic)!.get(partition)! > 1)
+          return { partition, errorCode: errorCodes.INVALID_REQUEST }
+        try {
+          const found = await find(context, topic, partition, timestampMs)
+          const oldStyleOffsets = found?.offset === undefined || maxNumOffsets < 1 ? [] : [found.offset]
+          return { partition, ...found, oldStyleOffsets }
+        } catch (error) {
+          return { partition, errorCode: context.failureOf(error).errorCode }
+        }
+      },
+    )
     return { topics: responses }
   },
   reject: ({ topics }, { errorCode }) => ({
@@ -74,14 +99,44 @@ async function find(
   partition: number,
   timestampMs: number,
 ): Promise<Partial<FoundTime> | null> {
-  if (timestampMs < specialTimes.earliest)
+  if (
+    timestampMs < specialTimes.earliest &&
+    context.version < (specialVersions[specialTimes.maxTimestamp - timestampMs] ?? Infinity)
+  )
     throw new KafkaError(
       'UNSUPPORTED_VERSION',
       `timestamp ${timestampMs} needs a later version of ListOffsets`,
     )
   const { streams } = context.service
   const location = await locate(context, topic, partition)
-  if (timestampMs >= 0) return streams.search(location, Math.min(timestampMs, Number.MAX_SAFE_INTEGER))
+  if (timestampMs === specialTimes.maxTimestamp) return findMaxTimestamp(streams, location)
+  if (timestampMs >= 0) {
+    const found = await streams.search(location, Math.min(timestampMs, Number.MAX_SAFE_INTEGER))
+    // Version 0 asks for an offset from which no later record is missed, so it gets the end instead of none.
+    if (found !== null || context.version > 0) return found
+  }
   const { start, end } = await streams.rangeOf(location)
-  return { offset: timestampMs === specialTimes.latest ? end : start }
+  if (timestampMs <= specialTimes.latestTiered) return null
+  return { offset: timestampMs >= specialTimes.latest ? end : start }
+}
+
+/** Finds the first record with the highest timestamp, in about twice as many searches as that time's lead has bits. */
+async function findMaxTimestamp(
+  streams: StreamService,
+  location: PartitionLocation,
+): Promise<FoundTime | null> {
+  let best = await streams.search(location, 0)
+  // No record has this time or a later one.
+  let beyondMs = Infinity
+  for (let stepMs = 1; best !== null && best.timestampMs + 1 < beyondMs; stepMs *= 2) {
+    const triedMs = Math.min(
+      best.timestampMs + stepMs,
+      Math.floor((best.timestampMs + beyondMs) / 2),
+      Number.MAX_SAFE_INTEGER,
+    )
+    const found = await streams.search(location, triedMs)
+    if (found === null) beyondMs = triedMs
+    else best = found
+  }
+  return best
 }

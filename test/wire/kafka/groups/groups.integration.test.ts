@@ -11,8 +11,11 @@ import {
   describeGroupsSchema,
   findCoordinatorSchema,
   listGroupsSchema,
+  offsetCommitSchema,
+  offsetDeleteSchema,
   offsetFetchSchema,
 } from '../../../../src/wire/kafka/groups/schemas.ts'
+import { metadataSchema } from '../../../../src/wire/kafka/topics/metadata.ts'
 import { fakeShell } from '../../../cli/fake-cluster.ts'
 import { until } from '../../grpc/harness.ts'
 import { RawKafkaClient } from '../raw-client.ts'
@@ -59,7 +62,7 @@ describe('the group APIs of the Kafka protocol', () => {
   }
 
   it('name a coordinator for each group, and explain that there is none for transactions', async () => {
-    for (const version of [0, 1, 2, 3, 4]) {
+    for (const version of [0, 1, 2, 3, 4, 5, 6]) {
       const response = await admin.call(findCoordinatorSchema, { key: 'g', coordinatorKeys: ['g'] }, version)
       const { host, port } = response.coordinators[0] ?? response
       assert.ok(cluster.addresses.includes(`${host}:${port}`))
@@ -91,14 +94,15 @@ describe('the group APIs of the Kafka protocol', () => {
       assert.equal(await second.heartbeat(), 'UNKNOWN_MEMBER_ID')
       assert.equal(await first.heartbeat(), 'REBALANCE_IN_PROGRESS')
     }
-    await Promise.all([0, 1, 2, 3, 4, 5, 6, 7, 8].map(run))
+    await Promise.all([1, 2, 3, 4, 5, 6, 7, 8, 9].map(run))
   })
 
   it('let a restarted static member keep its assignment, and fence the old process', async () => {
     const [old, restarted] = [await memberOf('static'), await memberOf('static')]
     old.groupInstanceId = restarted.groupInstanceId = 'pod-0'
     await stable(old)
-    assert.equal((await restarted.joinOnce()).generationId, 1)
+    const { generationId, leader, skipAssignment, members } = await restarted.joinOnce()
+    assert.deepEqual([generationId, leader, skipAssignment, members.length], [1, restarted.memberId, true, 1])
     assert.deepEqual(partitionsOf(await restarted.sync()), [0, 1])
     assert.deepEqual([await old.heartbeat(), await old.commit(0, 1)], Array(2).fill('FENCED_INSTANCE_ID'))
   })
@@ -124,6 +128,51 @@ describe('the group APIs of the Kafka protocol', () => {
     assert.equal(await simple.commit(0, 2 ** 60), `OFFSET_OUT_OF_RANGE ${unknown}`)
     assert.equal(await simple.offsets(), 'orders/0=1 orders/1=-2')
     assert.equal(await simple.offsets([0]), 'orders/0=1 missing/0=-1 in valid/0=-1 /0=-1')
+  })
+
+  it('commit in version 0, which has no members, and by topic ID', async () => {
+    const old = await memberOf('versions')
+    old.version = 0
+    assert.equal(await old.commit(0, 2), 'NONE')
+    assert.equal(await old.offsets([0]), 'orders/0=2')
+    assert.equal(errorName(await (await stable(old)).sync()), 'NONE')
+    await old.leave()
+    const { topicId } = (await admin.call(metadataSchema, { topics: [{ name: 'orders' }] })).topics[0]!
+    const ids = [topicId, Buffer.from(topicId).fill(1, 0, 8)]
+    const partitions = [{ partitionIndex: 1, committedOffset: 7 }]
+    const committed = await admin.call(offsetCommitSchema, {
+      groupId: 'versions',
+      topics: ids.map(topicId => ({ topicId, partitions })),
+    })
+    assert.deepEqual(
+      committed.topics.map(each => errorName(each.partitions[0]!)),
+      ['NONE', 'UNKNOWN_TOPIC_ID'],
+    )
+    for (const topics of [null, [{ topicId, partitionIndexes: [0, 1] }]]) {
+      const found = (await admin.call(offsetFetchSchema, { groups: [{ groupId: 'versions', topics }] }))
+        .groups[0]!.topics[0]!
+      assert.deepEqual([found.topicId, found.partitions.map(each => each.committedOffset)], [topicId, [2, 7]])
+    }
+  })
+
+  it('delete only the offsets of topics that no member reads', async () => {
+    const remove = async (groupId: string) => {
+      const partitions = [{ partitionIndex: 0 }, { partitionIndex: 5 }]
+      const response = await admin.call(offsetDeleteSchema, {
+        groupId,
+        topics: ['orders', 'returns'].map(name => ({ name, partitions })),
+      })
+      return [response, ...response.topics.flatMap(each => each.partitions)].map(errorName).join(' ')
+    }
+    const unknown = 'UNKNOWN_TOPIC_OR_PARTITION'
+    assert.equal(await remove('pruned'), 'GROUP_ID_NOT_FOUND')
+    const earlier = await memberOf('pruned', ['orders', 'returns'])
+    for (const partition of [0, 1]) await earlier.commit(partition, 1)
+    await stable(await memberOf('pruned'))
+    assert.equal(await remove('pruned'), `NONE GROUP_SUBSCRIBED_TO_TOPIC ${unknown} NONE ${unknown}`)
+    assert.equal(await earlier.offsets(), 'orders/0=1 orders/1=1 returns/1=1')
+    await (await memberOf('workers')).join({ protocolType: 'connect' })
+    assert.equal(await remove('workers'), 'NON_EMPTY_GROUP')
   })
 
   it('return a group or an offset once, however often a request names it', async () => {

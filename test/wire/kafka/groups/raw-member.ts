@@ -23,7 +23,8 @@ export class RawMember {
   groupInstanceId: string | null = null
   memberId = ''
   generationId = -1
-  version = 99
+  /** Version 10 would name topics by ID. */
+  version = 9
 
   constructor(client: RawKafkaClient, groupId: string, topics: readonly string[]) {
     this.client = client
