@@ -6,7 +6,11 @@
  *     0       8         12     16           24      28             32      36         40           48          52
  *     | magic | version | salt | baseOffset | count | end position | times | body crc | first time | crc 0..48 |
  *     | position u32 | position u32 | …                              body: `count` positions (all little-endian),
- *     | time f64, record u32 | …                                     then `times` time entries
+ *     | time f64, record u32 | …                                     then `times` time entries,
+ *     | end offset u32 | …                                           and in version 3, `count` end offsets
+ *
+ * Records are *numbered* from 0 in each segment. In version 2, a record's offset is `baseOffset` plus its number. Only
+ * a segment in which a record spans several offsets (store.ts) has version 3, where a lookup is a binary search.
  *
  * `salt` must match the store's, which rejects an index left by an earlier file of the same name. The header is
  * verified on every open, but the body is not, to avoid a pass over all of it. A bad entry points at bytes that fail
@@ -14,11 +18,13 @@
  * missing or corrupt index costs a scan of the store and loses nothing.
  */
 import { BrokenInvariant } from '../lib/assert.ts'
+import { firstWhere } from '../lib/bisect.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { crc32 } from '../lib/crc.ts'
 import type { MappedFile } from './mapped-file.ts'
 import type { Disk } from './ports.ts'
 import type { RecordBlock } from './record-block.ts'
+import type { StoreLocation } from './store.ts'
 import {
   HeapTimes,
   SealedTimes,
@@ -32,11 +38,11 @@ import {
 export const indexHeaderBytes = 52
 const checkedHeaderBytes = 48
 export const indexEntryBytes = 4
-/** Positions, including the end of a segment, must fit in 32 bits. */
+/** Positions and the offsets within a segment, including those of its end, must fit in 32 bits. */
 export const positionMax = 0xffff_ffff
 
 const magic = new Uint8Array([0x52, 0x48, 0x49, 0x4e, 0x44, 0x45, 0x58, 0x0a]) // "RHINDEX\n"
-const version = 2
+const versions = { dense: 2, withSpans: 3 } as const
 const heapEntriesMin = 64
 
 /** Used instead of `assert` so that the hot path does not build a message. */
@@ -44,54 +50,89 @@ function notInIndex(offset: number): never {
   throw new BrokenInvariant(`offset ${offset} is not in this index`)
 }
 
-export interface OffsetIndex {
-  readonly baseOffset: number
-  readonly nextOffset: number
-  readonly times: TimeIndex
-  /** The start position of record `offset`. For `nextOffset`, the end of the last record. */
-  position(offset: number): number
+export abstract class OffsetIndex {
+  abstract readonly baseOffset: number
+  abstract readonly times: TimeIndex
+  /** The number of records. */
+  abstract readonly count: number
+  abstract readonly hasSpans: boolean
+  /** The start position of a record. For `count`, the end of the last one. */
+  abstract positionAt(number: number): number
+  /** The first offset of a record. For `count`, the offset after the last one. */
+  abstract offsetAt(number: number): number
+
+  get nextOffset(): number {
+    return this.offsetAt(this.count)
+  }
+
+  /** The number of the record that holds `offset`. For `nextOffset`, the count. */
+  numberOf(offset: number): number {
+    if (!(offset >= this.baseOffset && offset <= this.nextOffset)) notInIndex(offset)
+    if (!this.hasSpans) return offset - this.baseOffset
+    // The header of a file vouches for its end, but not for the entries that a search would pass.
+    if (offset === this.nextOffset) return this.count
+    return firstWhere(0, this.count, number => this.offsetAt(number + 1) > offset)
+  }
+
+  /** The start position of the record that holds `offset`. For `nextOffset`, the end of the last record. */
+  position(offset: number): number {
+    return this.positionAt(this.numberOf(offset))
+  }
+
+  locationAt(number: number): StoreLocation {
+    return { position: this.positionAt(number), offset: this.offsetAt(number) }
+  }
 }
 
 /** An appendable index, used for the active segment and for rebuilding by scan. */
-export class HeapIndex implements OffsetIndex {
+export class HeapIndex extends OffsetIndex {
   readonly baseOffset: number
   times = new HeapTimes()
+  count = 0
   private readonly timeOf: TimeOf
-  private positions = new Uint32Array(heapEntriesMin)
-  private count = 0
+  private positions: Uint32Array = new Uint32Array(heapEntriesMin)
+  /** Per record, the offset after it, counted from `baseOffset`. Null until a record has a span. */
+  private offsetEnds: Uint32Array | null = null
   private end: number
 
   /** `end` is the position at which the first record will start. */
   constructor(baseOffset: number, end: number, timeOf: TimeOf) {
+    super()
     this.baseOffset = baseOffset
     this.end = end
     this.timeOf = timeOf
   }
 
   static copyOf(index: OffsetIndex, timeOf: TimeOf): HeapIndex {
-    const copy = new HeapIndex(index.baseOffset, index.position(index.nextOffset), timeOf)
+    const { baseOffset, count } = index
+    const copy = new HeapIndex(baseOffset, index.positionAt(count), timeOf)
     copy.times = HeapTimes.copyOf(index.times)
-    const count = index.nextOffset - index.baseOffset
     copy.positions = new Uint32Array(Math.max(heapEntriesMin, count + count / 4))
     copy.count = count
-    for (let i = 0; i < count; i++) copy.positions[i] = index.position(index.baseOffset + i)
+    for (let i = 0; i < count; i++) copy.positions[i] = index.positionAt(i)
+    if (index.hasSpans)
+      copy.offsetEnds = copy.positions.map((_, i) => (i < count ? index.offsetAt(i + 1) - baseOffset : 0))
     return copy
   }
 
-  get nextOffset(): number {
-    return this.baseOffset + this.count
+  get hasSpans(): boolean {
+    return this.offsetEnds !== null
   }
 
-  position(offset: number): number {
-    const at = offset - this.baseOffset
-    if (!(at >= 0 && at <= this.count)) notInIndex(offset)
-    return at === this.count ? this.end : this.positions[at]!
+  positionAt(number: number): number {
+    return number === this.count ? this.end : this.positions[number]!
+  }
+
+  offsetAt(number: number): number {
+    return (
+      this.baseOffset + (this.offsetEnds === null || number === 0 ? number : this.offsetEnds[number - 1]!)
+    )
   }
 
   /** Adds the next record, `data`, which occupies the bytes from `position` to `end`. */
-  append(position: number, end: number, data: Bytes): void {
+  append(position: number, end: number, data: Bytes, span = 1): void {
     if (this.wantsTime(position)) this.addTime(data)
-    this.add(position, end)
+    this.add(position, end, span)
   }
 
   /** Adds the records of `block`, which starts at `position`. */
@@ -99,18 +140,19 @@ export class HeapIndex implements OffsetIndex {
     for (let i = 0; i < block.count; i++) {
       const from = position + block.position(i)
       if (this.wantsTime(from)) this.addTime(block.data(i))
-      this.add(from, position + block.position(i + 1))
+      this.add(from, position + block.position(i + 1), block.spanOf(i))
     }
   }
 
-  private add(position: number, end: number): void {
+  private add(position: number, end: number, span: number): void {
     if (position !== this.end || end > positionMax)
       throw new BrokenInvariant(`a record from ${position} to ${end}, expected at ${this.end}`)
     if (this.count === this.positions.length) {
-      const grown = new Uint32Array(this.count * 2)
-      grown.set(this.positions)
-      this.positions = grown
+      this.positions = doubled(this.positions)
+      this.offsetEnds &&= doubled(this.offsetEnds)
     }
+    if (span > 1) this.offsetEnds ??= this.positions.map((_, i) => i + 1)
+    if (this.offsetEnds !== null) this.offsetEnds[this.count] = this.nextOffset - this.baseOffset + span
     this.positions[this.count++] = position
     this.end = end
   }
@@ -125,46 +167,59 @@ export class HeapIndex implements OffsetIndex {
     else this.times.append(this.timeOf(data), this.count)
   }
 
-  /** Drops the entries from `nextOffset` on. */
+  /** Drops the entries from the record that holds `nextOffset` on. */
   truncate(nextOffset: number): void {
-    this.end = this.position(nextOffset)
-    this.count = nextOffset - this.baseOffset
-    this.times.truncate(this.count)
+    const count = this.numberOf(nextOffset)
+    this.end = this.positionAt(count)
+    this.count = count
+    this.times.truncate(count)
   }
 }
 
+function doubled(entries: Uint32Array): Uint32Array {
+  const grown = new Uint32Array(entries.length * 2)
+  grown.set(entries)
+  return grown
+}
+
 /** The index of a sealed segment, read directly from its file's bytes. */
-export class SealedIndex implements OffsetIndex {
+export class SealedIndex extends OffsetIndex {
   readonly baseOffset: number
-  readonly nextOffset: number
+  readonly count: number
+  readonly hasSpans: boolean
   readonly times: TimeIndex
   private readonly end: number
   private readonly file: MappedFile
   private readonly view: DataView
+  private readonly offsetsStart: number
 
   private constructor(file: MappedFile, view: DataView) {
+    super()
     const count = view.getUint32(24, true)
     this.file = file
     this.view = view
     this.baseOffset = view.getFloat64(16, true)
-    this.nextOffset = this.baseOffset + count
+    this.count = count
+    this.hasSpans = view.getUint32(8, true) === versions.withSpans
     this.end = view.getUint32(28, true)
     const timesStart = indexHeaderBytes + count * indexEntryBytes
     this.times = new SealedTimes(view, timesStart, view.getUint32(32, true), view.getFloat64(40, true))
+    this.offsetsStart = fileBytes(count, this.times.count, false)
   }
 
   /** Takes ownership of `file`. Closes it and returns null unless it is a complete index with this salt and base. */
   static open(file: MappedFile, salt: number, baseOffset: number): SealedIndex | null {
     const { bytes } = file
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+    const version = bytes.length < indexHeaderBytes ? 0 : view.getUint32(8, true)
+    const hasSpans = version === versions.withSpans
     const isWhole =
-      bytes.length >= indexHeaderBytes &&
+      (hasSpans || version === versions.dense) &&
       magic.every((byte, i) => bytes[i] === byte) &&
       view.getUint32(checkedHeaderBytes, true) === crc32(bytes.subarray(0, checkedHeaderBytes)) &&
-      view.getUint32(8, true) === version &&
       view.getUint32(12, true) === salt &&
       view.getFloat64(16, true) === baseOffset &&
-      bytes.length === fileBytes(view.getUint32(24, true), view.getUint32(32, true))
+      bytes.length === fileBytes(view.getUint32(24, true), view.getUint32(32, true), hasSpans)
     if (!isWhole) {
       file.close()
       return null
@@ -172,10 +227,14 @@ export class SealedIndex implements OffsetIndex {
     return new SealedIndex(file, view)
   }
 
-  position(offset: number): number {
-    if (!(offset >= this.baseOffset && offset <= this.nextOffset)) notInIndex(offset)
-    if (offset === this.nextOffset) return this.end
-    return this.view.getUint32(indexHeaderBytes + (offset - this.baseOffset) * indexEntryBytes, true)
+  positionAt(number: number): number {
+    if (number === this.count) return this.end
+    return this.view.getUint32(indexHeaderBytes + number * indexEntryBytes, true)
+  }
+
+  offsetAt(number: number): number {
+    if (!this.hasSpans || number === 0) return this.baseOffset + number
+    return this.baseOffset + this.view.getUint32(this.offsetsStart + (number - 1) * indexEntryBytes, true)
   }
 
   /** Verifies the checksum of the whole body. */
@@ -188,27 +247,29 @@ export class SealedIndex implements OffsetIndex {
   }
 }
 
-function fileBytes(count: number, times: number): number {
-  return indexHeaderBytes + count * indexEntryBytes + times * timeEntryBytes
+function fileBytes(count: number, times: number, hasSpans: boolean): number {
+  return indexHeaderBytes + (hasSpans ? 2 : 1) * count * indexEntryBytes + times * timeEntryBytes
 }
 
 export function encodeIndex(index: OffsetIndex, salt: number): Bytes {
-  const count = index.nextOffset - index.baseOffset
-  const bytes = new Uint8Array(fileBytes(count, index.times.count))
+  const { baseOffset, count, times, hasSpans } = index
+  const bytes = new Uint8Array(fileBytes(count, times.count, hasSpans))
   const view = new DataView(bytes.buffer)
-  for (let i = 0; i < count; i++) {
-    view.setUint32(indexHeaderBytes + i * indexEntryBytes, index.position(index.baseOffset + i), true)
-  }
-  writeTimes(view, indexHeaderBytes + count * indexEntryBytes, index.times)
+  for (let i = 0; i < count; i++)
+    view.setUint32(indexHeaderBytes + i * indexEntryBytes, index.positionAt(i), true)
+  writeTimes(view, indexHeaderBytes + count * indexEntryBytes, times)
+  const offsetsStart = fileBytes(count, times.count, false)
+  for (let i = 0; hasSpans && i < count; i++)
+    view.setUint32(offsetsStart + i * indexEntryBytes, index.offsetAt(i + 1) - baseOffset, true)
   bytes.set(magic)
-  view.setUint32(8, version, true)
+  view.setUint32(8, hasSpans ? versions.withSpans : versions.dense, true)
   view.setUint32(12, salt, true)
-  view.setFloat64(16, index.baseOffset, true)
+  view.setFloat64(16, baseOffset, true)
   view.setUint32(24, count, true)
-  view.setUint32(28, index.position(index.nextOffset), true)
-  view.setUint32(32, index.times.count, true)
+  view.setUint32(28, index.positionAt(count), true)
+  view.setUint32(32, times.count, true)
   view.setUint32(36, crc32(bytes.subarray(indexHeaderBytes)), true)
-  view.setFloat64(40, index.times.firstMs, true)
+  view.setFloat64(40, times.firstMs, true)
   view.setUint32(checkedHeaderBytes, crc32(bytes.subarray(0, checkedHeaderBytes)), true)
   return bytes
 }
@@ -233,22 +294,22 @@ export function writeIndexFile(disk: Disk, path: string, index: OffsetIndex, sal
 }
 
 /**
- * Returns the largest `end` in (from, to] for which the records [from, end) total at most `dataBytesMax` bytes,
+ * Returns the largest `end` in (from, to] for which the records numbered [from, end) total at most `dataBytesMax` bytes,
  * excluding `overheadBytes` per record. The result is at least `from + 1`.
  */
-export function offsetWithin(
+export function endWithin(
   index: OffsetIndex,
   from: number,
   to: number,
   dataBytesMax: number,
   overheadBytes: number,
 ): number {
-  const start = index.position(from)
+  const start = index.positionAt(from)
   let low = from + 1
   let high = to
   while (low < high) {
     const middle = Math.ceil((low + high) / 2)
-    const dataBytes = index.position(middle) - start - (middle - from) * overheadBytes
+    const dataBytes = index.positionAt(middle) - start - (middle - from) * overheadBytes
     if (dataBytes <= dataBytesMax) low = middle
     else high = middle - 1
   }

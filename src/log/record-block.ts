@@ -1,4 +1,5 @@
 import { assert } from '../lib/assert.ts'
+import { firstWhere } from '../lib/bisect.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { crc32, crc32Combined, crc32Short } from '../lib/crc.ts'
 import type { Slices } from '../lib/slices.ts'
@@ -7,6 +8,12 @@ import type { Slices } from '../lib/slices.ts'
 export const recordHeaderBytes = 8
 /** Stored instead of a checksum of 0, so that zeroed space never parses as a record. */
 export const checksumOfNone = 1
+/** Set in the length of a record that spans several offsets. Their number precedes its data (store.ts). */
+export const spanFlag = 2 ** 31
+export const spanBytes = 4
+
+/** The bytes that a record needs besides its data. */
+export const overheadBytes = (span: number) => recordHeaderBytes + (span > 1 ? spanBytes : 0)
 
 /**
  * A run of records in one buffer, in their on-disk layout with space reserved for each header. Data is copied once,
@@ -18,9 +25,11 @@ export class RecordBlock {
   private readonly bytes: Uint8Array
   /** The end position of each record. */
   private readonly ends: number[] = []
-  /** Per record, the data length before the tail whose checksum is in `tailSums`. The full length means no tail. */
+  /** Per record, the checksummed length before the tail whose checksum is in `tailSums`. The full length means no tail. */
   private readonly heads: number[] = []
   private readonly tailSums: number[] = []
+  /** Per record, the number of offsets up to its end. Null while every record has one offset. */
+  private offsetEnds: number[] | null = null
   /** The number of records dropped from the front. */
   private skipped = 0
   /** The total data size of the remaining records. */
@@ -42,6 +51,25 @@ export class RecordBlock {
     return this.ends.length - this.skipped
   }
 
+  /** The number of offsets that the records take. */
+  get span(): number {
+    return this.offsetOf(this.count)
+  }
+
+  /** The first offset of a record, counted from that of the first remaining one. For `count`, the span. */
+  offsetOf(index: number): number {
+    const { offsetEnds, skipped } = this
+    return offsetEnds === null
+      ? index
+      : (offsetEnds[skipped + index - 1] ?? 0) - (offsetEnds[skipped - 1] ?? 0)
+  }
+
+  /** The record that holds `offset`, which is counted like the result of `offsetOf`. Past the end, `count`. */
+  indexOf(offset: number): number {
+    if (this.offsetEnds === null) return Math.min(offset, this.count)
+    return firstWhere(0, this.count, index => this.offsetOf(index + 1) > offset)
+  }
+
   get capacity(): number {
     return this.bytes.length
   }
@@ -55,29 +83,43 @@ export class RecordBlock {
    * Adds a record made of the short prefix `ahead` and `rest[from, to)`. The record must fit. If the caller knows the
    * CRC-32 of its last `tailBytes` bytes, passing it as `tailSum` saves a pass over them.
    */
-  add(ahead: Bytes, rest: Bytes, from = 0, to = rest.length, tailBytes = 0, tailSum = 0): void {
+  add(ahead: Bytes, rest: Bytes, from = 0, to = rest.length, tailBytes = 0, tailSum = 0, span = 1): void {
     const { bytes } = this
-    let at = this.end + recordHeaderBytes
+    const start = this.end + recordHeaderBytes
+    let at = start
+    if (span > 1) {
+      this.offsetEnds ??= this.ends.map((_, i) => i + 1)
+      writeUint32(bytes, at, span)
+      at += spanBytes
+    }
+    this.offsetEnds?.push((this.offsetEnds.at(-1) ?? 0) + span)
     for (let i = 0; i < ahead.length; i++) bytes[at++] = ahead[i]!
     bytes.set(new Uint8Array(rest.buffer, rest.byteOffset + from, to - from), at)
     this.ends.push(at + to - from)
-    this.heads.push(ahead.length + to - from - tailBytes)
+    this.heads.push(at - start + to - from - tailBytes)
     this.tailSums.push(tailSum | 0)
     this.dataBytes += ahead.length + to - from
   }
 
   /** The data of record `index`, counted from the first remaining record. */
   data(index: number): Bytes {
-    const at = this.startOf(index) + recordHeaderBytes
-    return new Uint8Array(this.bytes.buffer, at, this.ends[this.skipped + index]! - at)
+    return new Uint8Array(this.bytes.buffer, this.dataAt(index), this.dataBytesOf(index))
   }
 
   addDataTo(slices: Slices, index: number): void {
-    slices.add(this.bytes, this.startOf(index) + recordHeaderBytes, this.ends[this.skipped + index]!)
+    slices.add(this.bytes, this.dataAt(index), this.ends[this.skipped + index]!)
   }
 
   dataBytesOf(index: number): number {
-    return this.ends[this.skipped + index]! - this.startOf(index) - recordHeaderBytes
+    return this.ends[this.skipped + index]! - this.dataAt(index)
+  }
+
+  private dataAt(index: number): number {
+    return this.startOf(index) + overheadBytes(this.spanOf(index))
+  }
+
+  spanOf(index: number): number {
+    return this.offsetEnds === null ? 1 : this.offsetOf(index + 1) - this.offsetOf(index)
   }
 
   /** Drops the first `count` records. */
@@ -97,7 +139,8 @@ export class RecordBlock {
     const { bytes, count } = this
     for (let i = 0; i < count; i++) {
       const at = this.startOf(i)
-      writeUint32(bytes, at, this.dataBytesOf(i))
+      const length = this.startOf(i + 1) - at - recordHeaderBytes
+      writeUint32(bytes, at, this.spanOf(i) > 1 ? length + spanFlag : length)
       writeUint32(bytes, at + 4, this.checksum(i, seedOf(i)) || checksumOfNone)
     }
     return bytes.subarray(this.startOf(0), this.end)
@@ -107,7 +150,7 @@ export class RecordBlock {
     const from = this.startOf(index) + recordHeaderBytes
     const to = this.ends[this.skipped + index]!
     const head = this.heads[this.skipped + index]!
-    if (from + head === to) return crc32(this.data(index), seed)
+    if (from + head === to) return crc32(this.bytes.subarray(from, to), seed)
     // If the tail was corrupted after its checksum was computed, the combined checksum fails on read too.
     const headerCrc = crc32Short(this.bytes, from, from + head, seed)
     return crc32Combined(headerCrc, this.tailSums[this.skipped + index]!, to - from - head)

@@ -15,8 +15,8 @@ import { isError, RoundhouseError } from '../errors.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Slices } from '../lib/slices.ts'
-import { HeapIndex, type OffsetIndex, offsetWithin, SealedIndex, writeIndexFile } from './offset-index.ts'
-import { type RecordBlock, recordHeaderBytes } from './record-block.ts'
+import { endWithin, HeapIndex, type OffsetIndex, SealedIndex, writeIndexFile } from './offset-index.ts'
+import { overheadBytes, type RecordBlock, recordHeaderBytes } from './record-block.ts'
 import { indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-context.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from './store.ts'
 import { around, timeIntervalBytes } from './time-index.ts'
@@ -28,6 +28,13 @@ export interface DataLoss {
   readonly wantedOffset: number
   readonly foundOffset: number
   readonly reason: string
+}
+
+/** Consecutive records, and the offsets [from, to) that they take. */
+export interface RecordRange {
+  readonly from: number
+  readonly to: number
+  readonly records: Slices
 }
 
 export type SegmentOpening = { readonly kind: 'open'; readonly segment: Segment } | DataLoss
@@ -112,8 +119,8 @@ export class Segment {
       if (known !== null && !isKnownWhole) known.truncate(Math.max(end!, baseOffset))
       const index = segment.indexByScan(store, known, end ?? undefined)
       segment.isIndexScanned = known === null
-      const found = { offset: index.nextOffset, position: index.position(index.nextOffset) }
-      if (end !== null && found.offset < end) {
+      const found = index.locationAt(index.count)
+      if (end !== null && found.offset !== end) {
         segment.release()
         return segment.loss(end, found.offset, 'its valid records end there')
       }
@@ -244,33 +251,44 @@ export class Segment {
     this.hasTail = false
   }
 
-  /** Returns the data of record `offset`. Throws CORRUPT if it is unreadable. */
+  /** Returns the data of the record that holds `offset`. Throws CORRUPT if it is unreadable. */
   read(offset: number): Bytes {
-    return this.throughIndex((store, index) => this.readAt(store, index, offset))
-  }
-
-  private readAt(store: Store, index: OffsetIndex, offset: number): Bytes {
-    const position = index.position(offset)
-    const recordBytes = index.position(offset + 1) - position
-    this.checkEntries(offset, position, recordBytes, this.bytes)
-    return store.read(position, offset, recordBytes)
+    return this.readRange(offset, offset + 1, 0).records.view(0)
   }
 
   /**
-   * Reads the records [from, to) of this segment in one disk read, up to `bytesMax` but at least one. Throws CORRUPT if
-   * any of them is unreadable.
+   * Reads the records that hold the offsets [from, to) of this segment in one disk read, up to `bytesMax` but at least
+   * one. Throws CORRUPT if any of them is unreadable.
    */
-  readRange(from: number, to: number, bytesMax: number): Slices {
+  readRange(from: number, to: number, bytesMax: number): RecordRange {
     return this.throughIndex((store, index) => {
-      const end = offsetWithin(index, from, to, bytesMax, recordHeaderBytes)
-      const position = index.position(from)
-      const endPosition = index.position(end)
-      this.checkEntries(from, position, endPosition - position, this.bytes)
-      const records = store.readRange({ offset: from, position }, endPosition)
-      if (records.length !== end - from)
-        throw this.corrupt(from, 'the offset index does not match the records')
-      return records
+      const first = index.numberOf(from)
+      const end = endWithin(index, first, index.numberOf(to - 1) + 1, bytesMax, recordHeaderBytes)
+      const records = this.readNumbered(store, index, first, end, this.bytes)
+      const range = { from: index.offsetAt(first), to: index.offsetAt(end), records }
+      // A bad entry in between would make a record seem to span offsets that belong to others.
+      if (records.length > 1 && range.from < from)
+        this.readNumbered(store, index, first, first + 1, this.bytes)
+      if (records.length > 1 && range.to > to) this.readNumbered(store, index, end - 1, end, this.bytes)
+      return range
     })
+  }
+
+  /** Reads the records numbered [from, to). That verifies what the index says about both ends. */
+  private readNumbered(
+    store: Store,
+    index: OffsetIndex,
+    from: number,
+    to: number,
+    fileBytes: number,
+  ): Slices {
+    const start = index.locationAt(from)
+    const end = index.locationAt(to)
+    this.checkEntries(start.offset, start.position, end.position - start.position, fileBytes)
+    const records = store.readRange(start, end)
+    if (records.length !== to - from)
+      throw this.corrupt(start.offset, 'the offset index does not match the records')
+    return records
   }
 
   /**
@@ -279,46 +297,48 @@ export class Segment {
    * so the result and the record before it verify the result and expose a bad index. Throws CORRUPT like `read`.
    */
   seek(from: number, timeMs: number): number {
-    const { baseOffset, nextOffset, context } = this
+    const { timeOf } = this.context
     return this.throughIndex((store, index) => {
-      const { earlier, later } = around(index.times, timeMs, nextOffset - baseOffset)
-      const first = Math.max(from, baseOffset + earlier)
-      const last = Math.max(first, baseOffset + later)
-      const isFit = last <= nextOffset && (first < last || first === from)
-      if (!isFit) throw this.corrupt(first, 'the time index points to the wrong records')
-      const found = this.intervalOf(store, index, first, last).findIndex(
-        data => context.timeOf(data) >= timeMs,
-      )
+      const { count } = index
+      const { earlier, later } = around(index.times, timeMs, count)
+      const start = index.numberOf(from)
+      const first = Math.max(start, earlier)
+      const last = Math.max(first, later)
+      const isFit = last <= count && (first < last || first === start)
+      if (!isFit) throw this.corrupt(from, 'the time index points to the wrong records')
+      const found = this.intervalOf(store, index, first, last).findIndex(data => timeOf(data) >= timeMs)
       // An index built by scanning the records needs no verification.
       if (!this.isIndexScanned) {
-        const isStarted = found === 0 && first > from
+        const isStarted = found === 0 && first > start
         const isEarly =
-          found === -1 && last < nextOffset && context.timeOf(this.readAt(store, index, last)) < timeMs
-        if (isStarted || isEarly) throw this.corrupt(first, 'the time index does not match the timestamps')
+          found === -1 &&
+          last < count &&
+          timeOf(this.readNumbered(store, index, last, last + 1, this.bytes).view(0)) < timeMs
+        if (isStarted || isEarly) throw this.corrupt(from, 'the time index does not match the timestamps')
       }
-      return found === -1 ? last : first + found
+      const number = found === -1 ? last : first + found
+      // Only the checksum of the record itself proves the offset that the index has for it.
+      if (index.hasSpans && found > 0) this.readNumbered(store, index, number, number + 1, this.bytes)
+      return Math.max(from, index.offsetAt(number))
     })
   }
 
-  /** Reads the records [from, to), which all start within one interval of the time index. */
+  /** Reads the records numbered [from, to), which all start within one interval of the time index. */
   private intervalOf(store: Store, index: OffsetIndex, from: number, to: number): Bytes[] {
     if (from === to) return []
-    const position = index.position(from)
-    const endPosition = index.position(to)
-    this.checkEntries(from, position, endPosition - position, this.bytes)
-    const isFit = index.position(to - 1) - position < timeIntervalBytes
-    const records = isFit ? store.readRange({ offset: from, position }, endPosition).views() : []
-    if (records.length !== to - from) throw this.corrupt(from, 'the offset index does not match the records')
-    return records
+    if (index.positionAt(to - 1) - index.positionAt(from) >= timeIntervalBytes)
+      throw this.corrupt(index.offsetAt(from), 'the offset index does not match the records')
+    return this.readNumbered(store, index, from, to, this.bytes).views()
   }
 
-  /** Returns the end position of the records before `offset`, verified by reading the last of them. */
+  /** Returns the end position of the records that hold the offsets before `offset`, verified by reading the last. */
   endPosition(offset: number): number {
     if (offset === this.baseOffset) return storeHeaderBytes
     if (offset === this.nextOffset) return this.bytes
     return this.throughIndex((store, index) => {
-      const position = index.position(offset - 1)
-      return position + recordHeaderBytes + store.read(position, offset - 1).length
+      const last = index.numberOf(offset - 1)
+      this.readNumbered(store, index, last, last + 1, this.bytes)
+      return index.positionAt(last + 1)
     })
   }
 
@@ -503,12 +523,8 @@ export class Segment {
     const index = this.readIndexFile(store)
     if (index === null) return null
     try {
-      const last = index.nextOffset - 1
-      if (last < this.baseOffset || !index.isIntact()) return null
-      const position = index.position(last)
-      const recordBytes = index.position(last + 1) - position
-      this.checkEntries(last, position, recordBytes, store.fileBytes)
-      if (store.read(position, last, recordBytes).length !== recordBytes - recordHeaderBytes) return null
+      if (index.count === 0 || !index.isIntact()) return null
+      this.readNumbered(store, index, index.count - 1, index.count, store.fileBytes)
       return HeapIndex.copyOf(index, this.context.timeOf)
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
@@ -521,10 +537,9 @@ export class Segment {
   /** Indexes the records that follow `known`, or all records if it is null, up to `end`. */
   private indexByScan(store: Store, known: HeapIndex | null, end?: number): HeapIndex {
     const index = known ?? new HeapIndex(this.baseOffset, storeHeaderBytes, this.context.timeOf)
-    const from = { offset: index.nextOffset, position: index.position(index.nextOffset) }
-    const visit = ({ position }: StoreLocation, data: Bytes) =>
-      index.append(position, position + recordHeaderBytes + data.length, data)
-    store.scan(from, visit, end)
+    const visit = ({ position }: StoreLocation, data: Bytes, span: number) =>
+      index.append(position, position + overheadBytes(span) + data.length, data, span)
+    store.scan(index.locationAt(index.count), visit, end)
     return index
   }
 

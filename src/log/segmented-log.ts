@@ -1,6 +1,7 @@
 /**
  * A log of records with consecutive offsets, stored in segment files named after their first offset. Appends go to the
- * last segment. When it is full, it is sealed and a new one is created.
+ * last segment. When it is full, it is sealed and a new one is created. A record may span several offsets (store.ts):
+ * the log can then start inside it, but never ends there.
  *
  *     0000…0000.store  0000…0000.index  │  0000…4711.store  0000…4711.index  │  0000…9000.store
  *     sealed                            │  sealed                            │  active
@@ -20,10 +21,10 @@ import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
 import { Slices } from '../lib/slices.ts'
 import type { MapFile } from './mapped-file.ts'
-import { indexDraftSuffix } from './offset-index.ts'
+import { indexDraftSuffix, positionMax } from './offset-index.ts'
 import type { Disk } from './ports.ts'
 import { RecordBlock } from './record-block.ts'
-import { type DataLoss, Segment } from './segment.ts'
+import { type DataLoss, type RecordRange, Segment } from './segment.ts'
 import {
   baseOffsetOf,
   indexSuffix,
@@ -76,8 +77,8 @@ export interface OutOfRange {
 
 export type ReadResult = { readonly kind: 'record'; readonly data: Bytes } | OutOfRange
 export type RangeResult =
-  /** Record `i` has the offset `from + i`. Records from the same segment share one buffer. */
-  { readonly kind: 'records'; readonly from: number; readonly records: Slices } | OutOfRange
+  /** Records from the same segment share one buffer. */
+  ({ readonly kind: 'records' } & RecordRange) | OutOfRange
 export type TruncateResult = { readonly kind: 'done' } | OutOfRange
 
 export interface Retention {
@@ -213,7 +214,11 @@ export class SegmentedLog {
     const bytes = block.position(block.count)
     assert(bytes <= segmentBytesMaxLimit, `a batch of ${bytes} bytes`)
     this.orFail(() => this.active.truncateTail())
-    if (block.count > 0 && this.hasRecords && this.active.bytes + bytes > this.segmentBytesMax) this.roll()
+    const { active } = this
+    const isFull =
+      active.bytes + bytes > this.segmentBytesMax ||
+      active.nextOffset - active.baseOffset + block.span > positionMax
+    if (block.count > 0 && this.hasRecords && isFull) this.roll()
     return this.active.append(block)
   }
 
@@ -225,8 +230,9 @@ export class SegmentedLog {
   }
 
   /**
-   * Reads the records [from, to), stopping at the end of the log or at `bytesMax` of data. Returns at least one record
-   * if any exists, and none if `from` is `nextOffset`. Costs one disk read per segment. Throws CORRUPT like `read`.
+   * Reads the records that hold the offsets [from, to), stopping at the end of the log or at `bytesMax` of data. Returns
+   * at least one record if any exists, and none if `from` is `nextOffset`. Costs one disk read per segment. Throws
+   * CORRUPT like `read`.
    */
   range(from: number, to: number, bytesMax: number): RangeResult {
     assert(!this.isClosed, 'the log is closed')
@@ -234,18 +240,24 @@ export class SegmentedLog {
     const end = Math.min(to, this.nextOffset)
     let records = new Slices()
     let bytesLeft = bytesMax
-    for (let next = from; next < end; next = from + records.length) {
+    let first = from
+    let next = from
+    while (next < end) {
       const segment = this.segments[this.segmentOf(next)]!
       const segmentEnd = Math.min(end, segment.nextOffset)
       const more = segment.readRange(next, segmentEnd, bytesLeft)
-      bytesLeft -= more.bytes
+      bytesLeft -= more.records.bytes
       // Only the very first record may exceed the limit.
       if (bytesLeft < 0 && records.length > 0) break
-      if (records.length === 0) records = more
-      else records.addAll(more)
-      if (next + more.length < segmentEnd || bytesLeft < 0) break
+      if (records.length > 0) records.addAll(more.records)
+      else {
+        records = more.records
+        first = more.from
+      }
+      next = more.to
+      if (next < segmentEnd || bytesLeft < 0) break
     }
-    return { kind: 'records', from, records }
+    return { kind: 'records', from: first, to: next, records }
   }
 
   /**

@@ -5,8 +5,10 @@
  *     0       8         12     16           24             28          32
  *     | magic | version | salt | baseOffset | preallocated | crc 0..28 |   header, little-endian (baseOffset a float64)
  *     | length u32 | crc u32 | data …                                  |   record, one after another, no padding
+ *     | length u32 + 2^31 | crc u32 | span u32 | data …                |   record with a span; its length includes it
  *
  * A record's *offset* is its sequence number, starting at `baseOffset`. Its *position* is its first byte in the file.
+ * A record can *span* several offsets, if its data is a compressed batch. Its own offset is then the first of them.
  * The CRC-32 covers the data and is seeded with the salt and the offset, so a record from an earlier file of the same
  * name (another salt) or from elsewhere in the file (another offset) fails the check.
  *
@@ -19,7 +21,7 @@ import { type Bytes, emptyBytes } from '../lib/bytes.ts'
 import { crc32, crc32Part } from '../lib/crc.ts'
 import { Slices } from '../lib/slices.ts'
 import type { Disk, File } from './ports.ts'
-import { checksumOfNone, RecordBlock, recordHeaderBytes } from './record-block.ts'
+import { checksumOfNone, RecordBlock, recordHeaderBytes, spanBytes, spanFlag } from './record-block.ts'
 
 export const storeHeaderBytes = 32
 /** Larger than any value or batch that Roundhouse accepts. A greater length in a file is corruption. */
@@ -38,6 +40,8 @@ export interface StoreLocation {
   readonly offset: number
 }
 
+type Visit = (location: StoreLocation, data: Bytes, span: number) => void
+
 export interface StoreCreateOptions {
   /** An unsigned 32-bit random number, new for every file. */
   readonly salt: number
@@ -51,7 +55,7 @@ export interface StoreRecoverOptions {
   /** Bytes before this position were synced. Damage there is data loss and is never truncated. */
   readonly durablePosition?: number
   /** Called for every valid record, in order. */
-  readonly visit?: (location: StoreLocation, data: Bytes) => void
+  readonly visit?: Visit
 }
 
 /** Writes zeroes into `file` from `from` to `to`. */
@@ -146,9 +150,9 @@ export class Store {
     for (let i = 0; i < block.count; i++)
       if (block.dataBytesOf(i) > recordBytesMax)
         throw new BrokenInvariant(`store ${this.path}: a record of ${block.dataBytesOf(i)} bytes`)
-    const image = block.image(index => this.seed(offset + index))
+    const image = block.image(index => this.seed(offset + block.offsetOf(index), block.spanOf(index) > 1))
     if (image.length > 0) this.file.write(position, image)
-    this.end = { position: position + image.length, offset: offset + block.count }
+    this.end = { position: position + image.length, offset: offset + block.span }
     return position
   }
 
@@ -168,21 +172,23 @@ export class Store {
   }
 
   /**
-   * Returns the data of the records from `from` up to the position `to`, which must be a record boundary, in one disk
-   * read. Throws CORRUPT at the first invalid record.
+   * Returns the data of the records from `from` up to `to`, in one disk read. Throws CORRUPT at the first invalid
+   * record, or if they do not end at `to`.
    */
-  readRange(from: StoreLocation, to: number): Slices {
-    const bytes = this.file.read(from.position, to - from.position)
+  readRange(from: StoreLocation, to: StoreLocation): Slices {
+    const bytes = this.file.read(from.position, to.position - from.position)
     const records = new Slices()
+    let { offset } = from
     let at = 0
-    while (from.position + at < to) {
-      const offset = from.offset + records.length
+    while (from.position + at < to.position) {
       const end = this.validEnd(bytes, at, offset)
       if (end === null)
         throw this.corrupt({ position: from.position + at, offset }, 'invalid length or checksum')
-      records.add(bytes, at + recordHeaderBytes, end)
+      records.add(bytes, dataAt(bytes, at), end)
+      offset += spanAt(bytes, at)
       at = end
     }
+    if (offset !== to.offset) throw this.corrupt(from, 'the offset index does not match the records')
     return records
   }
 
@@ -202,11 +208,7 @@ export class Store {
   }
 
   /** Visits the valid records from `from` up to the offset `to`, and returns where they end. Changes nothing. */
-  scan(
-    from: StoreLocation,
-    visit?: (location: StoreLocation, data: Bytes) => void,
-    to = Number.MAX_SAFE_INTEGER,
-  ): StoreLocation {
+  scan(from: StoreLocation, visit?: Visit, to = Number.MAX_SAFE_INTEGER): StoreLocation {
     const size = this.file.size()
     let { position, offset } = from
     let window: Bytes = emptyBytes
@@ -230,9 +232,10 @@ export class Store {
       }
       const data = length === null ? null : this.validAt(window, at, offset)
       if (data === null) return { position, offset }
-      visit?.({ position, offset }, data)
-      position += recordHeaderBytes + data.length
-      offset++
+      const span = spanAt(window, at)
+      visit?.({ position, offset }, data, span)
+      position += recordHeaderBytes + length!
+      offset += span
     }
     return { position, offset }
   }
@@ -305,17 +308,17 @@ export class Store {
     return position
   }
 
-  /** The data length of the record at `at`, or null if its header is incomplete or invalid. */
+  /** The length after the header of the record at `at`, or null if its header is incomplete or invalid. */
   private lengthAt(bytes: Bytes, at: number): number | null {
     if (at + recordHeaderBytes > bytes.length) return null
-    const length = readUint32(bytes, at)
-    return length <= recordBytesMax ? length : null
+    const length = readUint32(bytes, at) & ~spanFlag
+    return length <= recordBytesMax + spanBytes ? length : null
   }
 
   /** The data of record `offset`, or null unless it is complete and valid at `at`. */
   private validAt(bytes: Bytes, at: number, offset: number): Bytes | null {
     const end = this.validEnd(bytes, at, offset)
-    return end === null ? null : bytes.subarray(at + recordHeaderBytes, end)
+    return end === null ? null : bytes.subarray(dataAt(bytes, at), end)
   }
 
   /** Like `validAt`, but returns the position after the record. */
@@ -323,14 +326,15 @@ export class Store {
     const length = this.lengthAt(bytes, at)
     if (length === null || at + recordHeaderBytes + length > bytes.length) return null
     const end = at + recordHeaderBytes + length
-    const checksum = crc32Part(bytes, at + recordHeaderBytes, end, this.seed(offset)) || checksumOfNone
+    const seed = this.seed(offset, hasSpan(bytes, at))
+    const checksum = crc32Part(bytes, at + recordHeaderBytes, end, seed) || checksumOfNone
     return readUint32(bytes, at + 4) === checksum ? end : null
   }
 
-  /** Different seeds give different checksums for the same data, so a misplaced record fails the check. */
-  private seed(offset: number): number {
+  /** Different seeds give different checksums for the same data, so a misplaced record or a flipped flag fails the check. */
+  private seed(offset: number, hasSpan: boolean): number {
     const high = Math.floor(offset / 2 ** 32)
-    return (this.salt ^ (offset >>> 0) ^ Math.imul(high, 0x9e3779b1)) >>> 0
+    return (this.salt ^ (offset >>> 0) ^ Math.imul(high, 0x9e3779b1) ^ (hasSpan ? -1 : 0)) >>> 0
   }
 
   private corrupt(location: StoreLocation, what: string): RoundhouseError<'CORRUPT'> {
@@ -338,6 +342,11 @@ export class Store {
     return new RoundhouseError('CORRUPT', { where, what })
   }
 }
+
+const hasSpan = (bytes: Bytes, at: number) => bytes[at + 3]! >= spanFlag >>> 24
+const spanAt = (bytes: Bytes, at: number) =>
+  hasSpan(bytes, at) ? readUint32(bytes, at + recordHeaderBytes) : 1
+const dataAt = (bytes: Bytes, at: number) => at + recordHeaderBytes + (hasSpan(bytes, at) ? spanBytes : 0)
 
 function readUint32(bytes: Bytes, at: number): number {
   return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0

@@ -6,9 +6,9 @@ import type { MappedFile } from '../../src/log/mapped-file.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import {
   encodeIndex,
+  endWithin,
   HeapIndex,
   indexHeaderBytes,
-  offsetWithin,
   positionMax,
   SealedIndex,
   writeIndexFile,
@@ -171,7 +171,7 @@ describe('the index file', () => {
   })
 })
 
-describe('offsetWithin', () => {
+describe('endWithin', () => {
   it('takes as many records as fit, and at least one', () => {
     const dataLengths = fc.array(fc.integer({ min: 0, max: 50 }), { minLength: 1, maxLength: 40 })
     fc.assert(
@@ -184,7 +184,7 @@ describe('offsetWithin', () => {
           lens.map(length => length + 8),
           0,
         )
-        assert.equal(offsetWithin(index, from, lens.length, bytesMax, 8), to)
+        assert.equal(endWithin(index, from, lens.length, bytesMax, 8), to)
       }),
     )
   })

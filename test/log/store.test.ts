@@ -26,7 +26,7 @@ describe('a store', () => {
     assert.equal(store.endLocation.offset, 11)
     const texts = [first, ...rest].map((position, i) => toUtf8(store.read(position, 7 + i)))
     assert.deepEqual(texts, ['a', '', 'c'.repeat(5000), 'd'])
-    const range = store.readRange({ position: first, offset: 7 }, store.endLocation.position)
+    const range = store.readRange({ position: first, offset: 7 }, store.endLocation)
     assert.deepEqual(range.views().map(toUtf8), texts)
     assert.equal(toUtf8(store.read(rest[1]!, 9, 5000 + recordHeaderBytes)), 'c'.repeat(5000))
   })
@@ -74,7 +74,7 @@ describe('a store', () => {
     assert.throws(() => store.read(store.endLocation.position, 2), { code: 'CORRUPT' })
     disk.flipBit('s', b! + recordHeaderBytes)
     assert.throws(() => store.read(b!, 1), { code: 'CORRUPT' })
-    assert.throws(() => store.readRange({ position: a!, offset: 0 }, store.endLocation.position), {
+    assert.throws(() => store.readRange({ position: a!, offset: 0 }, store.endLocation), {
       code: 'CORRUPT',
     })
     assert.equal(toUtf8(store.read(a!, 0)), 'same')
