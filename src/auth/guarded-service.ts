@@ -31,6 +31,7 @@ import type {
 } from '../node/watch/ports.ts'
 import { flushPermitted, usedDatabasesOf } from './databases.ts'
 import type { Guard } from './guard.ts'
+import { guardedPartitionWatch } from './guarded-partition-watch.ts'
 import { guardedTracking } from './guarded-tracking.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
 import { type Action, keyObject, objectOf, type Rights } from './rules/rights.ts'
@@ -311,6 +312,7 @@ function guardedStreams(
       authorizeAppend('produce', object(batch.stream))
       return streams.produceEncoded(batch)
     },
+    keepsCompression: stream => streams.keepsCompression(stream),
     async newProducerId() {
       guard.rights()
       return streams.newProducerId()
@@ -352,6 +354,7 @@ function guardedStreams(
       // After a rule change the consumer reads again, which rejects it if it has lost the right.
       return isMore || (changed.aborted && !signal.aborted)
     },
+    watch: () => guardedPartitionWatch(streams.watch(), consume, guard),
     servers(name, partition) {
       authorizeKnown(name)
       return streams.servers(name, partition)

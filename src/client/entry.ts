@@ -3,6 +3,7 @@
 import type { NearbyObject } from './geo/geo.ts'
 import type { GeoObject } from './geo/types.ts'
 
+export type { Compression } from '../api/streams/compression.ts'
 export type { Partitioner } from '../api/streams/partitioner.ts'
 export type { WatchCursor } from '../api/watch-cursor.ts'
 export {
@@ -101,6 +102,7 @@ export type {
   Retention,
   StreamDescription,
   StreamInfo,
+  StreamSettings,
   Streams,
   TruncateOptions,
 } from './streams/streams.ts'

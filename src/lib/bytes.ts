@@ -135,3 +135,20 @@ export function toUpperName(bytes: Bytes): string {
   if (length <= nameCharsMax) upperNames[slot] = name
   return name
 }
+
+/** Up to this length a loop is faster than creating a view. */
+const loopBytesMax = 64
+
+/** Copies `source[from, to)` and returns the position after it. */
+export function copyBytes(source: Bytes, from: number, to: number, out: Uint8Array, at: number): number {
+  if (to - from > loopBytesMax) out.set(source.subarray(from, to), at)
+  else for (let i = from; i < to; i++) out[at + i - from] = source[i]!
+  return at + to - from
+}
+
+/** Returns the bytes as a plain Uint8Array, whose views are cheaper than those of a Buffer. */
+export const plainBytes = ({ buffer, byteOffset, length }: Bytes) =>
+  new Uint8Array(buffer, byteOffset, length)
+
+/** Allocates without clearing, for a caller that exposes only the bytes that it writes. */
+export const unzeroedBytes = (length: number) => plainBytes(Buffer.allocUnsafe(length))

@@ -1,5 +1,5 @@
 /** The exports of the Lua module: the C API of Lua 5.1 (https://www.lua.org/manual/5.1/manual.html#3.7) and its runtime. */
-import type { WasmGlobal, WasmMemory, WasmTable } from './webassembly.ts'
+import type { WasmGlobal, WasmMemory, WasmTable } from '../lib/webassembly.ts'
 
 /** An address in the module's memory. */
 export type Pointer = number

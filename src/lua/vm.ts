@@ -22,10 +22,11 @@ import { createRequire } from 'node:module'
 import { setFlagsFromString } from 'node:v8'
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import { type WasmFunction, type WasmModule, wasm } from '../lib/webassembly.ts'
 import { costs, LimitExceeded, luaLimits, type Supervisor } from './budget.ts'
 import type { CApi, Pointer } from './c-api.ts'
 import { instrument } from './instrument.ts'
-import { pageBytes, tableFunctions, type WasmFunction, type WasmModule, wasm } from './webassembly.ts'
+import { pageBytes, tableFunctions } from './webassembly.ts'
 
 /** The interpreter is part of the state machine. Another build needs a feature level, and this one must stay for replay. */
 const interpreter = {

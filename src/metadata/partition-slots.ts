@@ -1,4 +1,5 @@
 import { hashTag, shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../api/slot.ts'
+import type { Compression } from '../api/streams/compression.ts'
 import { type Bytes, fromUtf8 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
 import type { StreamRecord } from './metadata.ts'
@@ -121,4 +122,6 @@ export interface PartitionLocation {
   readonly isCompacted?: true
   /** Present if the stream has Kafka's `LogAppendTime`. */
   readonly usesAppendTime?: true
+  /** Absent for the default. */
+  readonly compression?: Exclude<Compression, 'producer'>
 }

@@ -2,6 +2,7 @@
  * The Kafka configs of a stream. They are stored as the client set them, so that they read back unchanged. Those that a stream
  * has as settings of its own, such as the retention, take effect through these (wire/kafka/topics/configs.ts).
  */
+import { type Compression, compressions, isCompression } from '../api/streams/compression.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 
@@ -45,4 +46,23 @@ export function messageBytesMaxOf({ configs }: Configured): number | null {
 /** How long tombstones stay at least. It is 0 unless the stream has a time of its own. */
 export function tombstoneMsMinOf({ configs }: Configured): number {
   return Number(configs?.['delete.retention.ms']) || 0
+}
+
+const compressionConfig = 'compression.type'
+
+/** Nodes cannot compress with Kafka's lz4 and zstd. They use gzip instead, which every client reads. */
+export function compressionOf({ configs }: Configured): Compression {
+  const name = configs?.[compressionConfig] ?? 'producer'
+  return isCompression(name) ? name : 'gzip'
+}
+
+/** Returns the configs with this compression, which is the stream's setting of that name. Throws INVALID_ARGUMENT. */
+export function withCompression({ configs = {} }: Configured, name: string): TopicConfigs {
+  if (!isCompression(name))
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `compression ${JSON.stringify(name.slice(0, 64))}`,
+      accepted: compressions.join(', '),
+    })
+  const { [compressionConfig]: _, ...others } = configs
+  return name === 'producer' ? others : { ...others, [compressionConfig]: name }
 }

@@ -373,7 +373,10 @@ export interface Batch {
 
 /** A batch that a protocol has already validated and encoded (keyspace/streams/record.ts). */
 export interface EncodedBatch extends Pick<Batch, 'stream' | 'timeoutMs' | 'signal' | 'order'> {
+  /** Unless it is 0, the append fails with STREAM_REMADE if the stream has another ID. */
+  readonly streamId: number
   readonly partition: number
+  /** They may be a compressed batch if `keepsCompression` allows it. */
   readonly records: Packed
   /** Whether every record has a key. */
   readonly hasKeys: boolean
@@ -398,8 +401,33 @@ export interface ReadOptions {
   readonly bytesMax: number
   /** If true, the read goes to the leader and sees every write acknowledged before it. */
   readonly isLinearizable: boolean
+  /** If true, an item of the result may be a compressed batch, which can start before the requested offset. */
+  readonly keepsBatches?: boolean
   readonly timeoutMs: number
   readonly signal?: AbortSignal
+}
+
+export interface WatchedPartition {
+  readonly location: PartitionLocation
+  /** The latest known range, or -1 before the first confirmation. */
+  readonly start: number
+  readonly end: number
+  /** Null unless the partition can no longer be followed. */
+  readonly error: unknown
+  /** Reports a range that a read has returned. */
+  reached(range: { readonly start: number; readonly end: number }): void
+}
+
+/** Follows the ranges of many partitions, at a cost that does not grow with the number of unchanged ones. */
+export interface PartitionWatch {
+  /** `onChange` is called when the range or the error has changed, possibly inside a replica. Throws OVERLOADED. */
+  add(location: PartitionLocation, onChange: () => void): WatchedPartition
+  delete(partition: WatchedPartition): void
+  /** Resolves when each partition has an error or a range that includes all records acknowledged before the call. */
+  confirm(timeoutMs: number): Promise<void>
+  /** Fails the partitions for which `check` throws. */
+  review(check: (location: PartitionLocation) => void): void
+  close(): void
 }
 
 export interface ReadRecords {
@@ -447,6 +475,8 @@ export interface ProducedEncoded {
 export interface StreamChanges extends ChangedSettings {
   /** The new number of partitions, which cannot be less than the current one. */
   readonly partitions?: number
+  /** Changes only this one of the configs. */
+  readonly compression?: string
   /** The change fails with STREAM_CHANGED unless the stream has this ID. */
   readonly ifId?: number
 }
@@ -506,6 +536,8 @@ export interface StreamService {
   truncate(name: string, partition: number, before: number): Promise<number>
   produce(batch: Batch): Promise<Produced>
   produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded>
+  /** Whether `produceEncoded` accepts a compressed batch for this stream. */
+  keepsCompression(stream: string): boolean
   /** Returns an ID that no other idempotent producer has. */
   newProducerId(): Promise<number>
   /** Like `seek`, but a record that has a producer's timestamp is compared by that. Null if no record matches. */
@@ -540,6 +572,8 @@ export interface StreamService {
   ): Promise<{ readonly start: number; readonly end: number }>
   /** Resolves to true when there may be records from `offset` on, and to false on timeout or abort. */
   wait(location: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
+  /** The caller must close the watch. */
+  watch(): PartitionWatch
   /** Lists the cluster's nodes and marks the partition's leader. */
   servers(name: string, partition: number): readonly LogServer[]
 }

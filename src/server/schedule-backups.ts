@@ -2,12 +2,14 @@
 
 import { join } from 'node:path'
 import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
+import { compressionField } from '../api/streams/compression.ts'
 import { partitionerField } from '../api/streams/partitioner.ts'
 import { BackupSchedule } from '../backup/dump/schedule.ts'
 import type { Settings } from '../config/table.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 import { systemClock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
+import { compressionOf } from '../metadata/topic-configs.ts'
 import type { Node } from '../node/node.ts'
 import { plainCall } from '../node/ports.ts'
 import { LmdbStateStore } from '../storage/state/lmdb-state.ts'
@@ -47,15 +49,27 @@ export function scheduleBackups(
         streams: async () =>
           streams
             .list()
-            .map(({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner }) => ({
-              name,
-              id,
-              partitions,
-              retention_ms: retentionMs,
-              retention_bytes: retentionBytes,
-              compact_after_ms: compactAfterMs ?? null,
-              ...partitionerField(partitioner),
-            })),
+            .map(
+              ({
+                name,
+                id,
+                partitions,
+                retentionMs,
+                retentionBytes,
+                compactAfterMs,
+                partitioner,
+                ...rest
+              }) => ({
+                name,
+                id,
+                partitions,
+                retention_ms: retentionMs,
+                retention_bytes: retentionBytes,
+                compact_after_ms: compactAfterMs ?? null,
+                ...partitionerField(partitioner),
+                ...compressionField(compressionOf(rest)),
+              }),
+            ),
         revisionOf: async shard => {
           const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
           return (await node.execute(plainCall('GET', [key], settings.messageTimeoutMs))).revision

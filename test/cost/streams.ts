@@ -7,7 +7,7 @@ import type { Decoded, Encodable } from '../../src/wire/kafka/codec/schema.ts'
 import { fetchSchema } from '../../src/wire/kafka/records/fetch.ts'
 import { initProducerIdSchema } from '../../src/wire/kafka/records/init-producer-id.ts'
 import { produceSchema } from '../../src/wire/kafka/records/produce.ts'
-import { decodeResponse, encodeRequest } from '../wire/kafka/raw-client.ts'
+import { decodeResponse, encodeRequest, namedVersionOf } from '../wire/kafka/raw-client.ts'
 import { batchOf } from '../wire/kafka/records/batches.ts'
 import { produceRequest } from '../wire/kafka/records/calls.ts'
 import {
@@ -78,7 +78,7 @@ export async function kafkaConsumers(cluster: Cluster): Promise<Client[]> {
 }
 
 function kafkaRequest<Schema extends ApiSchema>(schema: Schema, body: Encodable<Schema['request']>): Request {
-  return { bytes: encodeRequest(schema, schema.versions[1], body), responses: 1 }
+  return { bytes: encodeRequest(schema, namedVersionOf(schema), body), responses: 1 }
 }
 
 function kafkaConnection<Schema extends ApiSchema>(
@@ -92,7 +92,7 @@ function kafkaConnection<Schema extends ApiSchema>(
   })
   return (request, done) =>
     connection(request, frame => {
-      check(decodeResponse(schema, schema.versions[1], frame.subarray(4)))
+      check(decodeResponse(schema, namedVersionOf(schema), frame.subarray(4)))
       done(frame)
     })
 }

@@ -3,39 +3,40 @@
 import assert from 'node:assert/strict'
 import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
+import { expandRun } from '../../src/keyspace/streams/expand.ts'
 import { keepRecord, recordStamp, validateRecord } from '../../src/keyspace/streams/record.ts'
+import { Malformed } from '../../src/lib/byte-reader.ts'
+import { compress, decompress, isPortable } from '../../src/lib/compression/codecs.ts'
 import { unpack } from '../../src/lib/packed.ts'
 import { Slices } from '../../src/lib/slices.ts'
 import { KafkaError } from '../../src/wire/kafka/errors.ts'
 import { batchAt } from '../../src/wire/kafka/records/batch-format.ts'
-import { decompress, loadCodec } from '../../src/wire/kafka/records/compression.ts'
-import { decodeBatch } from '../../src/wire/kafka/records/decode-batch.ts'
-import { encodeBatch } from '../../src/wire/kafka/records/encode-batch.ts'
+import { compressionOf, decodeBatch } from '../../src/wire/kafka/records/decode-batch.ts'
+import { encodeBatches } from '../../src/wire/kafka/records/encode-batch.ts'
+import { compressedTexts } from '../lib/compressed-texts.ts'
 import { batchOf, sealed } from '../wire/kafka/records/batches.ts'
-import { compressedTexts, snappyFramed } from '../wire/kafka/records/compressed.ts'
 import type { Family, Outcome } from './family.ts'
 import { Mutator } from './mutate.ts'
 
-const zstd = 4
+const snappy = (bytes: Buffer) => Buffer.from(compress('snappy', bytes))
 const outputBytesMax = 256 * 1024
 
-function attempt(work: () => void): Outcome {
+function attempt(work: () => void, rejection: typeof KafkaError | typeof Malformed = KafkaError): Outcome {
   try {
     work()
     return 'taken'
   } catch (error) {
-    if (error instanceof KafkaError) return 'rejected'
+    if (error instanceof rejection) return 'rejected'
     throw error
   }
 }
 
-/** A batch that is accepted must become valid records, which a fetch returns unchanged. */
+/** A batch that is accepted must become valid records, which a fetch returns unchanged. Kept compressed, it has the same ones. */
 const batches: Family = {
   name: 'kafka-batch',
   rejects: 'KafkaError',
   share: 1,
   open: async () => {
-    await loadCodec(zstd)
     const records = [
       'a',
       {
@@ -53,20 +54,25 @@ const batches: Family = {
       batchOf(records),
       batchOf(records, { producer: 7, sequence: 3 }),
       batchOf(records, { attributes: 1, compress: gzipSync }),
-      batchOf(records, { attributes: 2, compress: snappyFramed }),
+      batchOf(records, { attributes: 2, compress: snappy }),
     ])
     const stamp = recordStamp(1, 1)
+    const storedOf = (packed: Uint8Array) => Slices.of(unpack(packed).map(each => keepRecord(each, stamp)))
     const fetched = (packed: Uint8Array) =>
-      encodeBatch(
-        { stored: Slices.of(unpack(packed).map(each => keepRecord(each, stamp))), offsets: null },
-        0,
-        false,
-      ).bytes
+      encodeBatches({ stored: storedOf(packed), offsets: null }, 0, {}, 0).batches[0]!
     return {
       run: async random => {
         await setImmediate()
         return attempt(() => {
-          const input = Buffer.from(mutator.next(random))
+          let input = Buffer.from(mutator.next(random))
+          // Mutations of compressed bytes rarely reach the records.
+          if (input.length > batchAt.records && compressionOf(input) === 0 && random.below(2) === 0) {
+            input = Buffer.concat([
+              input.subarray(0, batchAt.records),
+              snappy(input.subarray(batchAt.records)),
+            ])
+            input[batchAt.attributes + 1]! |= 2
+          }
           // Otherwise nearly every input would fail at the checksum.
           if (input.length >= batchAt.records && random.below(16) > 0) sealed(input)
           const { bytes, count } = decodeBatch(input).records
@@ -74,6 +80,12 @@ const batches: Family = {
           unpack(bytes).forEach(validateRecord)
           const first = fetched(bytes)
           assert.doesNotThrow(() => assert.deepEqual(fetched(decodeBatch(first).records.bytes), first))
+          assert.doesNotThrow(() => {
+            const kept = decodeBatch(input, { keepsCompression: true }).records.bytes
+            const expanded = expandRun({ from: 0, to: count, items: storedOf(kept) }, 0, count, 1 << 24)
+            assert.deepEqual(expanded.views(), storedOf(bytes).views())
+            assert.equal(decodeBatch(fetched(kept)).records.count, count)
+          })
         })
       },
     }
@@ -82,10 +94,9 @@ const batches: Family = {
 
 const compression: Family = {
   name: 'kafka-compression',
-  rejects: 'KafkaError',
+  rejects: 'Malformed',
   share: 0.2,
   open: async () => {
-    await loadCodec(zstd)
     const mutators = compressedTexts.map(([, codec, bytes]) => [codec, new Mutator([bytes])] as const)
     return {
       run: async random => {
@@ -93,7 +104,12 @@ const compression: Family = {
         await setImmediate()
         const [codec, mutator] = mutators[random.below(mutators.length)]!
         const input = Buffer.from(mutator.next(random))
-        return attempt(() => assert.ok(decompress(codec, input, outputBytesMax).length <= outputBytesMax))
+        return attempt(() => {
+          const output = decompress(codec, input, outputBytesMax)
+          if (output === null) return
+          assert.ok(output.length <= outputBytesMax)
+          isPortable(codec, input, output.length)
+        }, Malformed)
       },
     }
   },

@@ -693,7 +693,7 @@ const recordFiles: Family = {
           const log = `3/1-${partition.birth}`
           try {
             for (let at = partition.start; at < partition.end; ) {
-              const found = opened.read(log, at, partition.end, 500)
+              const found = opened.read(log, at, partition.end, 500).items
               if (found.length === 0) throw new Error(`nothing at ${at}`)
               for (const each of found)
                 if (!equalBytes(each, written[at++] ?? new Uint8Array(0)))

@@ -356,6 +356,6 @@ describe('a record log that is unreadable at startup', () => {
     )
     await host.led(7)
     const { records } = host.host.replica(7)!.state
-    assert.equal(records.read(`1/${log}`, 0, 1, 1).length, 1)
+    assert.equal(records.read(`1/${log}`, 0, 1, 1).items.length, 1)
   })
 })

@@ -4,7 +4,9 @@
  */
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { pack } from '../../src/lib/packed.ts'
 import type { Client, Outcome } from './client.ts'
+import { compressed, paddingHeaders, storesBatches } from './compression.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 const partitionArgs = ['compacted/0', '1', '99'] as const
@@ -40,10 +42,14 @@ export class CompactedStream {
       return `${key}=${client.name}-${++this.tokens}`
     })
     for (const text of texts) this.started.add(text)
+    const isCompressed = this.tokens % 3 === 0 && storesBatches(this.cluster)
+    const headers = isCompressed ? paddingHeaders : []
     const records = texts.map(text =>
-      encodeRecord({ value: fromUtf8(text), key: fromUtf8(text[0]!), headers: [], type: 0 }),
+      encodeRecord({ value: fromUtf8(text), key: fromUtf8(text[0]!), headers, type: 0 }),
     )
-    const outcome = await client.write('STREAM.APPEND', [...partitionArgs, ...records])
+    const outcome = isCompressed
+      ? await client.write('STREAM.COMPRESSED', [...partitionArgs, compressed(pack(records)).bytes])
+      : await client.write('STREAM.APPEND', [...partitionArgs, ...records])
     if (outcome.kind !== 'done') return this.rejection(outcome, 'an append to a compacted partition')
     if (outcome.reply.kind !== 'count') return
     const first = Number(outcome.reply.count)
@@ -106,7 +112,7 @@ export class CompactedStream {
   private rejection(outcome: Outcome, description: string): void {
     if (outcome.kind !== 'rejected' || outcome.error === null) return
     const { code, message } = outcome.error
-    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND')
+    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND' && code !== 'LEVEL_TOO_LOW')
       this.violated(`${description}: ${message}`)
   }
 

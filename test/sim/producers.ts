@@ -1,17 +1,21 @@
 /**
  * Idempotent producers, as Kafka's clients behave: each keeps up to five batches in flight, and sends all unacknowledged
  * ones again through another node after a failure. Some batches are lost on the way, and some arrive again much later. The
- * partition must hold every acknowledged batch once, at its acknowledged offset, and in order.
+ * partition must hold every acknowledged batch once, at its acknowledged offset, and in order. Every node follows the
+ * partition as a fetch session does, and must confirm an end that includes all batches acknowledged before.
  */
+
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { hasCode, isTransient } from '../../src/errors.ts'
 import { producerCreatedMs, producerLimits } from '../../src/keyspace/streams/producers.ts'
 import { decodeStored, encodeRecords } from '../../src/keyspace/streams/record.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import type { Node } from '../../src/node/node.ts'
-import { plainCall } from '../../src/node/ports.ts'
+import { type PartitionWatch, plainCall, type WatchedPartition } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
 import type { Client } from './client.ts'
+import { compressed, paddingHeaders, storesBatches } from './compression.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 /** A stream ID that neither the catalog nor another workload uses. */
@@ -45,6 +49,8 @@ export class Producers {
   private readonly violated: (text: string) => void
   private readonly current = new Map<Client, Producer>()
   private readonly all = new Map<number, Producer>()
+  private readonly watches = new WeakMap<Node, readonly [PartitionWatch, WatchedPartition]>()
+  private acknowledgedEnd = 0
 
   constructor(cluster: SimCluster, isTimely: boolean, violated: (text: string) => void) {
     this.cluster = cluster
@@ -58,6 +64,7 @@ export class Producers {
     if (node === null || clock.isPaused) return
     const producer = this.current.get(client)
     if (producer === undefined || random.next() < 0.05) return this.within(this.start(client, node))
+    void this.confirm(node).catch((error: Error) => this.failed(error))
     if (random.next() < 0.1) {
       // A client abandons its batches when they time out, and continues in a new epoch.
       producer.epoch++
@@ -70,6 +77,28 @@ export class Producers {
     const late = producer.all[producer.all.length - 1 - random.below(4 * inFlightMax)]
     if (late !== undefined) batches.push(late)
     await this.within(Promise.all(batches.map(batch => this.send(node, order, producer, batch, random))))
+  }
+
+  private async confirm(node: Node): Promise<void> {
+    const [watch, watched] = this.watches.get(node) ?? this.watch(node)
+    const { acknowledgedEnd } = this
+    // A connection has one fetch at a time.
+    this.watches.delete(node)
+    await watch.confirm(timeoutMs)
+    if (watched.error !== null || this.watches.has(node)) return watch.close()
+    this.watches.set(node, [watch, watched])
+    if (watched.end < acknowledgedEnd)
+      this.violated(`a watch confirms the end ${watched.end}, after ${acknowledgedEnd} was acknowledged`)
+  }
+
+  private watch(node: Node): readonly [PartitionWatch, WatchedPartition] {
+    const key = fromUtf8(partitionArgs[0]!)
+    const shard = shardOfSlot(slotOf(key), this.cluster.settings.shardCount)
+    const watch = node.streams.watch()
+    return [
+      watch,
+      watch.add({ stream: 'once', id: Number(partitionArgs[1]), partition: 0, shard, key }, () => {}),
+    ]
   }
 
   /** A process that dies never settles its promises. */
@@ -110,15 +139,17 @@ export class Producers {
     batch: Batch,
     random: Prng,
   ): Promise<void> {
+    const isCompressed = batch.sequence % 2 === 0 && storesBatches(this.cluster)
     const records = Array.from({ length: batch.count }, (_, i) => ({
       value: fromUtf8(textOf(batch, i)),
       key: null,
-      headers: [],
+      headers: isCompressed ? paddingHeaders : [],
       type: 0,
       producerTimestampMs: batch.sequence,
     }))
     const numbers = [batch.producer, batch.epoch, batch.sequence].map(String)
-    const args = [...partitionArgs.map(fromUtf8), encodeRecords(records).bytes, ...numbers.map(fromUtf8)]
+    const { bytes } = isCompressed ? compressed(encodeRecords(records)) : encodeRecords(records)
+    const args = [...partitionArgs.map(fromUtf8), bytes, ...numbers.map(fromUtf8)]
     const isFirst = () => producer.window.find(({ offset }) => offset === null) === batch
     const wasFirst = isFirst()
     const isResponseLost = random.next() < 0.15
@@ -133,6 +164,7 @@ export class Producers {
       if (batch.offset !== null && batch.offset !== offset && this.isTimely)
         this.violated(`the batch ${textOf(batch, 0)} is acknowledged at ${batch.offset} and at ${offset}`)
       batch.offset ??= offset
+      this.acknowledgedEnd = Math.max(this.acknowledgedEnd, offset + batch.count)
     } catch (error) {
       if (!hasCode(error, 'PRODUCER_SEQUENCE', 'PRODUCER_UNKNOWN', 'PRODUCER_FORGOTTEN', 'PRODUCER_FENCED'))
         return this.failed(error as Error)

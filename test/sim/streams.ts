@@ -4,10 +4,11 @@
  * partition is written only by atomic entries that also update a count in a key, and the two must agree.
  */
 import type { Reply } from '../../src/commands/command.ts'
-import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord, type RecordHeader } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import type { Client, Outcome } from './client.ts'
+import { compressed, paddingHeaders, storesBatches } from './compression.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 /** The ID that the catalog would have assigned. */
@@ -55,23 +56,28 @@ export class Streams {
     else await this.atomic(client)
   }
 
-  private records(client: Client): { readonly values: string[]; readonly records: Bytes[] } {
+  private records(
+    client: Client,
+    headers: readonly RecordHeader[] = [],
+  ): { readonly values: string[]; readonly records: Bytes[] } {
     const values = Array.from(
       { length: 1 + client.random.below(recordsMax) },
       () => `${client.name}-${++this.tokens}${'.'.repeat(client.random.below(40))}`,
     )
     for (const value of values) this.started.add(value)
-    const records = values.map(value =>
-      encodeRecord({ value: fromUtf8(value), key: null, headers: [], type: 0 }),
-    )
+    const records = values.map(value => encodeRecord({ value: fromUtf8(value), key: null, headers, type: 0 }))
     return { values, records }
   }
 
   private async produce(client: Client, partition: Partition): Promise<void> {
-    const { values, records } = this.records(client)
+    const isCompressed = this.tokens % 3 === 0 && storesBatches(this.cluster)
+    const { values, records } = this.records(client, isCompressed ? paddingHeaders : [])
     const endBefore = partition.end
-    const [name, added] =
-      client.random.next() < 0.3 ? ['STREAM.APPEND', records] : ['STREAM.BATCH', this.packed(client, records)]
+    const [name, added] = isCompressed
+      ? ['STREAM.COMPRESSED', [compressed(pack(records)).bytes]]
+      : client.random.next() < 0.3
+        ? ['STREAM.APPEND', records]
+        : ['STREAM.BATCH', this.packed(client, records)]
     const outcome = await client.write(name, [...locationOf(partition), ...added])
     if (outcome.kind !== 'done') return this.rejection(outcome, 'an append')
     this.acknowledged(partition, countIn(outcome.reply), values, endBefore)
@@ -219,7 +225,7 @@ export class Streams {
   private rejection(outcome: Outcome, description: string): void {
     if (outcome.kind !== 'rejected' || outcome.error === null) return
     const { code, message } = outcome.error
-    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND')
+    if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND' && code !== 'LEVEL_TOO_LOW')
       this.violated(`${description}: ${message}`)
   }
 

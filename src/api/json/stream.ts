@@ -1,5 +1,6 @@
 /** The JSON form of streams and partitions, shared by `stream list`, `stream describe` and HTTP. */
 
+import { type Compression, compressionField } from '../streams/compression.ts'
 import { defaultPartitioner, type Partitioner } from '../streams/partitioner.ts'
 
 export interface StreamFacts {
@@ -7,6 +8,7 @@ export interface StreamFacts {
   readonly id: number
   readonly partitions: number
   readonly partitioner?: Partitioner
+  readonly compression?: Compression
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
   /** Null or absent if the stream is not compacted. */
@@ -36,6 +38,7 @@ export function streamJson(stream: StreamFacts): Record<string, unknown> {
     id: stream.id,
     partitions: stream.partitions,
     partitioner: stream.partitioner ?? defaultPartitioner,
+    ...compressionField(stream.compression),
     retention_ms: stream.retentionMs,
     retention_bytes: stream.retentionBytes,
     compact_after_ms: stream.compactAfterMs ?? null,

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { open, readFile, rename } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 
@@ -42,6 +43,8 @@ export interface StreamEntry {
   readonly compact_after_ms: number | null
   /** Absent if the stream uses the default partitioner. Any other partitioner needs format 4. */
   readonly partitioner?: Partitioner
+  /** Absent for the default. Earlier releases ignore it, which changes no record. */
+  readonly compression?: Compression
 }
 
 export interface FileEntry {

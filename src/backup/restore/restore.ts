@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { bytesOfJson } from '../../api/json/bytes.ts'
+import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
@@ -32,6 +33,7 @@ export interface StreamToRestore {
   readonly partitions: number
   readonly compactAfterMs: number | null
   readonly partitioner?: Partitioner | undefined
+  readonly compression?: Compression | undefined
   /** The lowest acceptable ID, so that readers with positions in the old stream cannot mistake the new one for it. */
   readonly leastId: number
 }
@@ -271,14 +273,22 @@ async function createStreams(
 ): Promise<ReadonlyMap<string, number>> {
   const existing = await target.streams()
   const ids = new Map<string, number>()
-  for (const { name: old, partitions, partitioner, compact_after_ms: compactAfterMs } of streams) {
+  for (const {
+    name: old,
+    partitions,
+    partitioner,
+    compression,
+    compact_after_ms: compactAfterMs,
+  } of streams) {
     const name = wanted.streamName(old)!
     const id = existing.get(name)
     if (id !== undefined && isNew) await target.deleteStream(name)
     const exists = id !== undefined && !isNew
     ids.set(
       name,
-      exists ? id : await target.createStream({ name, partitions, partitioner, compactAfterMs, leastId }),
+      exists
+        ? id
+        : await target.createStream({ name, partitions, partitioner, compression, compactAfterMs, leastId }),
     )
   }
   return ids

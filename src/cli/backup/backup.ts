@@ -4,6 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
+import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
@@ -271,7 +272,7 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
 export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
   const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
   return streams.map(
-    ({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner }) => ({
+    ({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner, compression }) => ({
       name,
       id: Number(id),
       partitions,
@@ -279,6 +280,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
       retention_bytes: retentionBytes === undefined ? null : Number(retentionBytes),
       compact_after_ms: compactAfterMs === undefined ? null : Number(compactAfterMs),
       ...partitionerField(partitioner),
+      ...compressionField(compression),
     }),
   )
 }

@@ -1,5 +1,7 @@
 /** `restore`: writes a backup into a cluster of any size. */
+
 import { headerInputs } from '../../api/json/record.ts'
+import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { verifyBackup } from '../../backup/dump/backup.ts'
 import { finishedManifest, type Manifest } from '../../backup/format/manifest.ts'
@@ -189,7 +191,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       return Array.from(letters.toString('latin1'), letter => outcomes[letter as keyof typeof outcomes])
     },
     streams: async () => new Map((await streamsOf(nodes)).map(({ name, id }) => [name, id])),
-    createStream: async ({ name, partitions, partitioner, compactAfterMs, leastId }) => {
+    createStream: async ({ name, partitions, partitioner, compression, compactAfterMs, leastId }) => {
       // No stream has this name, unless the response to an earlier attempt was lost.
       const request = CreateStreamRequest.fromPartial({
         name,
@@ -198,6 +200,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         ifMissing: true,
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
         ...partitionerField(partitioner),
+        ...compressionField(compression),
       })
       const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
       return Number(stream!.id)

@@ -4,6 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
+import { compressionField } from '../../api/streams/compression.ts'
 import { parsePartitioner, partitionerField } from '../../api/streams/partitioner.ts'
 import { authorizationOf } from '../../client/core/tls.ts'
 import { Glob } from '../../commands/shared/glob.ts'
@@ -198,6 +199,7 @@ class Mirror {
       ...(source.retentionBytes === undefined ? {} : { retentionBytes: source.retentionBytes }),
       ...(source.compactAfterMs === undefined ? {} : { compactAfterMs: source.compactAfterMs }),
       ...partitionerField(source.partitioner),
+      ...compressionField(source.compression),
     }
     const { stream } = await this.target.call('write', StreamsClient, streams => streams.create, request)
     if (stream !== undefined && stream.partitions !== source.partitions)

@@ -1,6 +1,7 @@
 /** The `stream` subcommands: create, list, describe, change, delete and truncate. */
 
 import { partitionJson, streamJson } from '../../api/json/stream.ts'
+import { type Compression, compressions, isCompression } from '../../api/streams/compression.ts'
 import {
   defaultPartitioner,
   isPartitioner,
@@ -28,6 +29,10 @@ const retentionOptions: Readonly<Record<string, OptionSpec>> = {
     elsewhere: ['max-bytes', 'retention-size'],
   },
 }
+const compression = {
+  kind: 'text',
+  describe: 'How to store records: gzip, snappy, uncompressed, or producer (as Kafka producers send them)',
+} as const
 const group = 'streams'
 
 const create: Subcommand = {
@@ -49,6 +54,7 @@ const create: Subcommand = {
       fallback: defaultPartitioner,
     },
     ...retentionOptions,
+    compression,
     compact: {
       kind: 'boolean',
       describe: 'Keep the last record of each key; delete older ones after a minute',
@@ -80,6 +86,7 @@ const create: Subcommand = {
         ifMissing: ifMissing === true,
         ...retentionOf(input),
         ...compactionOf(input),
+        ...compressionIn(input),
       }
       showChanged(input, shell, await streams.create(streamOf(input), options))
     }),
@@ -131,20 +138,20 @@ const describe: Subcommand = {
 
 const change: Subcommand = {
   path: ['stream', 'change'],
-  summary: 'Change how long a stream keeps its records',
+  summary: 'Change the settings of a stream',
   group,
   isWrite: true,
   positionals: [name],
-  options: { ...retentionOptions, ...outputOption, ...connectionOptions },
+  options: { ...retentionOptions, compression, ...outputOption, ...connectionOptions },
   examples: [
     ['stream change audit --retention 30d --retention-bytes none', 'an omitted limit stays unchanged'],
   ],
   run: (input, shell) =>
     withStreams(input, shell, async streams => {
-      const retention = retentionOf(input)
-      if (Object.keys(retention).length === 0)
-        throw new UsageError(['--retention or --retention-bytes is required'])
-      showChanged(input, shell, await streams.change(streamOf(input), retention))
+      const settings = { ...retentionOf(input), ...compressionIn(input) }
+      if (Object.keys(settings).length === 0)
+        throw new UsageError(['--retention, --retention-bytes or --compression is required'])
+      showChanged(input, shell, await streams.change(streamOf(input), settings))
     }),
 }
 
@@ -262,13 +269,23 @@ function partitionerOf({ options: { partitioner = defaultPartitioner } }: Input)
   throw new UsageError([`--partitioner: ${JSON.stringify(partitioner)} is not ${partitioners.join(' or ')}`])
 }
 
+/** Throws UsageError. */
+function compressionIn({ options: { compression } }: Input): { readonly compression?: Compression } {
+  if (compression === undefined) return {}
+  if (isCompression(compression)) return { compression }
+  throw new UsageError([
+    `--compression: ${JSON.stringify(compression)} is not one of ${compressions.join(', ')}`,
+  ])
+}
+
 function describeText(stream: StreamInfo): string {
   const { id, partitions, compactAfterMs } = stream
   const [age, bytes] = columnsOf(stream)
   const limits = [age === 'ever' ? '' : `for ${age}`, bytes === 'any' ? '' : `up to ${bytes} per partition`]
   const hashing = stream.partitioner === defaultPartitioner ? '' : ` by ${stream.partitioner}`
+  const stored = stream.compression === undefined ? '' : `, compression ${stream.compression}`
   const retained = limits.filter(each => each !== '').join(', ')
-  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}${hashing}, kept ${retained === '' ? 'forever' : retained}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
+  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}${hashing}${stored}, kept ${retained === '' ? 'forever' : retained}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
 }
 
 function columnsOf({ retentionMs, retentionBytes, createdMs }: StreamInfo): [string, string, string] {

@@ -1,4 +1,5 @@
 /** `client.streams`: manages the catalog of streams. */
+import { type Compression, compressionField, compressions } from '../../api/streams/compression.ts'
 import {
   type Partitioner,
   parsePartitioner,
@@ -25,7 +26,12 @@ export interface Retention {
   readonly retentionBytes?: number | string | null | undefined
 }
 
-export interface CreateOptions extends Retention {
+export interface StreamSettings extends Retention {
+  /** `gzip` or `snappy` stores new records compressed. The default, `producer`, keeps only the compression of Kafka producers. */
+  readonly compression?: Compression | undefined
+}
+
+export interface CreateOptions extends StreamSettings {
   /** The default is 1. */
   readonly partitions?: number | undefined
   /** The hash that maps keys to partitions. The default is `xxhash64`; Kafka's Java client uses `murmur2`. */
@@ -45,6 +51,8 @@ export interface StreamInfo {
   readonly id: number
   readonly partitions: number
   readonly partitioner: Partitioner
+  /** Absent for the default. */
+  readonly compression?: Compression
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
   /** null if the stream is not compacted. */
@@ -95,6 +103,7 @@ export class Streams {
     const known = {
       partitions: integer(0),
       partitioner: oneOf(...partitioners),
+      compression: oneOf(...compressions),
       ifMissing: flag,
       compactAfterMs: compactAfter,
       ...retention,
@@ -104,6 +113,7 @@ export class Streams {
       ifMissing = false,
       compactAfterMs,
       partitioner,
+      compression,
       ...retained
     } = optionsOf(options, known, create)
     const request = {
@@ -113,6 +123,7 @@ export class Streams {
       ...protoRetention(retained, undefined),
       ...(compactAfterMs == null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
       ...partitionerField(partitioner),
+      ...compressionField(compression),
     }
     // A retry would find the stream that the first attempt created, and report that it already exists.
     const { stream } = await this.write(create, each => each.create, request, ifMissing)
@@ -139,11 +150,16 @@ export class Streams {
   }
 
   /** Changes the given settings and keeps the others. */
-  async change(name: string, options: Retention): Promise<StreamInfo> {
-    const retained = optionsOf(options, retention, change)
+  async change(name: string, options: StreamSettings): Promise<StreamInfo> {
+    const { compression, ...retained } = optionsOf(
+      options,
+      { ...retention, compression: oneOf(...compressions) },
+      change,
+    )
     const { stream } = await this.write(change, each => each.change, {
       name,
       ...protoRetention(retained, 0n),
+      ...(compression === undefined ? {} : { compression }),
     })
     return infoOf(stream)
   }
@@ -212,6 +228,7 @@ function infoOf(stream: ProtoStream | undefined): StreamInfo {
     id: Number(id),
     createdMs: Number(createdMs),
     partitioner: parsePartitioner(stream.partitioner),
+    ...compressionField(stream.compression),
     retentionMs: retentionMs === undefined ? null : Number(retentionMs),
     retentionBytes: retentionBytes === undefined ? null : Number(retentionBytes),
     compactAfterMs: compactAfterMs === undefined ? null : Number(compactAfterMs),

@@ -59,6 +59,8 @@ const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.
   prefix => prefix.charCodeAt(0),
 )
 
+const partitionCode = prefixes.partition.charCodeAt(0)
+
 const noOperation = [null] as const
 
 /**
@@ -144,6 +146,7 @@ export class StateMachine {
     this.raised = readCount(this.rows, systemRows.raised)
     this.knownExpiry = undefined
     this.keyspace.geoObjects.reload()
+    this.keyspace.partitions.changed.noteAll()
     this.effects.reload()
     this.participant.reload(this.revision)
     this.changes?.reset(this.revision)
@@ -363,6 +366,7 @@ export class StateMachine {
     // A large row counts as several, because a sweep also stops at `sweepBytesMax`.
     if (value !== null) this.rowsWritten += 1 + (value.length >> 12)
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
+    if (namespace === partitionCode) this.keyspace.partitions.changed.note(row)
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
     this.participant.noteWrite(row, value)
   }

@@ -1,9 +1,16 @@
 import { RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
+import {
+  asPackedRecords,
+  batchAt,
+  compressionLevel,
+  isBatchAt,
+} from '../../keyspace/streams/compressed-batch.ts'
+import { checkChecksum } from '../../keyspace/streams/record.ts'
 import { extensionsLevel, hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { asPacked, type Packed, PackedWalk } from '../../lib/packed.ts'
+import { type Packed, PackedWalk } from '../../lib/packed.ts'
 import { write } from '../command.ts'
 import { produces } from '../rights.ts'
 import { count } from '../shared/replies.ts'
@@ -23,11 +30,28 @@ export const streamBatch = write({
     partitionOf(args)
     let records = 0
     for (const packed of args.slice(3)) {
-      records += checkPacked(packed, limits.firstArgumentsMax, records)
+      records += checkPacked(packed, limits.firstArgumentsMax, { earlier: records })
     }
   },
   run: (keyspace, args) =>
     count(keyspace.partitions.append(partitionOf(args), args[0]!, args.slice(3).map(packedOf))),
+})
+
+/** A node sends this for a stream that has a codec. Clients cannot, because no replica validates the contents of a batch. */
+export const streamCompressed = write({
+  name: 'STREAM.COMPRESSED',
+  summary: 'Appends packed records and compressed batches to a partition and returns the offset of the first',
+  usage: `${partitionUsage} records`,
+  since: compressionLevel,
+  isInternal: true,
+  isRouted: true,
+  mayBeAtomic: false,
+  isPacked: true,
+  check(args) {
+    partitionOf(args)
+    checkPacked(args[3]!, limits.firstArgumentsMax, { allowsBatches: true })
+  },
+  run: streamBatch.run,
 })
 
 function hasExtensions(packed: Bytes): boolean {
@@ -35,16 +59,19 @@ function hasExtensions(packed: Bytes): boolean {
   return false
 }
 
+interface PackedRules {
+  /** The records in the earlier arguments of the call. */
+  readonly earlier?: number
+  readonly recordBytesMax?: number
+  readonly allowsBatches?: boolean
+}
+
 /**
  * Returns the number of records. It creates no objects for them, because there may be millions. Throws
  * INVALID_ARGUMENT, TOO_LARGE.
  */
-export function checkPacked(
-  packed: Bytes,
-  recordsMax: number,
-  earlier = 0,
-  recordBytesMax: number = limits.valueBytesMax,
-): number {
+export function checkPacked(packed: Bytes, recordsMax: number, options: PackedRules): number {
+  const { earlier = 0, recordBytesMax = limits.valueBytesMax, allowsBatches = false } = options
   const notPacked = (reason: string) =>
     new RoundhouseError('INVALID_ARGUMENT', {
       what: `records of ${packed.length} bytes: ${reason}`,
@@ -53,7 +80,10 @@ export function checkPacked(
   let records = 0
   try {
     for (const walk = new PackedWalk(packed); walk.next(); ) {
-      if (earlier + ++records > recordsMax) throw notPacked(`more than ${recordsMax} in a call`)
+      const isBatch = allowsBatches && isBatchAt(packed, walk.from)
+      records += isBatch ? checkBatch(packed.subarray(walk.from, walk.to)) : 1
+      if (earlier + records > recordsMax) throw notPacked(`more than ${recordsMax} in a call`)
+      if (isBatch) continue
       const bytes = walk.to - walk.from
       if (bytes > recordBytesMax)
         throw new RoundhouseError('TOO_LARGE', { what: 'record', bytes, max: recordBytesMax })
@@ -66,10 +96,20 @@ export function checkPacked(
   return records
 }
 
+/** Returns the number of records. The node that built the batch has validated them. Throws Malformed. */
+function checkBatch(batch: Bytes): number {
+  try {
+    checkChecksum(batch)
+    return batchAt(batch, 0, batch.length).count
+  } catch {
+    throw new Malformed('a compressed batch is damaged')
+  }
+}
+
 /** Reads an argument of an entry, which was validated before the entry was created. */
 export function packedOf(bytes: Bytes): Packed {
   try {
-    return asPacked(bytes)
+    return asPackedRecords(bytes)
   } catch (error) {
     if (error instanceof Malformed)
       throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })

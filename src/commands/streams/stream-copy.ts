@@ -1,6 +1,9 @@
 import { RoundhouseError } from '../../errors.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { compressionLevel } from '../../keyspace/streams/compressed-batch.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { write } from '../command.ts'
+import { type Packed, pack } from '../../lib/packed.ts'
+import { type Command, write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import {
   amountOf,
@@ -9,6 +12,7 @@ import {
   partitionOf,
   partitionUsage,
 } from '../shared/stream-arguments.ts'
+import { checkPacked, packedOf } from './stream-batch.ts'
 
 const usage = `${partitionUsage} offset time record [time record …]`
 
@@ -21,18 +25,50 @@ export const streamCopy = write({
   rights: { kind: 'stream', action: 'admin', isAppend: true },
   sinceOf: args => levelOfRecords(args, 5, 2),
   mayBeAtomic: false,
-  check(args) {
-    if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.COPY', usage })
-    partitionOf(args)
-    amountOf(args[3]!, 'offset')
-    timesOf(args)
-    recordsOf(args).forEach(checkRecord)
-  },
-  run: (keyspace, args) => {
-    const at = amountOf(args[3]!, 'offset')
-    return count(keyspace.partitions.copy(partitionOf(args), args[0]!, at, timesOf(args), recordsOf(args)))
-  },
+  ...copying('STREAM.COPY', checkRecord, record => pack([record])),
 })
+
+/** A node sends this for a stream that has a codec. Each time is followed by packed records and compressed batches. */
+export const streamCopyCompressed = write({
+  name: 'STREAM.COPY.COMPRESSED',
+  summary: 'Like STREAM.COPY, for records that are compressed',
+  usage,
+  since: compressionLevel,
+  isInternal: true,
+  isRouted: true,
+  mayBeAtomic: false,
+  isPacked: true,
+  ...copying(
+    'STREAM.COPY.COMPRESSED',
+    run =>
+      checkPacked(run, limits.firstArgumentsMax, {
+        recordBytesMax: limits.callBytesMax,
+        allowsBatches: true,
+      }),
+    packedOf,
+  ),
+})
+
+function copying(
+  command: string,
+  checkRun: (run: Bytes) => unknown,
+  packedRun: (run: Bytes) => Packed,
+): Pick<Command, 'check' | 'run'> {
+  return {
+    check(args) {
+      if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command, usage })
+      partitionOf(args)
+      amountOf(args[3]!, 'offset')
+      timesOf(args)
+      for (const run of recordsOf(args)) checkRun(run)
+    },
+    run(keyspace, args) {
+      const at = amountOf(args[3]!, 'offset')
+      const runs = recordsOf(args).map(packedRun)
+      return count(keyspace.partitions.copy(partitionOf(args), args[0]!, at, timesOf(args), runs))
+    },
+  }
+}
 
 function timesOf(args: readonly Bytes[]): number[] {
   const times: number[] = []

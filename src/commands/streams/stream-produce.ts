@@ -4,6 +4,7 @@
  */
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
+import { compressionLevel, hasBatch } from '../../keyspace/streams/compressed-batch.ts'
 import type { BatchSequence } from '../../keyspace/streams/producers.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Reply, write } from '../command.ts'
@@ -15,7 +16,14 @@ export const producedRecordsMax = 200_000
 
 const appendTimeLevel = 6
 
-const shared = { since: 5, isInternal: true, isRouted: true, mayBeAtomic: false, isPacked: true } as const
+const shared = {
+  since: 5,
+  sinceOf: (args: readonly Bytes[]) => (hasBatch(args[3]!) ? compressionLevel : 1),
+  isInternal: true,
+  isRouted: true,
+  mayBeAtomic: false,
+  isPacked: true,
+} as const
 
 export const streamProduce = write({
   name: 'STREAM.PRODUCE',
@@ -41,7 +49,7 @@ export const streamProduceOnce = write({
 
 function check(args: readonly Bytes[]): void {
   partitionOf(args)
-  checkPacked(args[3]!, producedRecordsMax, 0, limits.callBytesMax)
+  checkPacked(args[3]!, producedRecordsMax, { recordBytesMax: limits.callBytesMax, allowsBatches: true })
 }
 
 function sequenceOf(args: readonly Bytes[]): BatchSequence {

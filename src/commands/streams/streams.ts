@@ -1,6 +1,7 @@
 /** Commands on one partition of a stream. */
 
 import { limits } from '../../keyspace/limits.ts'
+import { compressionLevel } from '../../keyspace/streams/compressed-batch.ts'
 import { recordCount } from '../../keyspace/streams/partitions.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
 import { pack } from '../../lib/packed.ts'
@@ -17,9 +18,9 @@ import {
   texts,
 } from '../shared/stream-arguments.ts'
 import { recordsReply } from './records-reply.ts'
-import { streamBatch } from './stream-batch.ts'
+import { streamBatch, streamCompressed } from './stream-batch.ts'
 import { streamCompact } from './stream-compact.ts'
-import { streamCopy } from './stream-copy.ts'
+import { streamCopy, streamCopyCompressed } from './stream-copy.ts'
 import { streamPlace } from './stream-place.ts'
 import { streamProduce, streamProduceOnce } from './stream-produce.ts'
 
@@ -37,22 +38,37 @@ const streamAppend = write({
     count(keyspace.partitions.append(partitionOf(args), args[0]!, [pack(args.slice(3))])),
 })
 
-const streamRead = read({
-  name: 'STREAM.READ',
-  summary: 'Returns records of a partition starting at an offset, at least one if any exists',
+const reading = (keepsBatches: boolean): Pick<Command, 'usage' | 'mayBeAtomic' | 'check' | 'run'> => ({
   usage: `${partitionUsage} offset bytes`,
-  rights: consumes,
   mayBeAtomic: false,
   check(args) {
     partitionOf(args)
     amountOf(args[3]!, 'offset')
     amountOf(args[4]!, 'bytes')
   },
-  run(keyspace, args) {
+  run({ partitions }, args) {
     const from = amountOf(args[3]!, 'offset')
     const bytesMax = Math.min(amountOf(args[4]!, 'bytes'), limits.recordReadBytesMax)
-    return recordsReply(keyspace.partitions.read(partitionOf(args), from, limits.rowsVisitedMax, bytesMax))
+    return recordsReply(
+      partitions.read(partitionOf(args), from, limits.rowsVisitedMax, bytesMax, keepsBatches),
+    )
   },
+})
+
+const streamRead = read({
+  name: 'STREAM.READ',
+  summary: 'Returns records of a partition starting at an offset, at least one if any exists',
+  rights: consumes,
+  ...reading(false),
+})
+
+const streamFetch = read({
+  name: 'STREAM.FETCH',
+  summary: 'Like STREAM.READ, but returns compressed batches as they are stored',
+  since: compressionLevel,
+  isInternal: true,
+  isRouted: true,
+  ...reading(true),
 })
 
 const streamSeek = read({
@@ -215,4 +231,7 @@ export const streamCommands = [
   streamProduce,
   streamProduceOnce,
   streamSearch,
+  streamCompressed,
+  streamCopyCompressed,
+  streamFetch,
 ]

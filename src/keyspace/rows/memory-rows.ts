@@ -4,8 +4,9 @@ import { firstWhere } from '../../lib/bisect.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
 import { Slices } from '../../lib/slices.ts'
+import { spanAt } from '../streams/compressed-batch.ts'
 import { keepRecord, timestampOf } from '../streams/record.ts'
-import type { RecordStore, RowStore } from './row-store.ts'
+import type { RecordStore, RowStore, StoredRun } from './row-store.ts'
 
 // The package is CommonJS with `__esModule`, so Node's default import is the module object rather than the class.
 const BTree = sortedBtree.default
@@ -43,6 +44,7 @@ interface MemoryLog {
   /** The offset of the first of `records`. */
   readonly base: number
   start: number
+  /** By offset. The offsets of a compressed batch share one array. */
   readonly records: Bytes[]
 }
 
@@ -56,14 +58,20 @@ export class MemoryRecords implements RecordStore {
     const end = found.base + found.records.length
     assert(first === end, `${log}: append at ${first}, it ends at ${end}`)
     for (const { bytes } of records)
-      for (const record of unpack(bytes)) found.records.push(keepRecord(record, stamp))
+      for (const record of unpack(bytes)) {
+        const stored = keepRecord(record, stamp)
+        for (let left = spanAt(record, 0); left > 0; left--) found.records.push(stored)
+      }
   }
 
-  read(log: string, from: number, to: number, bytesMax: number): Slices {
+  read(log: string, from: number, to: number, bytesMax: number): StoredRun {
     const { base, records } = this.find(log)
     assert(from >= base, `${log}: read from ${from}, it begins at ${base}`)
     assert(to <= base + records.length, `${log}: read to ${to}, it ends at ${base + records.length}`)
-    return Slices.of(withinBytes(records, from - base, to - base, bytesMax))
+    const items = Slices.of(withinBytes([...new Set(records.slice(from - base, to - base))], bytesMax))
+    if (items.length === 0) return { from, to: from, items }
+    const end = records.lastIndexOf(items.source(items.length - 1)) + 1
+    return { from: base + records.indexOf(items.source(0)), to: base + end, items }
   }
 
   seek(log: string, timestampMs: number): number {
@@ -82,14 +90,16 @@ export class MemoryRecords implements RecordStore {
 
   bytesOf(log: string): number {
     const { base, start, records } = this.find(log)
-    return records.slice(start - base).reduce((sum, record) => sum + record.length, 0)
+    return [...new Set(records.slice(start - base))].reduce((sum, record) => sum + record.length, 0)
   }
 
   trimOffsetFor(log: string, bytesMax: number): number {
     const { base, start, records } = this.find(log)
     let trimOffset = start
-    for (let bytes = this.bytesOf(log); bytes > bytesMax; trimOffset++)
-      bytes -= records[trimOffset - base]!.length
+    for (let bytes = this.bytesOf(log); bytes > bytesMax; trimOffset++) {
+      const stored = records[trimOffset - base]!
+      if (stored !== records[trimOffset - base + 1]) bytes -= stored.length
+    }
     return trimOffset
   }
 
@@ -98,14 +108,11 @@ export class MemoryRecords implements RecordStore {
   }
 }
 
-/** Returns the records in [from, to) that fit in `bytesMax`, and at least one. */
-export function withinBytes(records: readonly Bytes[], from: number, to: number, bytesMax: number): Bytes[] {
-  const found: Bytes[] = []
+/** Returns the first items that fit in `bytesMax`, and at least one. */
+function withinBytes(items: readonly Bytes[], bytesMax: number): Bytes[] {
   let bytes = 0
-  for (let at = from; at < to; at++) {
-    bytes += records[at]!.length
-    if (found.length > 0 && bytes > bytesMax) break
-    found.push(records[at]!)
-  }
-  return found
+  return items.filter((item, i) => {
+    bytes += item.length
+    return i === 0 || bytes <= bytesMax
+  })
 }

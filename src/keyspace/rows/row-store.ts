@@ -34,6 +34,13 @@ export interface RowStore {
   range(from: string, to: string, isDraining?: boolean): Iterable<readonly [key: string, value: Bytes]>
 }
 
+/** Consecutive stored records and compressed batches, and the offsets [from, to) that they take. */
+export interface StoredRun {
+  readonly from: number
+  readonly to: number
+  readonly items: Slices
+}
+
 /**
  * A replica's named record logs, each with dense offsets. Like a row, an appended record is readable immediately and
  * durable at the next checkpoint; until then, its entry is in the journal. A log starts at the offset of its first
@@ -46,10 +53,10 @@ export interface RecordStore {
    */
   append(log: string, first: number, records: readonly Packed[], stamp: Bytes): void
   /**
-   * Reads stored records from [from, to), which must be within the log: at least one, then up to `bytesMax`. Throws
-   * CORRUPT.
+   * Reads the items that hold the offsets [from, to), which must be within the log: at least one, then up to
+   * `bytesMax`. A batch may extend past either offset. Throws CORRUPT.
    */
-  read(log: string, from: number, to: number, bytesMax: number): Slices
+  read(log: string, from: number, to: number, bytesMax: number): StoredRun
   /**
    * Returns the first offset with a timestamp at or after `timestampMs`, or the end of the log. Timestamps in a log
    * never decrease. Throws CORRUPT.

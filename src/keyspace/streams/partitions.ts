@@ -5,6 +5,7 @@ import { type Packed, PackedWalk, pack } from '../../lib/packed.ts'
 import { Slices } from '../../lib/slices.ts'
 import type { Keys } from '../keys.ts'
 import { limits } from '../limits.ts'
+import type { StoredRun } from '../rows/row-store.ts'
 import {
   emptyRow,
   endOf,
@@ -15,9 +16,12 @@ import {
   systemRows,
   writeNumber,
 } from '../rows/rows.ts'
+import { ChangedPartitions } from './changed-partitions.ts'
 import { type CompactedPart, CompactedRows, lastOfKeys } from './compacted.ts'
+import { spanAt } from './compressed-batch.ts'
+import { expandRun } from './expand.ts'
 import { ProducerTimes } from './producer-times.ts'
-import { keepRecord, recordStamp } from './record.ts'
+import { keepRecord, recordStamp, stampEndAt } from './record.ts'
 
 /**
  * Stream partitions. Each has one row and a record log (rows/row-store.ts). The row is the authority on where the log
@@ -77,7 +81,7 @@ export interface Records {
   readonly end: number
   /** Stored records (record.ts), starting at the requested offset. */
   readonly records: Slices
-  /** The records' offsets, or null if they are consecutive from the requested offset. */
+  /** The first offset of each item, or null if they are consecutive from the requested offset. */
   readonly offsets: readonly number[] | null
 }
 
@@ -116,6 +120,8 @@ const copyOffsetMax = 2 ** 52
 export class Partitions {
   private readonly keys: Keys
   readonly producerTimes: ProducerTimes
+  /** The state machine fills this, because the effects of scripts write rows directly. */
+  readonly changed = new ChangedPartitions()
 
   constructor(keys: Keys) {
     this.keys = keys
@@ -124,7 +130,7 @@ export class Partitions {
 
   /** Returns null if nothing has been appended to the partition in this shard. */
   find(id: PartitionId): Partition | null {
-    const bytes = this.keys.rows.get(rowOf(id))
+    const bytes = this.keys.rows.get(partitionRow(id))
     return bytes === undefined ? null : decodePartition(bytes)
   }
 
@@ -152,15 +158,9 @@ export class Partitions {
   /**
    * Appends records from another cluster with their original offsets and timestamps, and returns the new end. `at` must
    * be the current end, so a repeated or concurrent copy is applied only once. An empty partition skips ahead to `at`.
-   * Throws OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM.
+   * The records of a run share a timestamp. Throws OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM.
    */
-  copy(
-    id: PartitionId,
-    key: Bytes,
-    at: number,
-    timesMs: readonly number[],
-    records: readonly Bytes[],
-  ): number {
+  copy(id: PartitionId, key: Bytes, at: number, timesMs: readonly number[], runs: readonly Packed[]): number {
     this.access(id)
     checkCopiedOffset(at)
     const { term, logNowMs, revision, rows } = this.keys
@@ -173,15 +173,15 @@ export class Partitions {
     }
     let { timestampMs } = found
     const log = partitionLog(id, found.birth)
-    const packed = records.map(record => pack([record]))
-    for (let i = 0; i < records.length; i++) {
+    let end = at
+    for (const [i, run] of runs.entries()) {
       // Timestamps must not decrease or pass the log clock, which stamps the next ordinary append.
       timestampMs = Math.max(timestampMs, Math.min(timesMs[i]!, logNowMs))
-      rows.records.append(log, at + i, [packed[i]!], recordStamp(timestampMs, term))
-      this.producerTimes.add(id, at + i, packed[i]!)
+      rows.records.append(log, end, [run], recordStamp(timestampMs, term))
+      this.producerTimes.add(id, end, run)
+      end += run.count
     }
-    const end = at + records.length
-    this.store(id, { ...found, end, timestampMs, chain: chained(found.chain, packed) })
+    this.store(id, { ...found, end, timestampMs, chain: chained(found.chain, runs) })
     return end
   }
 
@@ -202,8 +202,11 @@ export class Partitions {
     return { ...empty, birth: this.keys.revision, key }
   }
 
-  /** Reads records starting at `from`, or none if `from` is the end. Throws OFFSET_OUT_OF_RANGE, CORRUPT. */
-  read(id: PartitionId, from: number, countMax: number, bytesMax: number): Records {
+  /**
+   * Reads records starting at `from`, or none if `from` is the end. With `keepsBatches`, an item may be a compressed
+   * batch, which can start before `from`. Throws OFFSET_OUT_OF_RANGE, CORRUPT.
+   */
+  read(id: PartitionId, from: number, countMax: number, bytesMax: number, keepsBatches = false): Records {
     const found = this.find(id) ?? empty
     const { start, end, compacted } = found
     if (from < start || from > end) throw outOfRange(id, from, start, end)
@@ -214,7 +217,13 @@ export class Partitions {
     }
     const first = Math.max(from, logStart(found))
     const to = Math.min(end, first + countMax)
-    const records = this.keys.rows.records.read(partitionLog(id, found.birth), first, to, bytesMax)
+    const run = this.keys.rows.records.read(partitionLog(id, found.birth), first, to, bytesMax)
+    const isDense = run.to - run.from === run.items.length
+    // A batch that starts before the log has records that were truncated or compacted away, and must not be seen.
+    const isKept = keepsBatches && run.from >= logStart(found)
+    if (isKept && !isDense) return { start, end, records: run.items, offsets: offsetsOf(run) }
+    const last = keepsBatches && !isKept ? Math.min(to, offsetsOf(run)[1] ?? to) : to
+    const records = isKept ? run.items : expandRun(run, first, last, bytesMax)
     const offsets = first === from ? null : Array.from({ length: records.length }, (_, i) => first + i)
     return { start, end, records, offsets }
   }
@@ -278,7 +287,8 @@ export class Partitions {
     const until = beforeMs > timestampMs ? end : this.seekInLog(id, found, beforeMs)
     if (until <= from) return { from, to: from, offsets: [], records: [], isSweepDue }
     const to = Math.min(until, from + stepLimits.records)
-    const read = this.keys.rows.records.read(partitionLog(id, birth), from, to, stepLimits.bytes)
+    const run = this.keys.rows.records.read(partitionLog(id, birth), from, to, stepLimits.bytes)
+    const read = expandRun(run, from, to, stepLimits.bytes)
     return { from, to: from + read.length, ...lastOfKeys(from, read.views()), isSweepDue }
   }
 
@@ -361,7 +371,7 @@ export class Partitions {
       this.keys.rows.records.drop(partitionLog(each, each.birth))
       this.dropCompacted(each)
       this.producerTimes.drop(each)
-      this.keys.rows.delete(rowOf(each))
+      this.keys.rows.delete(partitionRow(each))
     }
     return dropped.length
   }
@@ -429,8 +439,15 @@ export class Partitions {
       writeNumber(bytes, fixedBytes + 28, compacted.bytes)
     }
     bytes.set(key, keyAt)
-    this.keys.rows.put(rowOf(id), bytes)
+    this.keys.rows.put(partitionRow(id), bytes)
   }
+}
+
+function offsetsOf({ from, items }: StoredRun): number[] {
+  const offsets = [from]
+  for (let i = 0; i < items.length - 1; i++)
+    offsets.push(offsets[i]! + spanAt(items.source(i), stampEndAt(items.source(i), items.from(i))))
+  return offsets
 }
 
 function checkCopiedOffset(offset: number): void {
@@ -456,7 +473,7 @@ export function lockOf({ stream, partition }: PartitionId): string {
   return `\0partition ${stream}/${partition}`
 }
 
-function rowOf({ stream, partition }: PartitionId): string {
+export function partitionRow({ stream, partition }: PartitionId): string {
   return prefixes.partition + numberKey(stream) + numberKey(partition)
 }
 
@@ -511,15 +528,15 @@ function decodeGone(bytes: Bytes): GoneStreams {
   return { next: readNumber(bytes, 0), alive }
 }
 
-/** Each record starts with its checksum, so the chain covers only those instead of all bytes. */
+/** Each record and batch starts with its checksum, so the chain covers only those instead of all bytes. */
 function chained(chain: number, records: readonly Packed[]): number {
   let next = chain
   for (const { bytes, count } of records) {
-    const checksums = new Uint8Array(count * 4)
+    const checksums = new Uint8Array(Math.min(count * 4, bytes.length))
     let at = 0
     for (const walk = new PackedWalk(bytes); walk.next(); )
       for (let byte = 0; byte < 4; byte++) checksums[at++] = bytes[walk.from + byte]!
-    next = crc32(checksums, next)
+    next = crc32(at === checksums.length ? checksums : checksums.subarray(0, at), next)
   }
   return next
 }

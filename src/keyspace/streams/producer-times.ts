@@ -4,6 +4,7 @@ import type { Slices } from '../../lib/slices.ts'
 import { limits } from '../limits.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { emptyRow, endOf, numberKey, prefixes, readNumber, readNumberKey, writeNumber } from '../rows/rows.ts'
+import { batchAt, type CompressedBatch, isBatchAt } from './compressed-batch.ts'
 import { hasExtensionsAt, producerTimestampAt, RecordPositions } from './record-positions.ts'
 
 /**
@@ -15,7 +16,8 @@ import { hasExtensionsAt, producerTimestampAt, RecordPositions } from './record-
  *  'n' generation(12) block(8)  →  highest producer timestamp(8) records that have one(8)
  * ```
  *
- * A row only overestimates the highest timestamp after truncation and compaction, which costs a read and never a match.
+ * A row overestimates the highest timestamp after truncation and compaction, and if a compressed batch spans blocks. That
+ * costs a read and never a match.
  */
 const blockOffsets = 4_096
 
@@ -59,6 +61,12 @@ export class ProducerTimes {
     let offset = first
     for (const walk = new PackedWalk(bytes); walk.next(); offset++) {
       if (!hasExtensionsAt(bytes, walk.from)) continue
+      if (isBatchAt(bytes, walk.from)) {
+        const batch = batchAt(bytes, walk.from, walk.to)
+        this.addBatch(id, offset, batch)
+        offset += batch.count - 1
+        continue
+      }
       if (blockOf(offset) !== block) {
         if (block >= 0) this.merge(id, block, highestMs, count)
         block = blockOf(offset)
@@ -69,6 +77,14 @@ export class ProducerTimes {
       if (timestampMs > highestMs) highestMs = timestampMs
     }
     if (block >= 0) this.merge(id, block, highestMs, count)
+  }
+
+  /** Every block that the batch reaches gets its highest timestamp. */
+  private addBatch(id: PartitionId, first: number, { count, times }: CompressedBatch): void {
+    for (let from = first, to = first; to < first + count; from = to) {
+      to = Math.min(first + count, (blockOf(from) + 1) * blockOffsets)
+      this.merge(id, blockOf(from), times?.highestMs ?? 0, times === null ? 0 : to - from)
+    }
   }
 
   private merge(id: PartitionId, block: number, highestMs: number, count: number): void {

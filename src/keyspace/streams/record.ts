@@ -22,7 +22,7 @@ import { RecordPositions, recordFlags, sumBytes } from './record-positions.ts'
  * ```
  *
  * `stored` is the stored form, which the segment log holds and reads return. The offset is implied by the position in the
- * log.
+ * log. A compressed batch (compressed-batch.ts) can take the place of a record.
  *
  * Every flag but `key` is an *extension*, which needs feature level 5. A null is stored as an empty string, so a record
  * without its extensions is what a reader of an earlier release sees.
@@ -141,7 +141,7 @@ function writeSized(out: Uint8Array, at: number, bytes: Bytes): number {
 
 /** Byte strings in the result are views. Throws CORRUPT if the bytes are not a valid record. */
 export function decodeRecord(bytes: Bytes): RecordBody {
-  checkRecord(bytes)
+  checkChecksum(bytes)
   const at = positions.ofRecord(bytes)
   const reader = new ByteReader(bytes, at.headers)
   const headers: RecordHeader[] = []
@@ -162,12 +162,12 @@ export function decodeRecord(bytes: Bytes): RecordBody {
 
 /** Performs the checks of `decodeRecord` without building a result. Throws CORRUPT. */
 export function validateRecord(bytes: Bytes): void {
-  checkRecord(bytes)
+  checkChecksum(bytes)
   positions.ofRecord(bytes)
 }
 
 /** Throws CORRUPT on a checksum mismatch. */
-function checkRecord(bytes: Bytes): void {
+export function checkChecksum(bytes: Bytes): void {
   if (bytes.length < sumBytes || sumAt(bytes, 0) !== crc32(bytes.subarray(sumBytes)))
     throw new RoundhouseError('CORRUPT', { where: 'a record', what: 'its checksum' })
 }
@@ -199,6 +199,13 @@ export function decodeStored(bytes: Bytes): StoredRecord {
 /** Reads only the timestamp of a stored record. */
 export function timestampOf(stored: Bytes): number {
   return parsed(stored, reader => reader.varint())
+}
+
+/** Returns the position after the stamp of the stored record that starts at `from`. */
+export function stampEndAt(bytes: Bytes, from: number): number {
+  let at = from
+  for (let varints = 2; varints > 0; at++) if (!(bytes[at]! >= 0x80)) varints--
+  return at
 }
 
 /** Reads the checksum of the record that starts at `at`. */

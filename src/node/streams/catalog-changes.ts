@@ -16,8 +16,9 @@ import {
   type PlaceStreamRequest,
   partitionerLevel,
   recordedSlotsLevel,
+  revisionOf,
 } from '../../metadata/streams.ts'
-import { checkConfigs, configsField } from '../../metadata/topic-configs.ts'
+import { checkConfigs, configsField, withCompression } from '../../metadata/topic-configs.ts'
 import type { StreamChanges, StreamOptions } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -50,7 +51,7 @@ export class CatalogChanges {
     if ('partitioner' in hashing)
       requireLevel(requireJoined(this.options.metadata()), 'a partitioner', partitionerLevel)
     const configured = configsField(options.configs)
-    if ('configs' in configured) this.requireAlteration('a stream with Kafka configs')
+    if ('configs' in configured) this.requireAlteration('a stream with compression or Kafka configs')
     const hasMore =
       compactAfterMs !== undefined ||
       leastId !== undefined ||
@@ -121,7 +122,10 @@ export class CatalogChanges {
     return chooseSlots(name, partitions, around, existing)
   }
 
-  async change(given: string, { partitions, ifId, ...settings }: StreamChanges): Promise<StreamRecord> {
+  async change(
+    given: string,
+    { partitions, ifId, compression, ...settings }: StreamChanges,
+  ): Promise<StreamRecord> {
     checkRetention(settings)
     checkCompactAfter(settings.compactAfterMs)
     checkConfigs(settings.configs)
@@ -134,9 +138,23 @@ export class CatalogChanges {
     await this.names.find(name)
     const stream = await this.names.lookUp(name)
     if (stream.id !== (ifId ?? stream.id)) throw new RoundhouseError('STREAM_CHANGED', { stream: name })
+    if (compression !== undefined) await this.setCompression(stream, compression)
     if (partitions !== undefined) await this.extend(stream, partitions)
     const request: ChangeStreamRequest = { name, id: stream.id, ...settings }
     return this.names.note(await this.options.meta('META.STREAM.CHANGE', request))
+  }
+
+  /** Throws STREAM_CHANGED instead of overwriting a concurrent change of the other configs. */
+  private async setCompression(stream: StreamRecord, compression: string): Promise<void> {
+    const configs = withCompression(stream, compression)
+    this.requireAlteration('changing the compression of a stream')
+    const request: ChangeStreamRequest = {
+      name: stream.name,
+      id: stream.id,
+      configs,
+      ifRevision: revisionOf(stream),
+    }
+    await this.options.meta('META.STREAM.CHANGE', request)
   }
 
   private async extend(stream: StreamRecord, wanted: number): Promise<void> {

@@ -1,9 +1,10 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { recordsIn } from '../../commands/streams/records-reply.ts'
-import { streamBatch } from '../../commands/streams/stream-batch.ts'
+import { streamBatch, streamCompressed } from '../../commands/streams/stream-batch.ts'
 import { streamProduce, streamProduceOnce } from '../../commands/streams/stream-produce.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
+import { compressionLevel, hasBatch } from '../../keyspace/streams/compressed-batch.ts'
 import { hasExtensions } from '../../keyspace/streams/record.ts'
 import { extensionsLevel } from '../../keyspace/streams/record-positions.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
@@ -16,7 +17,7 @@ import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import { argsOf, partitionKey } from '../../metadata/partition-slots.ts'
 import { newProducerId } from '../../metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../metadata/streams.ts'
-import { usesAppendTime } from '../../metadata/topic-configs.ts'
+import { compressionOf, usesAppendTime } from '../../metadata/topic-configs.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { WaitRequest } from '../peer-methods.ts'
 import {
@@ -28,6 +29,7 @@ import {
   type FoundTime,
   type LogServer,
   type PartitionStatus,
+  type PartitionWatch,
   type Produced,
   type ProducedEncoded,
   type ProducedRecord,
@@ -46,8 +48,10 @@ import { AppendQueue } from './append-queue.ts'
 import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
 import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
+import { compressCopied, compressRecords } from './compress.ts'
 import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
 import { named, StreamNames } from './names.ts'
+import { ShardedWatch } from './partition-watch.ts'
 import { StreamTails } from './tails.ts'
 
 /**
@@ -129,8 +133,9 @@ export class Streams implements StreamService {
     if (streams === this.streams) return
     const gone = [...this.streams.values()].filter(({ name, id }) => streams.get(name)?.id !== id)
     this.streams = streams
-    for (const { id } of gone) this.tails.dropped(id)
-    if (gone.length > 0) this.sweep()
+    if (gone.length === 0) return
+    this.tails.dropped(new Map(gone.map(({ id, name }) => [id, name])))
+    this.sweep()
   }
 
   stop(): void {
@@ -246,8 +251,7 @@ export class Streams implements StreamService {
     let stream = await this.names.find(name, partition)
     // IDs only increase, so this node's metadata is stale.
     if (stream.id < id) stream = await this.names.refresh(stream.name)
-    if (id !== 0 && stream.id !== id)
-      throw new RoundhouseError('STREAM_REMADE', { stream: stream.name, asked: id, id: stream.id })
+    checkStreamId(stream, id)
     return this.locationOf(stream, partition)
   }
 
@@ -256,6 +260,7 @@ export class Streams implements StreamService {
     if (!Number.isInteger(partition) || partition < 0 || partition >= partitions)
       throw new RoundhouseError('NO_SUCH_PARTITION', { stream: name, partition, partitions })
     const key = partitionKey(stream, partition)
+    const compression = compressionOf(stream)
     return {
       stream: name,
       id,
@@ -264,6 +269,7 @@ export class Streams implements StreamService {
       key,
       ...(stream.compactAfterMs === undefined ? {} : { isCompacted: true }),
       ...(usesAppendTime(stream) ? { usesAppendTime: true } : {}),
+      ...(compression === 'producer' ? {} : { compression }),
     }
   }
 
@@ -312,7 +318,11 @@ export class Streams implements StreamService {
     const found = this.names.find(batch.stream, batch.partition)
     const stream = found instanceof Promise ? await found : found
     checkKeys(stream, batch.hasKeys)
-    const args = [...argsOf(this.locationOf(stream, batch.partition)), records.bytes]
+    checkStreamId(stream, batch.streamId)
+    const location = this.locationOf(stream, batch.partition)
+    const codec = this.codecOf(location)
+    const { bytes } = codec === null || hasBatch(records.bytes) ? records : compressRecords(codec, [records])
+    const args = [...argsOf(location), bytes]
     if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
     const result = await this.options.router.execute({
       ...plainCall((sequence === null ? streamProduce : streamProduceOnce).name, args, timeoutMs),
@@ -324,6 +334,19 @@ export class Streams implements StreamService {
     this.counters.records += records.count
     const [offset = 0, start = 0, timestampMs] = numbersOf(result)
     return { offset, start, timestampMs }
+  }
+
+  keepsCompression(stream: string): boolean {
+    return this.storesBatches && compressionOf(this.names.known(stream) ?? {}) !== 'uncompressed'
+  }
+
+  private get storesBatches(): boolean {
+    return (this.options.metadata()?.level ?? 1) >= compressionLevel
+  }
+
+  /** The codec with which this node compresses the records that arrive uncompressed. */
+  private codecOf({ compression = 'uncompressed' }: PartitionLocation) {
+    return compression === 'uncompressed' || !this.storesBatches ? null : compression
   }
 
   newProducerId(): Promise<number> {
@@ -349,6 +372,11 @@ export class Streams implements StreamService {
 
   /** Sends the records one by one until every node can read packed records. */
   private appendCall(location: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
+    const codec = this.codecOf(location)
+    if (codec !== null) {
+      const args = [...argsOf(location), compressRecords(codec, batches).bytes]
+      return { ...plainCall(streamCompressed.name, args, timeoutMs), isChecked: true }
+    }
     const bytes = batches.map(batch => batch.bytes)
     const isKnown = (this.options.metadata()?.level ?? 1) >= streamBatch.since!
     if (isKnown)
@@ -365,12 +393,26 @@ export class Streams implements StreamService {
   ): Promise<number> {
     const encoded = encodeBatch(this.storable(records), copyLimits)
     const location = await this.find(name, partition)
-    const parts = encoded.flatMap((record, i) => {
-      const timed = [text(records[i]!.timestampMs), record]
-      return offsets === null ? timed : [text(offsets[i]!), ...timed]
-    })
-    const command = offsets === null ? 'STREAM.COPY' : 'STREAM.PLACE'
-    const call = plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
+    const timesMs = records.map(({ timestampMs }) => timestampMs)
+    const copyCall = (command: string, parts: readonly Bytes[]) =>
+      plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
+    const codec = this.codecOf(location)
+    let call: Call
+    if (offsets !== null)
+      call = copyCall(
+        'STREAM.PLACE',
+        encoded.flatMap((record, i) => [text(offsets[i]!), text(timesMs[i]!), record]),
+      )
+    else if (codec === null)
+      call = copyCall(
+        'STREAM.COPY',
+        encoded.flatMap((record, i) => [text(timesMs[i]!), record]),
+      )
+    else
+      call = copyCall(
+        'STREAM.COPY.COMPRESSED',
+        compressCopied(codec, encoded, timesMs).flatMap(([timeMs, run]) => [text(timeMs), run]),
+      )
     for (;;) {
       try {
         return countOf(await this.options.router.execute(call))
@@ -417,10 +459,10 @@ export class Streams implements StreamService {
     from: number,
     options: ReadOptions,
   ): Promise<ReadRecords> {
-    const { bytesMax, isLinearizable, timeoutMs, signal } = options
+    const { bytesMax, isLinearizable, keepsBatches = false, timeoutMs, signal } = options
     const args = [...argsOf(location), text(from), text(bytesMax)]
     const { reply, lagMs } = await this.options.router.execute({
-      ...plainCall('STREAM.READ', args, timeoutMs),
+      ...plainCall(keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ', args, timeoutMs),
       read: isLinearizable ? 'linearizable' : 'stale',
       ...(signal === undefined ? {} : { signal }),
     })
@@ -462,6 +504,18 @@ export class Streams implements StreamService {
   ): Promise<boolean> {
     this.checkStreamExists(location)
     return this.tails.wait(location, offset, timeoutMs, signal)
+  }
+
+  watch(): PartitionWatch {
+    const { clock, host, metadata } = this.options
+    return new ShardedWatch({
+      clock,
+      host,
+      tails: this.tails,
+      rangeOf: (location, timeoutMs) => this.rangeOf(location, timeoutMs),
+      checkExists: location => this.checkStreamExists(location),
+      catalog: () => metadata()?.streams,
+    })
   }
 
   /** Serves the long poll of a node that has no replica of the partition. */
@@ -506,6 +560,10 @@ export class Streams implements StreamService {
     const { start, end } = await this.info(location)
     return new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset, start, end })
   }
+}
+
+function checkStreamId({ name, id }: StreamRecord, asked: number): void {
+  if (asked !== 0 && id !== asked) throw new RoundhouseError('STREAM_REMADE', { stream: name, asked, id })
 }
 
 const nothing = { start: 0, end: 0, timestampMs: 0, bytes: 0, records: 0 }

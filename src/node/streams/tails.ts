@@ -1,5 +1,6 @@
-import type { Command } from '../../commands/command.ts'
+import { type Command, read } from '../../commands/command.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { type Partitions, partitionRow } from '../../keyspace/streams/partitions.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { Host } from '../../shard/host.ts'
 import type { Replica } from '../../shard/replica.ts'
@@ -8,8 +9,8 @@ import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 
 /**
- * Readers that wait at the end of a partition. The local replica wakes them when it applies the next record, so an idle
- * reader costs one map entry. Without a local replica, all readers of the partition share one long poll to a node that has
+ * Readers that wait at the end of a partition. The local replica wakes them when it applies the next record, and reports
+ * which partitions it has changed, so an idle reader costs one map entry and no time. Without a local replica, all readers of the partition share one long poll to a node that has
  * one. That node responds when its replica applies a record or the poll times out.
  */
 export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptions {
@@ -26,6 +27,8 @@ export interface TailLocation {
 export const tailLimits = {
   /** Per node, including the long polls of other nodes. */
   waitersMax: 10_000,
+  /** Per node: the partitions of all watches (partition-watch.ts), which take about 1 KB each. */
+  listenersMax: 500_000,
   /** The duration of a long poll. */
   longPollMs: 20_000,
   /** The allowance for network delay. */
@@ -41,35 +44,69 @@ interface Waiter {
   readonly fail: (error: RoundhouseError) => void
 }
 
+export interface PartitionRange {
+  readonly start: number
+  readonly end: number
+}
+
+export interface TailListener {
+  /** The partition has changed, and has reached at least this range. */
+  reached(range: PartitionRange): void
+  /** The stream is deleted, or the node is stopping. */
+  failed(error: RoundhouseError): void
+}
+
 interface Tail extends TailLocation {
+  readonly listeners: Set<TailListener>
   readonly waiters: Set<Waiter>
   /** The end that other nodes reported. It is used only without a local replica. */
   knownEnd: number
   isPolling: boolean
 }
 
-/** An internal command that reads the end from a row, without opening the partition's files. */
-function endOf({ id, partition }: TailLocation): Command {
-  return {
-    name: 'STREAM.END',
-    summary: 'The end of a partition',
-    usage: '',
-    arity: { min: 0, max: 0 },
-    keys: 'none',
-    access: 'read',
-    isInternal: true,
-    run: keyspace => ({
-      kind: 'count',
-      count: keyspace.partitions.find({ stream: id, partition })?.end ?? 0,
-    }),
+/** Reads from the replica's rows, without opening any file. Returns undefined if the replica cannot be read now. */
+function peek<Result>(replica: Replica, look: (partitions: Partitions) => Result): Result | undefined {
+  let result: Result | undefined
+  const run: Command['run'] = ({ partitions }) => {
+    result = look(partitions)
+    return noReply
   }
+  replica.peek(
+    {
+      name: 'STREAM.PEEK',
+      summary: '',
+      usage: '',
+      arity: emptyRead.arity,
+      keys: 'none',
+      access: 'read',
+      run,
+    },
+    [],
+  )
+  return result
 }
+
+export function rangeAt(replica: Replica, { id, partition }: TailLocation): PartitionRange | undefined {
+  return peek(replica, partitions => partitions.find({ stream: id, partition }) ?? { start: 0, end: 0 })
+}
+
+const noReply = { kind: 'count', count: 0 } as const
+
+export const emptyRead = read({
+  name: 'STREAM.POSITION',
+  summary: 'Reads nothing',
+  usage: '',
+  keys: 'none',
+  isInternal: true,
+  run: () => noReply,
+})
 
 export class StreamTails {
   private readonly options: TailsOptions
   private readonly longPolls: LongPolls
   private readonly tails = new Map<number, Map<string, Tail>>()
   private waiters = 0
+  private listeners = 0
   private cancelCheck: (() => void) | null = null
   private isStopped = false
 
@@ -111,7 +148,7 @@ export class StreamTails {
         this.waiters--
         cancelTimer()
         signal?.removeEventListener('abort', onAbort)
-        if (tail.waiters.size === 0) this.remove(tail)
+        this.removeIfUnused(tail)
         return true
       }
       const waiter: Waiter = {
@@ -137,6 +174,25 @@ export class StreamTails {
     })
   }
 
+  /** Reports each later change until `unlisten`, which it returns. Throws OVERLOADED, SHUTTING_DOWN. */
+  listen(location: TailLocation, listener: TailListener): () => void {
+    if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+    if (this.listeners >= tailLimits.listenersMax)
+      throw new RoundhouseError('OVERLOADED', {
+        what: 'partitions that Kafka consumers read on this node',
+        max: tailLimits.listenersMax,
+      })
+    const tail = this.tails.get(location.shard)?.get(nameOf(location)) ?? this.add(location)
+    tail.listeners.add(listener)
+    this.listeners++
+    this.scheduleCheck()
+    if (this.options.host.readable(location.shard) === null) void this.poll(tail)
+    return () => {
+      if (tail.listeners.delete(listener)) this.listeners--
+      this.removeIfUnused(tail)
+    }
+  }
+
   /** Serves another node's long poll. Returns the end of the local replica, at the latest after the requested timeout. */
   async handle(request: WaitRequest): Promise<{ readonly end: number }> {
     const { shard, offset } = request
@@ -147,53 +203,76 @@ export class StreamTails {
     return { end: replica === null ? 0 : this.endAt(replica, request) }
   }
 
-  /** Called when a local replica has applied entries. */
-  progressed(replica: Replica): void {
+  /** Called when a local replica has applied entries. Returns false if it cannot be read, and reports them later then. */
+  progressed(replica: Replica): boolean {
     const tails = this.tails.get(replica.group)
-    if (tails === undefined) return
-    for (const tail of [...tails.values()]) this.wake(tail, this.endAt(replica, tail))
+    if (tails === undefined) return true
+    const rows = peek(replica, ({ changed }) => changed.take())
+    if (rows === undefined) return false
+    for (const row of rows ?? [...tails.keys()]) {
+      const tail = tails.get(row)
+      if (tail !== undefined) this.wake(tail, rangeAt(replica, tail)!)
+    }
+    return true
   }
 
-  /** Wakes the readers of a deleted stream, whose next read then fails. */
-  dropped(id: number): void {
-    for (const tails of [...this.tails.values()])
-      for (const tail of [...tails.values()]) if (tail.id === id) this.wake(tail, Number.POSITIVE_INFINITY)
+  /** Wakes the readers of deleted streams, whose next read then fails. `names` maps their IDs to their names. */
+  dropped(names: ReadonlyMap<number, string>): void {
+    for (const tail of this.all().filter(({ id }) => names.has(id))) {
+      for (const waiter of [...tail.waiters]) waiter.settle(true)
+      for (const listener of [...tail.listeners])
+        listener.failed(new RoundhouseError('NO_SUCH_STREAM', { stream: names.get(tail.id)! }))
+    }
   }
 
   stop(): void {
     this.isStopped = true
     this.cancelCheck?.()
-    for (const tails of [...this.tails.values()])
-      for (const tail of [...tails.values()])
-        for (const waiter of [...tail.waiters]) waiter.fail(new RoundhouseError('SHUTTING_DOWN', {}))
+    const error = new RoundhouseError('SHUTTING_DOWN', {})
+    for (const tail of this.all()) {
+      for (const waiter of [...tail.waiters]) waiter.fail(error)
+      for (const listener of [...tail.listeners]) listener.failed(error)
+    }
+  }
+
+  private all(): Tail[] {
+    return [...this.tails.values()].flatMap(tails => [...tails.values()])
   }
 
   private endAt(replica: Replica, location: TailLocation): number {
-    const reply = replica.peek(endOf(location), [])
-    return reply?.kind === 'count' ? Number(reply.count) : 0
+    return rangeAt(replica, location)?.end ?? 0
   }
 
-  private wake(tail: Tail, end: number): void {
-    for (const waiter of [...tail.waiters]) if (waiter.offset < end) waiter.settle(true)
+  private wake(tail: Tail, range: PartitionRange): void {
+    for (const waiter of tail.waiters) if (waiter.offset < range.end) waiter.settle(true)
+    for (const listener of tail.listeners) listener.reached(range)
   }
 
   private learn(tail: Tail, end: number): void {
     if (end <= tail.knownEnd) return
     tail.knownEnd = end
-    this.wake(tail, end)
+    this.wake(tail, { start: 0, end })
   }
 
   private add({ shard, id, partition }: TailLocation): Tail {
-    const tail: Tail = { shard, id, partition, waiters: new Set(), knownEnd: 0, isPolling: false }
+    const tail: Tail = {
+      shard,
+      id,
+      partition,
+      listeners: new Set(),
+      waiters: new Set(),
+      knownEnd: 0,
+      isPolling: false,
+    }
     const tails = this.tails.get(shard)
     if (tails === undefined) this.tails.set(shard, new Map([[nameOf(tail), tail]]))
     else tails.set(nameOf(tail), tail)
     return tail
   }
 
-  private remove(tail: Tail): void {
+  private removeIfUnused(tail: Tail): void {
     const tails = this.tails.get(tail.shard)
-    if (tails?.get(nameOf(tail)) !== tail) return
+    if (isUsed(tail) || tails?.get(nameOf(tail)) !== tail) return
     tails.delete(nameOf(tail))
     if (tails.size === 0) this.tails.delete(tail.shard)
   }
@@ -216,7 +295,7 @@ export class StreamTails {
   private async poll(tail: Tail): Promise<void> {
     if (tail.isPolling) return
     tail.isPolling = true
-    for (let attempt = 0; tail.waiters.size > 0 && !this.isStopped; ) {
+    for (let attempt = 0; isUsed(tail) && !this.isStopped; ) {
       if (this.options.host.readable(tail.shard) !== null) break
       const end = await this.pollOnce(tail, attempt)
       if (end !== null) {
@@ -231,8 +310,11 @@ export class StreamTails {
   }
 
   /** Returns null if no node responded. */
-  private async pollOnce({ shard, id, partition, waiters }: Tail, attempt: number): Promise<number | null> {
-    const offset = Math.min(...[...waiters].map(waiter => waiter.offset))
+  private async pollOnce(
+    { shard, id, partition, knownEnd, waiters, listeners }: Tail,
+    attempt: number,
+  ): Promise<number | null> {
+    const offset = listeners.size > 0 ? knownEnd : Math.min(...[...waiters].map(waiter => waiter.offset))
     const { longPollMs, pollSlackMs } = tailLimits
     const request: WaitRequest = { shard, id, partition, offset, timeoutMs: longPollMs }
     const response = await this.longPolls.poll(
@@ -246,6 +328,5 @@ export class StreamTails {
   }
 }
 
-function nameOf({ id, partition }: TailLocation): string {
-  return `${id}/${partition}`
-}
+const isUsed = ({ waiters, listeners }: Tail) => waiters.size + listeners.size > 0
+const nameOf = ({ id, partition }: TailLocation) => partitionRow({ stream: id, partition })

@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { RecordStore } from '../../keyspace/rows/row-store.ts'
+import type { RecordStore, StoredRun } from '../../keyspace/rows/row-store.ts'
+import { spanAt } from '../../keyspace/streams/compressed-batch.ts'
 import { decodePartition, logStart, partitionIdOf, partitionLog } from '../../keyspace/streams/partitions.ts'
 import { sumAt, timestampOf } from '../../keyspace/streams/record.ts'
 import { sumBytes } from '../../keyspace/streams/record-positions.ts'
@@ -11,7 +12,7 @@ import type { Random } from '../../lib/prng.ts'
 import { Slices } from '../../lib/slices.ts'
 import type { MapFile } from '../../log/mapped-file.ts'
 import type { Disk } from '../../log/ports.ts'
-import { RecordBlock, recordHeaderBytes } from '../../log/record-block.ts'
+import { overheadBytes, RecordBlock, recordHeaderBytes } from '../../log/record-block.ts'
 import { SegmentedLog } from '../../log/segmented-log.ts'
 import type { WarmSegments } from '../../log/warm-segments.ts'
 import { isNoSpace } from '../no-space.ts'
@@ -64,6 +65,7 @@ interface OpenLog {
   base: number
   /** Buffered records that follow the end of `segments`, in order. */
   unwritten: RecordBlock[]
+  /** The number of offsets that they take. */
   unwrittenCount: number
   unwrittenBytes: number
   /** The buffered size that triggers the next write. It backs off while the disk is full. */
@@ -163,7 +165,7 @@ export class RecordLogs implements RecordStore {
       while (log.unwritten.length > 0) {
         const block = log.unwritten[0]!
         log.segments.appendBlock(block)
-        this.took(log, block.count)
+        this.took(log, block.span)
       }
     } catch (error) {
       if (isNoSpace(error)) return false
@@ -173,18 +175,17 @@ export class RecordLogs implements RecordStore {
     return true
   }
 
-  read(log: string, from: number, to: number, bytesMax: number): Slices {
+  read(log: string, from: number, to: number, bytesMax: number): StoredRun {
     const found = this.logs.get(log)
     assert(
       found !== undefined && from >= found.start && to <= endOf(found),
       `${this.directory}/${log}: read of [${from}, ${to})`,
     )
     const written = writtenTo(found)
-    if (found.segments === null || from >= written)
-      return unwrittenWithin(found, from - written, to - written, bytesMax)
+    if (found.segments === null || from >= written) return unwrittenWithin(found, from, to, bytesMax)
     const result = this.readable(log, () => found.segments!.range(from, Math.min(to, written), bytesMax))
     assert(result.kind === 'records', `${this.directory}/${log}: read at ${from}, before its start`)
-    return result.records
+    return { from: result.from, to: result.to, items: result.records }
   }
 
   seek(log: string, timestampMs: number): number {
@@ -232,14 +233,16 @@ export class RecordLogs implements RecordStore {
    * buffered are discarded without being written, since a full disk would have no space for them.
    */
   private trimLog(log: OpenLog): void {
-    if ((log.segments?.lowestOffset ?? log.base) >= log.start) return
-    const unwritten = log.start - writtenTo(log)
+    // A buffered batch that has the start in it stays whole. The log is trimmed further once that batch is written.
+    const start = log.start > writtenTo(log) ? unwrittenStartOf(log, log.start) : log.start
+    if ((log.segments?.lowestOffset ?? log.base) >= start) return
+    const unwritten = start - writtenTo(log)
     if (unwritten > 0 && this.isFrozen) return
     try {
-      if (unwritten <= 0) log.segments!.truncateBefore(log.start)
+      if (unwritten <= 0) log.segments!.truncateBefore(start)
       else {
-        log.segments?.restartAt(log.start)
-        log.base = log.start
+        log.segments?.restartAt(start)
+        log.base = start
         this.took(log, unwritten)
       }
     } catch (error) {
@@ -247,18 +250,18 @@ export class RecordLogs implements RecordStore {
     }
   }
 
-  /** Removes the first `count` records from the buffer. */
+  /** Removes the records of the first `count` offsets from the buffer. */
   private took(log: OpenLog, count: number): void {
     let left = count
     while (left > 0) {
       const block = log.unwritten[0]!
-      const part = Math.min(left, block.count)
+      const part = Math.min(left, block.span)
       log.unwrittenBytes -= block.dataBytes
-      if (part === block.count) {
+      if (part === block.span) {
         log.unwritten.shift()
         this.waiting -= block.capacity
       } else {
-        block.skip(part)
+        block.skip(block.indexOf(part))
         log.unwrittenBytes += block.dataBytes
       }
       left -= part
@@ -468,7 +471,10 @@ function addTo(
   // An overestimate of the remaining size, since the packed bytes include length prefixes.
   let left = records.bytes.length + records.count * aheadBytes
   for (const walk = new PackedWalk(records.bytes); walk.next(); ) {
-    const needed = aheadBytes + walk.to - walk.from
+    const { bytes } = records
+    const span = spanAt(bytes, walk.from)
+    const needed = overheadBytes(span) + stamp.length + walk.to - walk.from
+    left -= (span - 1) * aheadBytes
     if (last === undefined || last.freeBytes < needed) {
       // Fit the remaining records, or double the last block. A large record gets its own block, as two would not fit.
       const wanted = Math.max(left, 2 * (last?.capacity ?? 0), blockBytes.min)
@@ -477,36 +483,47 @@ function addTo(
       blocks.push(last)
       memoryBytes += last.capacity
     }
-    const { bytes } = records
     const tailBytes = Math.max(0, walk.to - walk.from - sumBytes)
-    last.add(stamp, bytes, walk.from, walk.to, tailBytes, sumAt(bytes, walk.from))
+    last.add(stamp, bytes, walk.from, walk.to, tailBytes, sumAt(bytes, walk.from), span)
     left -= needed
-    dataBytes += needed - recordHeaderBytes
+    dataBytes += needed - overheadBytes(span)
   }
   return { dataBytes, memoryBytes }
 }
 
-/** Returns the buffered records [from, to), up to `bytesMax` but at least one. */
-function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: number): Slices {
-  const found = new Slices()
-  let first = 0
+/** Returns the buffered items that hold the offsets [from, to), up to `bytesMax` but at least one. */
+function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: number): StoredRun {
+  const run = { from: unwrittenStartOf(log, from), to: from, items: new Slices() }
+  const { items } = run
+  let first = writtenTo(log)
   for (const block of log.unwritten) {
-    const end = Math.min(block.count, to - first)
-    for (let at = Math.max(0, from - first); at < end; at++) {
-      if (found.length > 0 && found.bytes + block.dataBytesOf(at) > bytesMax) return found
-      block.addDataTo(found, at)
+    for (let at = block.indexOf(Math.max(0, from - first)); at < block.count; at++) {
+      if (run.to >= to || (items.length > 0 && items.bytes + block.dataBytesOf(at) > bytesMax)) return run
+      block.addDataTo(items, at)
+      run.to = first + block.offsetOf(at + 1)
     }
-    first += block.count
+    first += block.span
   }
-  return found
+  return run
 }
 
-/** Counts the records before the first that satisfies `is`. All later records must satisfy it too. */
+/** Returns the first offset of the buffered item that holds `offset`, or else the end of the log. */
+function unwrittenStartOf(log: OpenLog, offset: number): number {
+  let first = writtenTo(log)
+  for (const block of log.unwritten) {
+    if (offset < first + block.span) return first + block.offsetOf(block.indexOf(offset - first))
+    first += block.span
+  }
+  return first
+}
+
+/** Counts the offsets before the first item that satisfies `is`. All later items must satisfy it too. */
 function firstIn(blocks: readonly RecordBlock[], is: (data: Bytes) => boolean): number {
   let before = 0
   for (const block of blocks) {
-    if (is(block.data(block.count - 1))) return before + firstWhere(0, block.count, at => is(block.data(at)))
-    before += block.count
+    if (is(block.data(block.count - 1)))
+      return before + block.offsetOf(firstWhere(0, block.count, at => is(block.data(at))))
+    before += block.span
   }
   return before
 }

@@ -1,5 +1,6 @@
 /** roundhouse.v1.Streams: creates, lists, changes and deletes streams. */
 
+import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import {
@@ -21,6 +22,7 @@ import {
   TruncateStreamResponse,
 } from '../../gen/roundhouse/v1/streams.ts'
 import { checkedPartitioner } from '../../metadata/streams.ts'
+import { compressionOf, withCompression } from '../../metadata/topic-configs.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { PartitionStatus, StreamService } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -46,7 +48,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
   return {
     create: unary<CreateStreamRequest>(
       async (
-        { name, partitions, ifMissing, compactAfterMs, leastId, partitioner, ...retention },
+        { name, partitions, ifMissing, compactAfterMs, leastId, partitioner, compression, ...retention },
         { streams },
       ) => {
         const stream = await streams.create({
@@ -59,6 +61,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
             : { compactAfterMs: toSafeInteger(compactAfterMs, 'compact_after_ms') }),
           ...(leastId === undefined ? {} : { leastId: toSafeInteger(leastId, 'least_id') }),
           ...checkedPartitioner(partitioner),
+          ...(compression === undefined ? {} : { configs: withCompression({}, compression) }),
           ifMissing,
         })
         return encodeMessage(CreateStreamResponse, { stream: writeStream(stream) })
@@ -74,12 +77,13 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
         partitions: partitions.map(writePartition),
       })
     }),
-    change: unary<ChangeStreamRequest>(async ({ name, ...retention }, { streams }) => {
+    change: unary<ChangeStreamRequest>(async ({ name, compression, ...retention }, { streams }) => {
       const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
       const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
       const stream = await streams.change(name, {
         ...(retentionMs === undefined ? {} : { retentionMs }),
         ...(retentionBytes === undefined ? {} : { retentionBytes }),
+        ...(compression === undefined ? {} : { compression }),
       })
       return encodeMessage(ChangeStreamResponse, { stream: writeStream(stream) })
     }),
@@ -131,6 +135,7 @@ function writeStream({
     createdMs: BigInt(Math.round(createdMs)),
     slots: [...slots],
     ...partitionerField(partitioner),
+    ...compressionField(compressionOf(retention)),
     ...(retentionMs === null ? {} : { retentionMs: BigInt(retentionMs) }),
     ...(retentionBytes === null ? {} : { retentionBytes: BigInt(retentionBytes) }),
     ...(compactAfterMs === undefined ? {} : { compactAfterMs: BigInt(compactAfterMs) }),

@@ -5,6 +5,7 @@ import { hasCode, RoundhouseError } from '../../errors.ts'
 import { parseAge, parseSize } from '../../lib/units.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import { checkedPartitioner } from '../../metadata/streams.ts'
+import { compressionOf, withCompression } from '../../metadata/topic-configs.ts'
 import type { StreamOptions } from '../../node/ports.ts'
 import { type HttpRequest, json } from './exchange.ts'
 import { failedCondition, preconditionFailed, preconditionsOf } from './preconditions.ts'
@@ -19,7 +20,7 @@ export function streamRoutes(): readonly Route[] {
       summary: 'Lists all streams',
       produces: ['application/json'],
       need: 'client',
-      serve: ({ principal }) => json(principal.service.streams.list().map(streamJson)),
+      serve: ({ principal }) => json(principal.service.streams.list().map(jsonOf)),
     },
     {
       method: 'GET',
@@ -34,7 +35,7 @@ export function streamRoutes(): readonly Route[] {
           const held = isKnown ? {} : { start: null, end: null, bytes: null, records: null }
           return partitionJson({ ...each, ...held, lastMs: isKnown && timestampMs > 0 ? timestampMs : null })
         })
-        return json({ ...streamJson(stream), parts })
+        return json({ ...jsonOf(stream), parts })
       },
     },
     {
@@ -44,6 +45,7 @@ export function streamRoutes(): readonly Route[] {
       query: {
         partitions: 'Number of partitions, 1 by default; cannot be changed later',
         partitioner: 'Hash that maps keys to partitions: xxhash64 (the default) or murmur2',
+        compression: 'How records are stored: producer (the default), uncompressed, gzip or snappy',
         retention: 'How long records are retained, such as 7d; unlimited by default',
         retention_bytes: 'Size limit per partition, such as 1GiB; unlimited by default',
         compact_after:
@@ -59,7 +61,9 @@ export function streamRoutes(): readonly Route[] {
       async serve(request, [part]) {
         const { query } = request
         const compactAfterMs = amountOf(query, 'compact_after', parseAge, 'a duration such as 1m')
+        const compression = query.get('compression')
         const stream = await createIf(request, {
+          ...(compression === null ? {} : { configs: withCompression({}, compression) }),
           ...(compactAfterMs === null ? {} : { compactAfterMs }),
           ...checkedPartitioner(query.get('partitioner') ?? undefined),
           name: nameOf(part!),
@@ -67,7 +71,7 @@ export function streamRoutes(): readonly Route[] {
           retentionMs: amountOf(query, 'retention', parseAge, 'a duration such as 36h or 7d'),
           retentionBytes: amountOf(query, 'retention_bytes', parseSize, 'a size such as 512MiB or 1GiB'),
         })
-        return stream === null ? preconditionFailed() : json({ outcome: 'applied', ...streamJson(stream) })
+        return stream === null ? preconditionFailed() : json({ outcome: 'applied', ...jsonOf(stream) })
       },
     },
     {
@@ -85,6 +89,8 @@ export function streamRoutes(): readonly Route[] {
     },
   ]
 }
+
+const jsonOf = (stream: StreamRecord) => streamJson({ ...stream, compression: compressionOf(stream) })
 
 /** Returns the new or existing stream, or null if a precondition is false. */
 async function createIf(

@@ -60,7 +60,10 @@ describe('the stream subcommands', () => {
     const changed = await run('stream change orders --retention none')
     assert.match(changed.out, /kept up to 1GiB per partition/)
     const nothing = await run('stream change orders')
-    assert.deepEqual([nothing.exit, /--retention or --retention-bytes/.test(nothing.err)], [2, true])
+    assert.deepEqual(
+      [nothing.exit, /--retention, --retention-bytes or --compression/.test(nothing.err)],
+      [2, true],
+    )
   })
 
   it('reject invalid arguments and state what is expected', async () => {

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import type { Command } from '../../../src/commands/command.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import type { Keyspace } from '../../../src/keyspace/keyspace.ts'
+import { partitionRow } from '../../../src/keyspace/streams/partitions.ts'
 import { parsePeerRequest, type WaitRequest } from '../../../src/node/peer-methods.ts'
 import { StreamTails, tailLimits } from '../../../src/node/streams/tails.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
@@ -15,6 +16,9 @@ class Bench {
   readonly ends = new Map<number, number>()
   readonly requested: { readonly address: string; readonly request: WaitRequest }[] = []
   onRequest: (request: WaitRequest) => Promise<{ end: number }> = () => new Promise(() => {})
+  /** The rows that the replicas report as changed. Null means all. */
+  changed: string[] | null = null
+  peeks = 0
   candidates: string[] = ['n2', 'n3']
   readonly silent = new Set<string>()
   readonly tails = new StreamTails({
@@ -34,9 +38,17 @@ class Bench {
   })
 
   replica(shard: number): Replica {
-    const partitions = { find: () => ({ end: this.ends.get(shard) }) }
+    const find = () => {
+      this.peeks++
+      return { start: 0, end: this.ends.get(shard) }
+    }
+    const partitions = { find, changed: { take: () => this.changed } }
     const peek = (command: Command) => command.run({ partitions } as unknown as Keyspace, [])
-    return { group: shard, halted: null, peek } as unknown as Replica
+    return {
+      group: shard,
+      halted: null,
+      peek,
+    } as unknown as Replica
   }
 
   /** Advances the replica's end offset. */
@@ -87,6 +99,21 @@ describe('waiting at the tail with a local replica', () => {
     assert.equal(far.respond(), true)
   })
 
+  it('reads only the partitions that have changed', async () => {
+    const bench = new Bench()
+    bench.ends.set(1, 0)
+    const woken: number[] = []
+    for (let partition = 0; partition < 100; partition++)
+      void bench.tails.wait({ shard: 1, id: 7, partition }, 0, 60_000).then(() => woken.push(partition))
+    bench.changed = []
+    bench.peeks = 0
+    await bench.clock.pass(3 * tailLimits.pollMs)
+    bench.changed = [partitionRow({ stream: 7, partition: 42 }), partitionRow({ stream: 8, partition: 0 })]
+    bench.apply(1, 1)
+    await settle()
+    assert.deepEqual([woken, bench.peeks], [[42], 1])
+  })
+
   it('ends at the timeout and when the caller disconnects', async () => {
     const bench = new Bench()
     bench.ends.set(1, 0)
@@ -126,10 +153,10 @@ describe('waiting at the tail with a local replica', () => {
     const bench = new Bench()
     bench.ends.set(1, 0)
     const wait = bench.wait(0)
-    bench.tails.dropped(8)
+    bench.tails.dropped(new Map([[8, 'other']]))
     await settle()
     assert.equal(wait.respond(), null)
-    bench.tails.dropped(7)
+    bench.tails.dropped(new Map([[7, 'orders']]))
     await settle()
     assert.equal(wait.respond(), true)
   })

@@ -195,7 +195,13 @@ export function recordContract(name: string, create: () => RecordHarness): void 
 
     it('starts at the start offset of a copy, across checkpoints, restarts and snapshots', async () => {
       const copied = (state: ReplicaState, index: number, from: number, to: number) =>
-        at(state, index).copy(one, key, from, Array(to - from).fill(index), some(from, to))
+        at(state, index).copy(
+          one,
+          key,
+          from,
+          Array(to - from).fill(index),
+          some(from, to).map(each => pack([each])),
+        )
       copied(store.open(1), 5, 500, 520)
       await store.open(1).checkpoint(meta(5))
       copied(store.open(1), 6, 520, 525)

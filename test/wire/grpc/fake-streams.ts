@@ -11,6 +11,7 @@ import type {
   Batch,
   CopiedRecord,
   LogServer,
+  PartitionWatch,
   Produced,
   ProducedRecord,
   ReadOptions,
@@ -19,6 +20,7 @@ import type {
   StreamDescription,
   StreamOptions,
   StreamService,
+  WatchedPartition,
 } from '../../../src/node/ports.ts'
 import { encodeBatch } from '../../../src/node/streams/batch.ts'
 
@@ -205,6 +207,31 @@ export class FakeStreams implements StreamService {
     const { start, stored } = this.partition(location)
     const found = stored.findIndex((each, offset) => offset >= start && timestampOf(each) >= timestampMs)
     return found === -1 ? stored.length : found
+  }
+
+  keepsCompression(): boolean {
+    return false
+  }
+
+  /** Polls the ranges at each confirmation. */
+  watch(): PartitionWatch {
+    const all = new Map<WatchedPartition, () => void>()
+    return {
+      add(location, onChange) {
+        const watched = { location, start: -1, end: -1, error: null, reached() {} }
+        all.set(watched, onChange)
+        return watched
+      },
+      delete: watched => void all.delete(watched),
+      confirm: async () => {
+        for (const [watched, onChange] of all) {
+          Object.assign(watched, await this.rangeOf(watched.location).catch(error => ({ error })))
+          onChange()
+        }
+      },
+      review() {},
+      close: () => all.clear(),
+    }
   }
 
   async rangeOf(location: PartitionLocation): Promise<{ start: number; end: number }> {

@@ -1,4 +1,5 @@
 /** A Kafka client that sends exactly the requests that a test gives it. Requests may be pipelined. */
+
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { FrameSplitter } from '../../../src/wire/kafka/codec/frames.ts'
@@ -11,6 +12,7 @@ import {
   skipTaggedFields,
 } from '../../../src/wire/kafka/codec/schema.ts'
 import { KafkaWriter } from '../../../src/wire/kafka/codec/writer.ts'
+import { topicIdsVersion } from '../../../src/wire/kafka/records/partitions.ts'
 import { saslAuthenticateSchema, saslHandshakeSchema } from '../../../src/wire/kafka/sasl.ts'
 
 export function framed(bytes: Buffer): Buffer {
@@ -49,6 +51,10 @@ export function decodeResponse<Schema extends ApiSchema>(
   if (reader.remaining > 0) throw new Error(`${reader.remaining} bytes follow the ${schema.name} response`)
   return response
 }
+
+/** The newest version of an API in which a topic has a name. */
+export const namedVersionOf = ({ name, versions }: ApiSchema) =>
+  name === 'Produce' || name === 'Fetch' ? topicIdsVersion - 1 : versions[1]
 
 export class RawKafkaClient {
   readonly socket: Socket
@@ -90,7 +96,7 @@ export class RawKafkaClient {
   async call<Schema extends ApiSchema>(
     schema: Schema,
     request: Encodable<Schema['request']>,
-    version = schema.versions[1],
+    version = namedVersionOf(schema),
   ): Promise<Decoded<Schema['response']>> {
     const id = ++this.correlationId
     const frame = await this.exchange(encodeRequest(schema, version, request, id, this.clientId))
@@ -102,7 +108,7 @@ export class RawKafkaClient {
   send<Schema extends ApiSchema>(
     schema: Schema,
     request: Encodable<Schema['request']>,
-    version = schema.versions[1],
+    version = namedVersionOf(schema),
   ): void {
     this.socket.write(encodeRequest(schema, version, request, ++this.correlationId, this.clientId))
   }

@@ -42,7 +42,11 @@ export interface Stream {
     | bigint
     | undefined;
   /** The hash that maps keys to partitions. If absent, it is `xxhash64`. */
-  partitioner?: string | undefined;
+  partitioner?:
+    | string
+    | undefined;
+  /** How records are stored. If absent, it is `producer`. */
+  compression?: string | undefined;
 }
 
 export interface StreamPartition {
@@ -88,7 +92,14 @@ export interface CreateStreamRequest {
     | bigint
     | undefined;
   /** The hash that maps keys to partitions: `xxhash64` (the default) or `murmur2`, which Kafka's Java client uses. */
-  partitioner?: string | undefined;
+  partitioner?:
+    | string
+    | undefined;
+  /**
+   * `gzip` or `snappy` stores records compressed. `producer` (the default) keeps only the compression of Kafka producers,
+   * and `uncompressed` not even that.
+   */
+  compression?: string | undefined;
 }
 
 export interface CreateStreamResponse {
@@ -119,7 +130,11 @@ export interface ChangeStreamRequest {
     | bigint
     | undefined;
   /** 0 removes the size limit. */
-  retentionBytes?: bigint | undefined;
+  retentionBytes?:
+    | bigint
+    | undefined;
+  /** As in CreateStreamRequest. It applies to new records. */
+  compression?: string | undefined;
 }
 
 export interface ChangeStreamResponse {
@@ -170,6 +185,7 @@ function createBaseStream(): Stream {
     slots: [],
     compactAfterMs: undefined,
     partitioner: undefined,
+    compression: undefined,
   };
 }
 
@@ -220,6 +236,9 @@ export const Stream: MessageFns<Stream> = {
     }
     if (message.partitioner !== undefined) {
       writer.uint32(74).string(message.partitioner);
+    }
+    if (message.compression !== undefined) {
+      writer.uint32(82).string(message.compression);
     }
     return writer;
   },
@@ -319,6 +338,14 @@ export const Stream: MessageFns<Stream> = {
             message.partitioner = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.compression = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -351,6 +378,7 @@ export const Stream: MessageFns<Stream> = {
       ? BigInt(object.compactAfterMs)
       : undefined;
     message.partitioner = object.partitioner ?? undefined;
+    message.compression = object.compression ?? undefined;
     return message;
   },
 };
@@ -558,6 +586,7 @@ function createBaseCreateStreamRequest(): CreateStreamRequest {
     compactAfterMs: undefined,
     leastId: undefined,
     partitioner: undefined,
+    compression: undefined,
   };
 }
 
@@ -598,6 +627,9 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
     }
     if (message.partitioner !== undefined) {
       writer.uint32(66).string(message.partitioner);
+    }
+    if (message.compression !== undefined) {
+      writer.uint32(74).string(message.compression);
     }
     return writer;
   },
@@ -679,6 +711,14 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
             message.partitioner = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.compression = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -710,6 +750,7 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
       : undefined;
     message.leastId = (object.leastId !== undefined && object.leastId !== null) ? BigInt(object.leastId) : undefined;
     message.partitioner = object.partitioner ?? undefined;
+    message.compression = object.compression ?? undefined;
     return message;
   },
 };
@@ -994,7 +1035,7 @@ export const DescribeStreamResponse: MessageFns<DescribeStreamResponse> = {
 };
 
 function createBaseChangeStreamRequest(): ChangeStreamRequest {
-  return { name: "", retentionMs: undefined, retentionBytes: undefined };
+  return { name: "", retentionMs: undefined, retentionBytes: undefined, compression: undefined };
 }
 
 export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
@@ -1013,6 +1054,9 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
         throw new globalThis.Error("value provided for field message.retentionBytes of type uint64 too large");
       }
       writer.uint32(24).uint64(message.retentionBytes);
+    }
+    if (message.compression !== undefined) {
+      writer.uint32(42).string(message.compression);
     }
     return writer;
   },
@@ -1054,6 +1098,14 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
             message.retentionBytes = reader.uint64() as bigint;
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.compression = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1078,6 +1130,7 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
     message.retentionBytes = (object.retentionBytes !== undefined && object.retentionBytes !== null)
       ? BigInt(object.retentionBytes)
       : undefined;
+    message.compression = object.compression ?? undefined;
     return message;
   },
 };

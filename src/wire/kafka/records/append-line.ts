@@ -3,11 +3,13 @@ import { setImmediate } from 'node:timers/promises'
 import { hasCode } from '../../../errors.ts'
 import { producerCreatedMs } from '../../../keyspace/streams/producers.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
+import type { StreamRecord } from '../../../metadata/metadata.ts'
+import { usesAppendTime } from '../../../metadata/topic-configs.ts'
 import type { EncodedBatch, StreamService } from '../../../node/ports.ts'
 import type { ClientConnection } from '../api.ts'
 import { KafkaError } from '../errors.ts'
-import { loadCodec } from './compression.ts'
 import { compressionOf, decodeBatch } from './decode-batch.ts'
+import type { ResolvedTopic } from './partitions.ts'
 import { applyTopicRules } from './topic-rules.ts'
 
 export const appendLineLimits = {
@@ -18,7 +20,7 @@ export const appendLineLimits = {
 } as const
 
 type Connection = Pick<ClientConnection, 'order' | 'charge'>
-type Target = Pick<EncodedBatch, 'stream' | 'partition' | 'timeoutMs' | 'signal'>
+type Target = Pick<EncodedBatch, 'partition' | 'timeoutMs' | 'signal'>
 type Appended = Awaited<ReturnType<StreamService['produceEncoded']>>
 
 export class AppendLine {
@@ -34,22 +36,33 @@ export class AppendLine {
     this.connection = connection
   }
 
-  append(streams: StreamService, target: Target, batch: Buffer): Promise<Appended> {
+  /** `resolveTopic` runs when it is the batch's turn. The result has a time only if the topic uses `LogAppendTime`. */
+  append(
+    streams: StreamService,
+    resolveTopic: () => ResolvedTopic | Promise<ResolvedTopic>,
+    target: Target,
+    batch: Buffer,
+  ): Promise<Appended> {
     return new Promise((resolve, reject) => {
       const start = async () => {
         await this.ready(batch)
+        const { stream, id } = await resolveTopic()
         // The configs of a topic that another node has just created must apply to its first batch too. If the lookup
         // fails, so does the append.
-        if (streams.known(target.stream) === undefined) await streams.find(target.stream, 0).catch(() => {})
-        const recordBytesMax = applyTopicRules(batch, streams.known(target.stream) ?? { name: target.stream })
+        if (streams.known(stream) === undefined) await streams.find(stream, 0).catch(() => {})
+        const topic: Pick<StreamRecord, 'name' | 'configs'> = streams.known(stream) ?? { name: stream }
+        const recordBytesMax = applyTopicRules(batch, topic)
         // The client sends the batch again on another connection.
         if (target.signal?.aborted === true)
           throw new KafkaError('REQUEST_TIMED_OUT', 'the connection is closed')
-        this.run(streams, {
-          ...target,
-          ...decodeBatch(batch, recordBytesMax),
-          order: this.connection.order,
-        }).then(resolve, reject)
+        const decoded = decodeBatch(batch, {
+          recordBytesMax,
+          keepsCompression: streams.keepsCompression(stream),
+        })
+        this.run(streams, { ...target, ...decoded, stream, streamId: id, order: this.connection.order }).then(
+          appended => resolve(usesAppendTime(topic) ? appended : { ...appended, timestampMs: undefined }),
+          reject,
+        )
       }
       this.started = this.started.then(start).catch(reject)
     })
@@ -60,9 +73,7 @@ export class AppendLine {
       this.released = deferred<void>()
       await this.released.promise
     }
-    const compression = compressionOf(batch)
-    if (compression === 0) return
-    await loadCodec(compression)
+    if (compressionOf(batch) === 0) return
     // One socket read can hold hundreds of batches that each take milliseconds to decompress.
     await setImmediate()
   }

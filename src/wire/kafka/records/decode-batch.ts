@@ -1,23 +1,35 @@
-/** Converts a producer's record batch (batch-format.ts) to packed records in one buffer, without decoding them to objects. */
+/** Validates a producer's record batch (batch-format.ts), and either keeps it compressed or converts it to packed records. */
 import { isUtf8 } from 'node:buffer'
 import { crc32c } from '@node-rs/crc32'
+import { BatchWalk, batchRecordBytesMin, convertedBytesMax } from '../../../keyspace/streams/batch-records.ts'
+import { type CompressedBatch, packCompressed } from '../../../keyspace/streams/compressed-batch.ts'
 import type { BatchSequence } from '../../../keyspace/streams/producers.ts'
-import { producerTimestampMsMax, recordFlags, sumBytes } from '../../../keyspace/streams/record-positions.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import { crc32Part } from '../../../lib/crc.ts'
+import { producerTimestampMsMax } from '../../../keyspace/streams/record-positions.ts'
+import { Malformed } from '../../../lib/byte-reader.ts'
+import { type Bytes, unzeroedBytes } from '../../../lib/bytes.ts'
+import { type Codec, codecOf, decompress, isPortable } from '../../../lib/compression/codecs.ts'
 import { varintBytes, writeVarint } from '../../../lib/varint.ts'
 import type { EncodedBatch } from '../../../node/ports.ts'
 import { kafkaLimits } from '../../../node/streams/batch.ts'
 import { KafkaError } from '../errors.ts'
-import { batchAt, batchAttributes, batchMagic, copyBytes, plainBytes } from './batch-format.ts'
-import { decompress } from './compression.ts'
+import { batchAt, batchAttributes, batchMagic } from './batch-format.ts'
 
 export type DecodedBatch = Pick<EncodedBatch, 'records' | 'hasKeys' | 'sequence'>
 
-/** A record with a null key, a null value and no headers. */
-const recordBytesMin = 7
-/** The most by which a record grows, not counting the null bits of its headers: its checksum and a full timestamp. */
-const growthBytesMax = 16
+export interface DecodeOptions {
+  readonly recordBytesMax?: number
+  /** Whether the partition may store the batch compressed. */
+  readonly keepsCompression?: boolean
+}
+
+/** The uncompressed records of a batch. */
+interface Contents {
+  readonly input: Bytes
+  readonly count: number
+  /** Null if the producer left the timestamps to the server. */
+  readonly baseMs: number | null
+  readonly recordBytesMax: number
+}
 
 const invalid = (reason: string) => new KafkaError('INVALID_RECORD', reason)
 
@@ -29,8 +41,9 @@ export function compressionOf(batch: Buffer): number {
   return (batch[batchAt.attributes + 1] ?? 0) & batchAttributes.compression
 }
 
-/** The batch's codec must be loaded (compression.ts). Throws KafkaError. */
-export function decodeBatch(batch: Buffer, recordBytesMax = kafkaLimits.recordBytesMax): DecodedBatch {
+/** Throws KafkaError. */
+export function decodeBatch(batch: Buffer, options: DecodeOptions = {}): DecodedBatch {
+  const { recordBytesMax = kafkaLimits.recordBytesMax, keepsCompression = false } = options
   checkFrame(batch)
   const attributes = batch.readInt16BE(batchAt.attributes)
   if ((attributes & (batchAttributes.transactional | batchAttributes.control)) !== 0)
@@ -46,21 +59,21 @@ export function decodeBatch(batch: Buffer, recordBytesMax = kafkaLimits.recordBy
       `the batch has ${count} records, but the limit is ${kafkaLimits.recordsMax}`,
     )
   const sequence = sequenceOf(batch)
-  const compression = compressionOf(batch)
-  const rest = batch.subarray(batchAt.records)
-  const input = compression === 0 ? rest : decompress(compression, rest, kafkaLimits.batchBytesMax)
-  if (count * recordBytesMin > input.length) throw invalid(`the batch is too short for ${count} records`)
-  const baseMs = Number(batch.readBigInt64BE(batchAt.baseTimestamp))
-  const converter = new Converter(
-    input,
-    count,
-    (attributes & batchAttributes.appendTime) === 0 ? baseMs : null,
-    recordBytesMax,
-  )
-  const bytes = converter.convert()
-  if (bytes.length > kafkaLimits.batchBytesMax)
-    throw tooLarge('batch', bytes.length, kafkaLimits.batchBytesMax)
-  return { records: { bytes, count }, hasKeys: converter.hasKeys, sequence }
+  const codec = codecIn(batch)
+  const compressed = batch.subarray(batchAt.records)
+  const input = codec === null ? compressed : decompressed(codec, compressed)
+  if (count * batchRecordBytesMin > input.length) throw invalid(`the batch is too short for ${count} records`)
+  const hasTimes = (attributes & batchAttributes.appendTime) === 0
+  const baseMs = hasTimes ? Number(batch.readBigInt64BE(batchAt.baseTimestamp)) : null
+  const contents = { input, count, baseMs, recordBytesMax }
+  const isSmaller = codec !== null && compressed.length < input.length
+  if (keepsCompression && isSmaller && isPortable(codec, compressed, input.length)) {
+    const { hasKeys, isRegular, times } = walkAll(contents, null)
+    if (isRegular) return { records: packCompressed({ count, codec, times, compressed }), hasKeys, sequence }
+  }
+  const out = unzeroedBytes(convertedBytesMax(input.length, count))
+  const { hasKeys, bytes } = walkAll(contents, out)
+  return { records: { bytes: out.subarray(0, bytes), count }, hasKeys, sequence }
 }
 
 function checkFrame(batch: Buffer): void {
@@ -91,151 +104,80 @@ function sequenceOf(batch: Buffer): BatchSequence | null {
   return { producer, epoch, sequence }
 }
 
-/** Writes the same bytes as `encodeRecords` (keyspace/streams/record.ts). */
-class Converter {
-  hasKeys = true
-  private readonly input: Bytes
-  private readonly count: number
-  /** Null if the producer left the timestamps to the server. */
-  private readonly baseMs: number | null
-  private readonly recordBytesMax: number
-  private readonly out: Uint8Array
-  private written = 0
-  private at = 0
-  /** The end of the record that is being read, or else of the input. */
-  private end = 0
-  private hasNullHeaders = false
-
-  constructor(input: Bytes, count: number, baseMs: number | null, recordBytesMax: number) {
-    this.input = plainBytes(input)
-    this.count = count
-    this.baseMs = baseMs
-    this.recordBytesMax = recordBytesMax
-    // A header takes at least two bytes of input, and one null bit.
-    this.out = plainBytes(Buffer.allocUnsafe(input.length + (input.length >> 4) + count * growthBytesMax))
-  }
-
-  convert(): Bytes {
-    for (let left = this.count; left > 0; left--) this.record()
-    if (this.at !== this.input.length) throw invalid(`the batch has more than its ${this.count} records`)
-    return this.out.subarray(0, this.written)
-  }
-
-  private record(): void {
-    const { input, out } = this
-    this.end = input.length
-    const length = this.length(0)
-    this.end = this.at + length
-    // The attributes are unused, and offsets follow from the order of the records.
-    this.at++
-    const timestampMs = this.timestamp()
-    this.varint()
-    const keyBytes = this.length(-1)
-    const key = this.skip(keyBytes)
-    const valueBytes = this.length(-1)
-    const value = this.skip(valueBytes)
-    const headerCount = this.length(0)
-    const headers = this.at
-    let size = sumBytes + 2 + this.measureHeaders(headerCount) + Math.max(0, valueBytes)
-    if (this.at !== this.end) throw invalid('a record is longer than its fields')
-
-    let flags = valueBytes < 0 ? recordFlags.nullValue : valueBytes === 0 ? recordFlags.emptyValue : 0
-    const nullBytes = (headerCount + 7) >> 3
-    if (timestampMs >= 0) {
-      flags |= recordFlags.producerTimestamp
-      size += varintBytes(timestampMs)
-    }
-    if (this.hasNullHeaders) {
-      flags |= recordFlags.nullHeaders
-      size += sizedBytes(nullBytes)
-    }
-    if (keyBytes >= 0) {
-      flags |= recordFlags.key
-      size += sizedBytes(keyBytes)
-    } else this.hasKeys = false
-    if (size > this.recordBytesMax) throw tooLarge('record', size, this.recordBytesMax)
-
-    const from = writeVarint(out, this.written, size)
-    let next = from + sumBytes
-    // The record's type.
-    out[next++] = 0
-    out[next++] = flags
-    if (timestampMs >= 0) next = writeVarint(out, next, timestampMs)
-    const nullBits = this.hasNullHeaders ? writeVarint(out, next, nullBytes) : -1
-    if (nullBits >= 0) {
-      next = nullBits + nullBytes
-      out.fill(0, nullBits, next)
-    }
-    if (keyBytes >= 0) next = copyBytes(input, key, key + keyBytes, out, writeVarint(out, next, keyBytes))
-    next = writeVarint(out, next, headerCount)
-    this.at = headers
-    for (let i = 0; i < 2 * headerCount; i++) {
-      const bytes = this.length(-1)
-      if (bytes < 0) out[nullBits + (i >> 4)]! |= 1 << ((i >> 1) & 7)
-      next = copyBytes(input, this.skip(bytes), this.at, out, writeVarint(out, next, Math.max(0, bytes)))
-    }
-    this.written = copyBytes(input, value, value + Math.max(0, valueBytes), out, next)
-    const checksum = crc32Part(out, from + sumBytes, this.written)
-    for (let byte = 0; byte < sumBytes; byte++) out[from + byte] = checksum >>> (8 * byte)
-  }
-
-  /** Validates the headers, sets `hasNullHeaders`, and returns their size in our encoding. */
-  private measureHeaders(count: number): number {
-    if (count > kafkaLimits.headersMax)
-      throw invalid(`a record has ${count} headers, but the limit is ${kafkaLimits.headersMax}`)
-    this.hasNullHeaders = false
-    let size = varintBytes(count)
-    for (let left = count; left > 0; left--) {
-      const nameBytes = this.length(0)
-      if (!isText(this.input, this.skip(nameBytes), this.at)) throw invalid('a header name is not UTF-8')
-      const valueBytes = this.length(-1)
-      this.skip(valueBytes)
-      if (valueBytes < 0) this.hasNullHeaders = true
-      size += sizedBytes(nameBytes) + sizedBytes(Math.max(0, valueBytes))
-    }
-    return size
-  }
-
-  /** Returns a negative number if the record has none. */
-  private timestamp(): number {
-    const delta = this.varint()
-    if (this.baseMs === null) return -1
-    if (Math.max(Math.abs(this.baseMs), Math.abs(delta), this.baseMs + delta) > producerTimestampMsMax)
-      throw new KafkaError(
-        'INVALID_TIMESTAMP',
-        `a timestamp exceeds ${producerTimestampMsMax}: expected milliseconds since 1970`,
-      )
-    return this.baseMs + delta
-  }
-
-  /** Reads a length or a count, which cannot exceed the bytes that remain. */
-  private length(min: number): number {
-    const length = this.varint()
-    if (length < min || length > this.end - this.at)
-      throw invalid(`a record has an invalid length of ${length}`)
-    return length
-  }
-
-  /** Passes a byte string and returns its start. */
-  private skip(length: number): number {
-    const from = this.at
-    if (length > 0) this.at += length
-    return from
-  }
-
-  /** Exact up to 2^52, and rounded beyond. */
-  private varint(): number {
-    let value = 0
-    for (let scale = 1; scale < 2 ** 70 && this.at < this.end; scale *= 0x80) {
-      const byte = this.input[this.at++]!
-      value += (byte & 0x7f) * scale
-      if (byte < 0x80) return value % 2 === 0 ? value / 2 : -(value + 1) / 2
-    }
-    throw invalid('a record ends in the middle of a number')
-  }
+function codecIn(batch: Buffer): Codec | null {
+  const number = compressionOf(batch)
+  const codec = number === 0 ? null : codecOf(number)
+  if (codec !== undefined) return codec
+  throw new KafkaError(
+    'UNSUPPORTED_COMPRESSION_TYPE',
+    `compression ${number}: expected gzip, snappy, lz4 or zstd`,
+  )
 }
 
-const sizedBytes = (length: number) => varintBytes(length) + length
+function decompressed(codec: Codec, input: Buffer): Bytes {
+  const { batchBytesMax } = kafkaLimits
+  try {
+    const output = decompress(codec, input, batchBytesMax)
+    if (output !== null) return output
+  } catch (error) {
+    throw error instanceof Malformed ? invalid(`the batch is not valid ${codec}: ${error.message}`) : error
+  }
+  throw new KafkaError(
+    'MESSAGE_TOO_LARGE',
+    `the batch has more than ${batchBytesMax} bytes when decompressed`,
+  )
+}
+
+interface Summary extends Pick<CompressedBatch, 'times'> {
+  /** The size of the packed records. */
+  readonly bytes: number
+  readonly hasKeys: boolean
+  /** Whether a consumer that gets the batch as it is sees the same offsets and times as one that gets its records. */
+  readonly isRegular: boolean
+}
+
+/** Validates every record, and packs them into `out` if there is one. */
+function walkAll({ input, count, baseMs, recordBytesMax }: Contents, out: Uint8Array | null): Summary {
+  const walk = new BatchWalk(input, baseMs, isText)
+  let bytes = 0
+  let timed = 0
+  let highestMs = 0
+  let hasKeys = true
+  let isInOrder = true
+  try {
+    for (let i = 0; i < count; i++) {
+      walk.next()
+      checkRecord(walk, baseMs, recordBytesMax)
+      if (walk.timestampMs >= 0) timed++
+      highestMs = Math.max(highestMs, walk.timestampMs)
+      hasKeys &&= walk.keyBytes >= 0
+      isInOrder &&= walk.offsetDelta === i
+      if (out !== null) walk.write(out, writeVarint(out, bytes, walk.size))
+      bytes += varintBytes(walk.size) + walk.size
+    }
+  } catch (error) {
+    throw error instanceof Malformed ? invalid(error.message) : error
+  }
+  if (!walk.isAtEnd) throw invalid(`the batch has more than its ${count} records`)
+  if (bytes > kafkaLimits.batchBytesMax) throw tooLarge('batch', bytes, kafkaLimits.batchBytesMax)
+  const times = timed === count && baseMs! >= 0 ? { baseMs: baseMs!, highestMs } : null
+  return { bytes, hasKeys, times, isRegular: isInOrder && !walk.isPadded && (timed === 0 || times !== null) }
+}
+
+function checkRecord(record: BatchWalk, baseMs: number | null, bytesMax: number): void {
+  const { timestampDelta, timestampMs, headerCount, size } = record
+  if (
+    baseMs !== null &&
+    Math.max(Math.abs(baseMs), Math.abs(timestampDelta), timestampMs) > producerTimestampMsMax
+  )
+    throw new KafkaError(
+      'INVALID_TIMESTAMP',
+      `a timestamp exceeds ${producerTimestampMsMax}: expected milliseconds since 1970`,
+    )
+  if (headerCount > kafkaLimits.headersMax)
+    throw invalid(`a record has ${headerCount} headers, but the limit is ${kafkaLimits.headersMax}`)
+  if (size > bytesMax) throw tooLarge('record', size, bytesMax)
+}
 
 function isText(bytes: Bytes, from: number, to: number): boolean {
   for (let at = from; at < to; at++) if (bytes[at]! >= 0x80) return isUtf8(bytes.subarray(at, to))

@@ -1,173 +1,167 @@
-/** Converts stored records to uncompressed record batches (batch-format.ts), without decoding them to objects. */
+/** Converts what a partition stores to record batches (batch-format.ts). A compressed batch only gets a new header. */
 import { crc32c } from '@node-rs/crc32'
+import { batchedBytesMax, writeBatchRecord } from '../../../keyspace/streams/batch-records.ts'
+import { storedBatchAt } from '../../../keyspace/streams/compressed-batch.ts'
+import { timestampOf } from '../../../keyspace/streams/record.ts'
 import { RecordPositions } from '../../../keyspace/streams/record-positions.ts'
-import { ByteReader } from '../../../lib/byte-reader.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import { varintBytes, writeVarint } from '../../../lib/varint.ts'
+import { plainBytes } from '../../../lib/bytes.ts'
+import { codecNumbers } from '../../../lib/compression/codecs.ts'
+import type { Slices } from '../../../lib/slices.ts'
+import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
 import { offsetAt, type ReadRecords } from '../../../node/ports.ts'
-import { batchAt, batchAttributes, batchMagic, copyBytes, plainBytes } from './batch-format.ts'
+import { batchAt, batchAttributes, batchMagic } from './batch-format.ts'
 
-export interface FetchedBatch {
-  readonly bytes: Buffer
-  /** The offset after its last record. */
+export interface FetchedBatches {
+  readonly batches: Buffer[]
+  readonly bytes: number
+  /** The offset after their last record. */
   readonly next: number
 }
 
-/** The most by which a record grows, not counting the lengths of its headers. */
-const growthBytesMax = 24
+type Found = Pick<ReadRecords, 'stored' | 'offsets'>
+type Topic = Pick<PartitionLocation, 'isCompacted' | 'usesAppendTime'>
+
+interface Header {
+  readonly baseOffset: number
+  readonly lastOffset: number
+  readonly count: number
+  readonly attributes: number
+  readonly baseMs: number
+  readonly highestMs: number
+}
+
+/** One batch, whose header is not written yet, and the number of stored items in it. */
+interface Encoded extends Header {
+  readonly batch: Buffer
+  readonly items: number
+}
+
 const offsetDeltaMax = 2 ** 31 - 1
 
 /** Shared, because records are converted one at a time. */
 const positions = new RecordPositions()
-const noBytes = new Uint8Array(0)
-const headerReader = new ByteReader(noBytes)
-
-type Found = Pick<ReadRecords, 'stored' | 'offsets'>
 
 /**
- * `found` must have a record. The batch ends early at a gap that is too large for an offset delta. The records' checksums
- * are not computed again, because the log has just verified them. Throws CORRUPT.
+ * `found` must have a record. The batches end before they exceed `bytesMax`, but there is at least one. The records'
+ * checksums are not computed again, because the log has just verified them. Throws CORRUPT.
  */
-export function encodeBatch(found: Found, from: number, isCompacted: boolean): FetchedBatch {
-  return encodeRange(found, from, isCompacted, {
-    first: 0,
-    end: found.stored.length,
-    bytes: found.stored.bytes,
-    attributes: 0,
-  })
+export function encodeBatches(found: Found, from: number, topic: Topic, bytesMax: number): FetchedBatches {
+  const batches: Buffer[] = []
+  let bytes = 0
+  let next = from
+  for (let index = 0; index < found.stored.length; ) {
+    const encoded = compressedAt(found, from, index) ?? recordsFrom(found, from, index, topic)
+    if (index > 0 && bytes + encoded.batch.length > bytesMax) break
+    writeHeader(encoded.batch, encoded)
+    batches.push(encoded.batch)
+    bytes += encoded.batch.length
+    next = encoded.lastOffset + 1
+    index += encoded.items
+  }
+  return { batches, bytes, next }
+}
+
+export function hasZstd(stored: Slices): boolean {
+  for (let i = 0; i < stored.length; i++) if (storedBatchAt(stored, i)?.codec === 'zstd') return true
+  return false
+}
+
+function compressedAt(found: Found, from: number, index: number): Encoded | null {
+  const stored = storedBatchAt(found.stored, index)
+  if (stored === null) return null
+  const { count, codec, times, compressed } = stored
+  const batch = Buffer.allocUnsafe(batchAt.records + compressed.length)
+  batch.set(compressed, batchAt.records)
+  const baseOffset = offsetAt(found, from, index)
+  const appendMs = timestampOf(found.stored.view(index))
+  return {
+    batch,
+    items: 1,
+    baseOffset,
+    lastOffset: baseOffset + count - 1,
+    count,
+    // With this attribute, clients ignore the timestamp deltas.
+    attributes: codecNumbers[codec] | (times === null ? batchAttributes.appendTime : 0),
+    baseMs: times?.baseMs ?? appendMs,
+    highestMs: times?.highestMs ?? appendMs,
+  }
 }
 
 /**
- * Like `encodeBatch` for a topic with `LogAppendTime`. Clients give all records of such a batch its one timestamp, so each
- * append time needs a batch of its own. Records that have a producer's timestamp keep it, as they do in Kafka if they are
- * older than the config. The batches end before they exceed `bytesMax`, but there is at least one.
+ * Converts the records from `first` on that can share a batch. It ends at a gap that is too large for an offset delta.
+ * Clients give all records of a `LogAppendTime` batch its one timestamp, so each append time needs a batch of its own.
+ * Records that have a producer's timestamp keep it, as they do in Kafka if they are older than the config.
  */
-export function encodeAppendTimeBatches(
+function recordsFrom(
   found: Found,
   from: number,
-  isCompacted: boolean,
-  bytesMax: number,
-): FetchedBatch {
+  first: number,
+  { isCompacted, usesAppendTime }: Topic,
+): Encoded {
   const { stored } = found
   const appendTimeOf = (index: number) =>
-    positions.ofSlice(stored, index).producerTimestampMs < 0 ? positions.timestampMs : null
-  const batches: FetchedBatch[] = []
-  for (let first = 0, end = 0, total = 0; first < stored.length; first = end) {
-    const timeMs = appendTimeOf(first)
-    let bytes = 0
-    for (; end < stored.length && appendTimeOf(end) === timeMs; end++)
-      bytes += stored.to(end) - stored.from(end)
-    const attributes = timeMs === null ? 0 : batchAttributes.appendTime
-    const batch = encodeRange(found, from, isCompacted, { first, end, bytes, attributes })
-    total += batch.bytes.length
-    if (first > 0 && total > bytesMax) break
-    batches.push(batch)
-    if (batch.next <= offsetAt(found, from, end - 1)) break
-  }
-  return { bytes: Buffer.concat(batches.map(({ bytes }) => bytes)), next: batches.at(-1)!.next }
-}
-
-/** The records of one batch, by their index in `Found`, and their stored size. */
-interface Range {
-  readonly first: number
-  readonly end: number
-  readonly bytes: number
-  readonly attributes: number
-}
-
-function encodeRange(found: Found, from: number, isCompacted: boolean, range: Range): FetchedBatch {
-  const { stored } = found
-  const { first } = range
-  // The sign bit can add a byte to a length, but only to one of 64 or more.
-  const buffer = Buffer.allocUnsafe(
-    batchAt.records + range.bytes + (range.bytes >> 6) + (range.end - first) * growthBytesMax,
-  )
-  const out = plainBytes(buffer)
+    usesAppendTime && positions.ofSlice(stored, index).producerTimestampMs < 0 ? positions.timestampMs : null
+  const appendMs = appendTimeOf(first)
   const baseOffset = offsetAt(found, from, first)
+  const isJoined = (index: number) =>
+    offsetAt(found, from, index) - baseOffset <= offsetDeltaMax &&
+    storedBatchAt(stored, index) === null &&
+    appendTimeOf(index) === appendMs
+  let end = first
+  let storedBytes = 0
+  for (; end < stored.length && isJoined(end); end++) storedBytes += stored.to(end) - stored.from(end)
+
+  const count = end - first
+  const buffer = Buffer.allocUnsafe(batchAt.records + batchedBytesMax(storedBytes, count))
+  const out = plainBytes(buffer)
   const baseMs = timeOf(positions.ofSlice(stored, first))
-  let maxMs = baseMs
-  let end: number = batchAt.records
-  let index = first
-  for (; index < range.end; index++) {
-    const offsetDelta = offsetAt(found, from, index) - baseOffset
-    if (offsetDelta > offsetDeltaMax) break
+  let highestMs = baseMs
+  let written: number = batchAt.records
+  for (let index = first; index < end; index++) {
     const at = positions.ofSlice(stored, index)
-    maxMs = Math.max(maxMs, timeOf(at))
-    end = writeRecord(
+    const offsetDelta = offsetAt(found, from, index) - baseOffset
+    const isNull = at.isNull ?? (isCompacted === true && at.isTombstone)
+    highestMs = Math.max(highestMs, timeOf(at))
+    written = writeBatchRecord(
       out,
-      end,
+      written,
       stored.source(index),
+      at,
       timeOf(at) - baseMs,
       offsetDelta,
-      at.isNull ?? (isCompacted && at.isTombstone),
+      isNull,
     )
   }
-  headerReader.reset(noBytes)
-  const last = offsetAt(found, from, index - 1)
-  const bytes = buffer.subarray(0, end)
-  bytes.writeBigInt64BE(BigInt(baseOffset), batchAt.baseOffset)
-  bytes.writeInt32BE(end - batchAt.leaderEpoch, batchAt.length)
-  bytes.writeInt32BE(-1, batchAt.leaderEpoch)
-  bytes[batchAt.magic] = batchMagic
-  bytes.writeInt16BE(range.attributes, batchAt.attributes)
-  bytes.writeInt32BE(last - baseOffset, batchAt.lastOffsetDelta)
-  bytes.writeBigInt64BE(BigInt(baseMs), batchAt.baseTimestamp)
-  bytes.writeBigInt64BE(BigInt(maxMs), batchAt.maxTimestamp)
-  // The producer, the epoch and the sequence are all -1.
-  bytes.fill(0xff, batchAt.producer, batchAt.count)
-  bytes.writeInt32BE(index - first, batchAt.count)
-  bytes.writeUInt32BE(crc32c(bytes.subarray(batchAt.attributes)), batchAt.crc)
-  return { bytes, next: last + 1 }
+  return {
+    batch: buffer.subarray(0, written),
+    items: count,
+    baseOffset,
+    lastOffset: offsetAt(found, from, end - 1),
+    count,
+    attributes: appendMs === null ? 0 : batchAttributes.appendTime,
+    baseMs,
+    highestMs,
+  }
 }
 
 function timeOf({ producerTimestampMs, timestampMs }: RecordPositions): number {
   return producerTimestampMs < 0 ? timestampMs : producerTimestampMs
 }
 
-/** Writes the record that `positions` has parsed, and returns the position after it. */
-function writeRecord(
-  out: Uint8Array,
-  from: number,
-  stored: Bytes,
-  timeDelta: number,
-  offsetDelta: number,
-  isNull: boolean,
-): number {
-  const { key, keyEnd, value, valueEnd, headerCount, headers } = positions
-  let size = 1 + signedBytes(timeDelta) + signedBytes(offsetDelta) + signedBytes(headerCount)
-  size += sizedBytes(key < 0 ? 0 : keyEnd - key) + sizedBytes(valueEnd - value)
-  headerReader.reset(stored, headers)
-  for (let left = 2 * headerCount; left > 0; left--) {
-    const length = headerReader.varint()
-    headerReader.skip(length)
-    size += sizedBytes(length)
-  }
-
-  let next = writeSigned(out, from, size)
-  out[next++] = 0
-  next = writeSigned(out, writeSigned(out, next, timeDelta), offsetDelta)
-  next = key < 0 ? writeSigned(out, next, -1) : writeSized(out, next, stored, key, keyEnd)
-  next = isNull ? writeSigned(out, next, -1) : writeSized(out, next, stored, value, valueEnd)
-  next = writeSigned(out, next, headerCount)
-  headerReader.reset(stored, headers)
-  for (let i = 0; i < 2 * headerCount; i++) {
-    const length = headerReader.varint()
-    headerReader.skip(length)
-    const isNullValue = i % 2 === 1 && positions.isNullHeader(stored, i >> 1)
-    next = isNullValue
-      ? writeSigned(out, next, -1)
-      : writeSized(out, next, stored, headerReader.at - length, headerReader.at)
-  }
-  return next
-}
-
-const zigzag = (value: number) => (value < 0 ? -2 * value - 1 : 2 * value)
-const signedBytes = (value: number) => varintBytes(zigzag(value))
-const writeSigned = (out: Uint8Array, at: number, value: number) => writeVarint(out, at, zigzag(value))
-
-/** Null takes one byte, like an empty string. */
-const sizedBytes = (length: number) => signedBytes(length) + length
-
-function writeSized(out: Uint8Array, at: number, source: Bytes, from: number, to: number): number {
-  return copyBytes(source, from, to, out, writeSigned(out, at, to - from))
+function writeHeader(
+  batch: Buffer,
+  { baseOffset, lastOffset, count, attributes, baseMs, highestMs }: Header,
+): void {
+  batch.writeBigInt64BE(BigInt(baseOffset), batchAt.baseOffset)
+  batch.writeInt32BE(batch.length - batchAt.leaderEpoch, batchAt.length)
+  batch.writeInt32BE(-1, batchAt.leaderEpoch)
+  batch[batchAt.magic] = batchMagic
+  batch.writeInt16BE(attributes, batchAt.attributes)
+  batch.writeInt32BE(lastOffset - baseOffset, batchAt.lastOffsetDelta)
+  batch.writeBigInt64BE(BigInt(baseMs), batchAt.baseTimestamp)
+  batch.writeBigInt64BE(BigInt(highestMs), batchAt.maxTimestamp)
+  // The producer, the epoch and the sequence are all -1.
+  batch.fill(0xff, batchAt.producer, batchAt.count)
+  batch.writeInt32BE(count, batchAt.count)
+  batch.writeUInt32BE(crc32c(batch.subarray(batchAt.attributes)), batchAt.crc)
 }

@@ -1,6 +1,6 @@
-/** Fetch, without fetch sessions: every request names all its partitions. fetcher.ts reads them. */
+/** Fetch. fetch-session.ts keeps the partitions of a connection, and fetcher.ts reads them. */
 import { defineApi } from '../api.ts'
-import { defineSchema, type RequestOf } from '../codec/message.ts'
+import { defineSchema, type ResponseOf } from '../codec/message.ts'
 import {
   array,
   int8,
@@ -11,31 +11,28 @@ import {
   nullableBytes,
   string,
   struct,
-  uuid,
 } from '../codec/schema.ts'
-import { errorCodes } from '../errors.ts'
-import { findTopicsById, noTopicId } from '../topics/lookup.ts'
+import { errorCodes, KafkaError } from '../errors.ts'
+import { type FetchCursor, FetchSession, type SessionTopic } from './fetch-session.ts'
 import { Fetcher } from './fetcher.ts'
-import { mapPartitions } from './partitions.ts'
-
-const topic = { name: string.until(12).default(''), topicId: uuid.since(13).default(noTopicId) }
+import { topicFields, topicIdsVersion } from './partitions.ts'
 
 export const fetchSchema = defineSchema({
   name: 'Fetch',
   key: 1,
-  versions: [4, 13],
+  versions: [0, 18],
   flexibleSince: 12,
   request: struct({
-    replicaId: int32.default(-1),
+    replicaId: int32.until(14).default(-1),
     maxWaitMs: int32.default(0),
     minBytes: int32.default(1),
-    maxBytes: int32.default(0x7fff_ffff),
-    isolationLevel: int8.default(0),
+    maxBytes: int32.since(3).default(0x7fff_ffff),
+    isolationLevel: int8.since(4).default(0),
     sessionId: int32.since(7).default(0),
     sessionEpoch: int32.since(7).default(-1),
     topics: array(
       struct({
-        ...topic,
+        ...topicFields,
         partitions: array(
           struct({
             partition: int32,
@@ -48,26 +45,28 @@ export const fetchSchema = defineSchema({
         ),
       }),
     ),
-    forgottenTopics: array(struct({ ...topic, partitions: array(int32) }))
+    forgottenTopics: array(struct({ ...topicFields, partitions: array(int32) }))
       .since(7)
       .default([]),
     rackId: string.since(11).default(''),
   }),
   response: struct({
-    throttleTimeMs: int32.default(0),
+    throttleTimeMs: int32.since(1).default(0),
     errorCode: int16.since(7).default(0),
     sessionId: int32.since(7).default(0),
     topics: array(
       struct({
-        ...topic,
+        ...topicFields,
         partitions: array(
           struct({
             partition: int32,
             errorCode: int16.default(0),
             highWatermark: int64.default(-1),
-            lastStableOffset: int64.default(-1),
+            lastStableOffset: int64.since(4).default(-1),
             logStartOffset: int64.since(5).default(-1),
-            abortedTransactions: nullableArray(struct({ producerId: int64, firstOffset: int64 })).default([]),
+            abortedTransactions: nullableArray(struct({ producerId: int64, firstOffset: int64 }))
+              .since(4)
+              .default([]),
             preferredReadReplica: int32.since(11).default(-1),
             records: nullableBytes.default(Buffer.alloc(0)),
           }),
@@ -77,36 +76,68 @@ export const fetchSchema = defineSchema({
   }),
 })
 
+/** The first version whose responses have the current message format. */
+const versionMin = 4
+/** The epochs of a full request: it either starts a session or wants none. */
+const epochs = { initial: 0, final: -1 } as const
+
 export const fetch = defineApi(fetchSchema, {
   resource: 'topic',
   async handle(request, context) {
-    // A positive epoch continues a session, and lists only the partitions that have changed.
-    if (request.sessionEpoch > 0) return { errorCode: errorCodes.FETCH_SESSION_ID_NOT_FOUND, topics: [] }
-    const fetcher = new Fetcher(request, context)
-    const ids = context.version < 13 ? [] : request.topics.map(({ topicId }) => topicId)
-    const byId = await findTopicsById(ids, context)
-    if (byId.includes(null)) return failed(request, errorCodes.UNKNOWN_TOPIC_ID)
-    const named = request.topics.map((each, i) => ({ ...each, name: byId[i]?.name ?? each.name }))
-    const cursors = mapPartitions(named, (topic, partition) => fetcher.add(topic, partition))
-    await fetcher.run()
-    const topics = mapPartitions(cursors, (_, { partition, errorCode, start, end, batches }) => ({
-      partition,
-      errorCode,
-      highWatermark: end,
-      lastStableOffset: end,
-      logStartOffset: start,
-      records: batches.length === 1 ? batches[0]! : Buffer.concat(batches),
-    }))
-    return { topics: topics.map((each, i) => ({ ...each, topicId: ids[i] })) }
+    const { version } = context
+    if (version < versionMin)
+      throw new KafkaError(
+        'UNSUPPORTED_VERSION',
+        `Fetch version ${version} has an old message format: expected ${versionMin} or later`,
+      )
+    const { sessionId, sessionEpoch } = request
+    const usesTopicIds = version >= topicIdsVersion
+    const isFull = sessionEpoch === epochs.initial || sessionEpoch === epochs.final
+    const session = FetchSession.of(context)
+    if (isFull) session.restart(sessionEpoch === epochs.initial, usesTopicIds)
+    else {
+      const error = session.advance(sessionId, sessionEpoch, usesTopicIds)
+      if (error !== null) return { errorCode: errorCodes[error], topics: [] }
+    }
+    try {
+      const listed = await session.update(request.topics, isFull, context)
+      if (!isFull) session.forget(request.forgottenTopics)
+      await new Fetcher(session, request, context).run()
+      const cursors = isFull ? listed : [...session.active].filter(hasNews).sort((a, b) => a.turn - b.turn)
+      return { sessionId: session.id, topics: topicsOf(cursors) }
+    } finally {
+      session.responded()
+    }
   },
-  reject: (request, { errorCode }) => failed(request, errorCode),
+  reject: ({ topics, sessionEpoch }, { errorCode }) => ({
+    // An incremental request may list no partition that could carry the error. The client then sends a full one.
+    errorCode: sessionEpoch > epochs.initial ? errorCodes.FETCH_SESSION_ID_NOT_FOUND : 0,
+    topics: topics.map(topic => ({
+      ...topic,
+      partitions: topic.partitions.map(({ partition }) => ({ partition, errorCode })),
+    })),
+  }),
 })
 
-function failed({ topics }: RequestOf<typeof fetchSchema>, errorCode: number) {
-  return {
-    topics: topics.map(each => ({
-      ...each,
-      partitions: each.partitions.map(({ partition }) => ({ partition, errorCode })),
-    })),
+function hasNews({ errorCode, batches, watched, sentStart, sentEnd }: FetchCursor): boolean {
+  return errorCode !== 0 || batches !== null || watched!.start !== sentStart || watched!.end !== sentEnd
+}
+
+type PartitionResponse = ResponseOf<typeof fetchSchema>['topics'][number]['partitions'][number]
+
+function topicsOf(cursors: readonly FetchCursor[]) {
+  const topics = new Map<SessionTopic, PartitionResponse[]>()
+  for (const cursor of cursors) {
+    const partitions = topics.get(cursor.topic)
+    if (partitions === undefined) topics.set(cursor.topic, [responseOf(cursor)])
+    else partitions.push(responseOf(cursor))
   }
+  return Array.from(topics, ([{ name, topicId }, partitions]) => ({ name, topicId, partitions }))
+}
+
+function responseOf({ partition, errorCode, watched, batches }: FetchCursor): PartitionResponse {
+  if (errorCode !== 0) return { partition, errorCode }
+  const { start, end } = watched!
+  const records = batches === null || batches.length === 1 ? batches?.[0] : Buffer.concat(batches)
+  return { partition, highWatermark: end, lastStableOffset: end, logStartOffset: start, records }
 }

@@ -1,21 +1,19 @@
 /**
- * Serves one Fetch request. It first learns the range of every partition by a linearizable read, so that any node returns
- * what was acknowledged before the request, and a node that is cut off returns an error instead of an endless silence. The
- * records then come from the nearest replica, one partition after the other, so no more is read than the response holds.
+ * Serves one Fetch request. It first confirms the ranges of the session's partitions by one linearizable read per shard, so
+ * that any node returns what was acknowledged before the request, and a node that is cut off returns an error instead of an
+ * endless silence. The records of the partitions that have any then come from the nearest replica, one partition after the
+ * other, so no more is read than the response holds.
  */
-import { setMaxListeners } from 'node:events'
-import { hasCode } from '../../../errors.ts'
 import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
-import { streamLimits } from '../../../metadata/streams.ts'
-import type { StreamService } from '../../../node/ports.ts'
+import type { ReadRecords, StreamService, WatchedPartition } from '../../../node/ports.ts'
 import type { RequestContext } from '../api.ts'
-import { errorCodes, KafkaError } from '../errors.ts'
+import { KafkaError } from '../errors.ts'
 import { batchAt } from './batch-format.ts'
-import { encodeAppendTimeBatches, encodeBatch } from './encode-batch.ts'
-import { forEachPartition, locate } from './partitions.ts'
+import { encodeBatches, hasZstd } from './encode-batch.ts'
+import type { FetchCursor, FetchSession } from './fetch-session.ts'
 
 export const fetchLimits = {
-  /** The records of one response. One record may exceed it. */
+  /** The records of one response. One record or compressed batch may exceed it. */
   bytesMax: 8 * 1024 * 1024,
   /** A partition's least share of `bytesMax`. */
   shareBytesMin: 16 * 1024,
@@ -24,48 +22,36 @@ export const fetchLimits = {
   readMs: 2_000,
 } as const
 
+/** The first version of Fetch whose clients can decompress zstd (KIP-110). */
+const zstdVersion = 10
+
 interface Limits {
   readonly maxWaitMs: number
   readonly minBytes: number
   readonly maxBytes: number
 }
 
-interface Wanted {
-  readonly partition: number
-  readonly fetchOffset: number
-  readonly partitionMaxBytes: number
-}
-
-/** The progress of one partition. */
-export interface FetchCursor {
-  readonly topic: string
-  readonly partition: number
-  /** Null until it is known, and after an error. */
-  location: PartitionLocation | null
-  errorCode: number
-  start: number
-  end: number
-  /** The offset after the records in `batches`. */
-  next: number
-  /** What remains of the partition's size limit. */
-  freeBytes: number
-  /** Whether there may be a record at `next`. */
-  hasMore: boolean
-  readonly batches: Buffer[]
+/** What this request has read of one partition. */
+interface Progress {
+  /** The offset after the records in the cursor's batches. */
+  readonly next: number
+  readonly bytes: number
 }
 
 export class Fetcher {
+  private readonly session: FetchSession
   private readonly limits: Limits
   private readonly context: RequestContext
   private readonly streams: StreamService
   private readonly timeoutMs: number
   private readonly bytesMax: number
-  private readonly cursors: FetchCursor[] = []
+  private readonly progress = new Map<FetchCursor, Progress>()
   private bytes = 0
   /** An error or a size limit has been met, so waiting would not help. */
   private isComplete = false
 
-  constructor(limits: Limits, context: RequestContext) {
+  constructor(session: FetchSession, limits: Limits, context: RequestContext) {
+    this.session = session
     this.limits = limits
     this.context = context
     this.streams = context.service.streams
@@ -76,52 +62,45 @@ export class Fetcher {
     this.bytesMax = Math.min(limits.maxBytes, fetchLimits.bytesMax)
   }
 
-  add(topic: string, { partition, fetchOffset, partitionMaxBytes }: Wanted): FetchCursor {
-    const cursor: FetchCursor = {
-      topic,
-      partition,
-      location: null,
-      errorCode: 0,
-      start: -1,
-      end: -1,
-      next: fetchOffset,
-      freeBytes: partitionMaxBytes,
-      hasMore: false,
-      batches: [],
-    }
-    this.cursors.push(cursor)
-    return cursor
-  }
-
   /** Fills the cursors until they have `minBytes` or `maxWaitMs` has passed. */
   async run(): Promise<void> {
     const { options, connection } = this.context
     const deadline = options.clock.now() + Math.min(this.limits.maxWaitMs, fetchLimits.waitMsMax)
-    await forEachPartition(this.cursors, cursor => this.open(cursor).catch(error => this.fail(cursor, error)))
-    // Each partition has a wait of its own. Only a request that repeats partitions can have more than the cluster.
-    this.isComplete ||= this.cursors.length > streamLimits.allPartitionsMax
-    while (this.cursors.length > 0) {
-      await this.readAll()
+    await this.session.watch.confirm(this.timeoutMs)
+    for (let ready = this.ready(); ; ready = this.ready()) {
+      if (ready.length > 0) await this.readAll(ready)
       const waitMs = deadline - options.clock.now()
       if (this.isComplete || this.bytes >= this.limits.minBytes || waitMs <= 0) return
-      if (connection.interruptSignal.aborted) return
-      if (!this.cursors.some(({ hasMore }) => hasMore) && !(await this.wait(waitMs))) return
+      if (connection.interruptSignal.aborted || connection.closedSignal.aborted || this.session.isEmpty)
+        return
+      // After a read, a partition may have more, or may have changed meanwhile.
+      if (ready.length === 0) await this.wait(waitMs)
     }
   }
 
-  private async open(cursor: FetchCursor): Promise<void> {
-    const location = await locate(this.context, cursor.topic, cursor.partition)
-    const { start, end } = await this.streams.rangeOf(location, this.timeoutMs)
-    if (cursor.next < start || cursor.next > end)
-      throw new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${cursor.next} is not within ${start} to ${end}`)
-    cursor.location = location
-    cursor.start = start
-    cursor.end = end
-    cursor.hasMore = cursor.next < end
+  /** Returns the partitions that have records to read, in their order, and fails those that have an error. */
+  private ready(): FetchCursor[] {
+    const ready: FetchCursor[] = []
+    for (const cursor of this.session.active) {
+      if (cursor.errorCode !== 0) {
+        this.isComplete = true
+        continue
+      }
+      const { start, end, error } = cursor.watched!
+      const next = this.progress.get(cursor)?.next
+      const offset = next ?? cursor.fetchOffset
+      if (error !== null) this.fail(cursor, error)
+      else if (next === undefined && (offset < start || offset > end))
+        this.fail(
+          cursor,
+          new KafkaError('OFFSET_OUT_OF_RANGE', `offset ${offset} is not within ${start} to ${end}`),
+        )
+      else if (offset < end) ready.push(cursor)
+    }
+    return ready.sort((a, b) => a.turn - b.turn)
   }
 
-  private async readAll(): Promise<void> {
-    const ready = this.cursors.filter(({ hasMore }) => hasMore)
+  private async readAll(ready: readonly FetchCursor[]): Promise<void> {
     // A client that allows more than our limit expects all partitions to fit, so it may never change their order.
     const isShared = this.limits.maxBytes > fetchLimits.bytesMax
     for (const [i, cursor] of ready.entries()) {
@@ -133,79 +112,83 @@ export class Fetcher {
       const share = isShared
         ? Math.max(Math.floor(freeBytes / (ready.length - i)), fetchLimits.shareBytesMin)
         : freeBytes
-      await this.read(cursor, Math.min(cursor.freeBytes, share, freeBytes)).catch(error =>
-        this.fail(cursor, error),
-      )
+      try {
+        await this.read(cursor, cursor.watched!, Math.min(share, freeBytes))
+      } catch (error) {
+        this.fail(cursor, error)
+      }
     }
   }
 
-  private async read(cursor: FetchCursor, bytesMax: number): Promise<void> {
-    const { next } = cursor
-    const location = cursor.location!
-    const options = {
-      bytesMax: Math.max(0, bytesMax - batchAt.records),
-      isLinearizable: false,
-      timeoutMs: this.timeoutMs,
-      signal: this.context.connection.closedSignal,
+  private async read(cursor: FetchCursor, watched: WatchedPartition, shareBytes: number): Promise<void> {
+    const { next, bytes } = this.progress.get(cursor) ?? { next: cursor.fetchOffset, bytes: 0 }
+    const bytesMax = Math.min(cursor.bytesMax - bytes, shareBytes)
+    // The topic's configs may have changed since the session found it.
+    const { stream, partition, id } = watched.location
+    const location = await this.streams.find(stream, partition, id)
+    let found = await this.readAt(location, next, bytesMax, location.compression !== 'uncompressed')
+    if (this.context.version < zstdVersion && hasZstd(found.stored))
+      found = await this.readAt(location, next, bytesMax, false)
+    watched.reached(found)
+    if (found.stored.length === 0) {
+      this.isComplete = true
+      return
     }
-    let found = await this.streams.read(location, next, options)
-    // The nearest replica is behind.
-    if (found.stored.length === 0)
-      found = await this.streams.read(location, next, { ...options, isLinearizable: true })
-    cursor.start = Math.max(cursor.start, found.start)
-    cursor.end = Math.max(cursor.end, found.end)
-    cursor.hasMore = false
-    if (found.stored.length === 0) return
-    const isCompacted = location.isCompacted === true
-    const batch = location.usesAppendTime
-      ? encodeAppendTimeBatches(found, next, isCompacted, bytesMax)
-      : encodeBatch(found, next, isCompacted)
-    const { length } = batch.bytes
+    const fetched = encodeBatches(found, next, location, bytesMax)
     // The first record of the response may have any size, and that of a partition may exceed the partition's limit.
     if (
-      this.bytes + length > (this.bytes === 0 ? length : this.bytesMax) ||
-      (cursor.batches.length > 0 && length > cursor.freeBytes)
+      (this.bytes > 0 && this.bytes + fetched.bytes > this.bytesMax) ||
+      (bytes > 0 && bytes + fetched.bytes > cursor.bytesMax)
     ) {
       this.isComplete = true
       return
     }
-    cursor.batches.push(batch.bytes)
-    cursor.next = batch.next
-    cursor.freeBytes -= length
-    cursor.hasMore = cursor.next < cursor.end
-    this.bytes += length
+    cursor.batches = cursor.batches?.concat(fetched.batches) ?? fetched.batches
+    this.progress.set(cursor, { next: fetched.next, bytes: bytes + fetched.bytes })
+    this.bytes += fetched.bytes
   }
 
-  /** Returns false if no partition has changed. */
-  private async wait(waitMs: number): Promise<boolean> {
-    const { interruptSignal } = this.context.connection
-    const done = new AbortController()
-    setMaxListeners(0, done.signal)
-    const stop = () => done.abort()
-    interruptSignal.addEventListener('abort', stop)
-    await Promise.all(
-      this.cursors.map(async cursor => {
-        try {
-          cursor.hasMore = await this.streams.wait(cursor.location!, cursor.next, waitMs, done.signal)
-        } catch (error) {
-          this.fail(cursor, error)
-        }
-        stop()
-      }),
-    )
-    interruptSignal.removeEventListener('abort', stop)
-    return this.cursors.some(({ hasMore }) => hasMore)
+  private async readAt(
+    location: PartitionLocation,
+    offset: number,
+    bytesMax: number,
+    keepsBatches: boolean,
+  ): Promise<ReadRecords> {
+    const options = {
+      bytesMax: Math.max(0, bytesMax - batchAt.records),
+      isLinearizable: false,
+      keepsBatches,
+      timeoutMs: this.timeoutMs,
+      signal: this.context.connection.closedSignal,
+    }
+    const found = await this.streams.read(location, offset, options)
+    // The nearest replica may be behind.
+    return found.stored.length > 0
+      ? found
+      : this.streams.read(location, offset, { ...options, isLinearizable: true })
+  }
+
+  /** Waits until a partition changes. */
+  private wait(waitMs: number): Promise<void> {
+    const { session } = this
+    const { options, connection } = this.context
+    const signals = [connection.interruptSignal, connection.closedSignal]
+    return new Promise(resolve => {
+      const stop = () => {
+        session.onActive = () => {}
+        cancelTimer()
+        for (const signal of signals) signal.removeEventListener('abort', stop)
+        resolve()
+      }
+      const cancelTimer = options.clock.after(waitMs, stop)
+      for (const signal of signals) signal.addEventListener('abort', stop)
+      session.onActive = stop
+    })
   }
 
   private fail(cursor: FetchCursor, error: unknown): void {
     this.isComplete = true
-    cursor.location = null
-    cursor.hasMore = false
     // The records already read are returned, and the next request meets the error again.
-    if (cursor.batches.length > 0) return
-    // A read changes nothing, and consumers treat REQUEST_TIMED_OUT as fatal.
-    const isTimeout = hasCode(error) && error.kind === 'outcome_unknown'
-    cursor.errorCode = isTimeout ? errorCodes.NOT_LEADER_OR_FOLLOWER : this.context.failureOf(error).errorCode
-    cursor.start = cursor.end = -1
+    if (cursor.batches === null) this.session.fail(cursor, error, this.context)
   }
 }

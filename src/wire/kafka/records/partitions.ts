@@ -1,7 +1,10 @@
 /** What the requests about records share: each names topics and their partitions, and each partition fails on its own. */
+import { hasCode } from '../../../errors.ts'
 import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
 import type { RequestContext } from '../api.ts'
-import { KafkaError } from '../errors.ts'
+import { string, uuid } from '../codec/schema.ts'
+import { errorCodes, type Failure, KafkaError } from '../errors.ts'
+import { knownTopicWithId, noTopicId, unknownTopicId } from '../topics/lookup.ts'
 
 interface Topic<Partition> {
   readonly name: string
@@ -53,15 +56,6 @@ export async function respondToPartitions<Partition, Response>(
   return mapPartitions(slots, (_, { response }) => response)
 }
 
-/** Waits for the responses of all partitions. None may reject. */
-export function allPartitions<Response>(
-  topics: readonly Topic<Promise<Response>>[],
-): Promise<Topic<Response>[]> {
-  return Promise.all(
-    topics.map(async ({ name, partitions }) => ({ name, partitions: await Promise.all(partitions) })),
-  )
-}
-
 /** Our own APIs take an empty name for the stream `default`. Throws KafkaError. */
 export function streamName(topic: string): string {
   if (topic === '') throw new KafkaError('UNKNOWN_TOPIC_OR_PARTITION', 'the topic name is empty')
@@ -74,4 +68,57 @@ export async function locate(
   partition: number,
 ): Promise<PartitionLocation> {
   return service.streams.find(streamName(topic), partition)
+}
+
+/** From this version on, both Produce and Fetch name a topic by its ID (KIP-516). */
+export const topicIdsVersion = 13
+
+export const topicFields = {
+  name: string.until(topicIdsVersion - 1).default(''),
+  topicId: uuid.since(topicIdsVersion).default(noTopicId),
+}
+
+export interface NamedTopic {
+  readonly name: string
+  readonly topicId: Buffer
+}
+
+/** A stream's name, and its ID or 0 if any stream of that name will do. */
+export interface ResolvedTopic {
+  readonly stream: string
+  readonly id: number
+}
+
+/**
+ * Returns a function that finds the streams of one request. It returns a promise only for an unknown ID, which may be
+ * that of a topic that another node has just created. It throws or rejects with KafkaError.
+ */
+export function topicResolver(
+  usesTopicIds: boolean,
+  context: RequestContext,
+): (topic: NamedTopic) => ResolvedTopic | Promise<ResolvedTopic> {
+  if (!usesTopicIds) return ({ name }) => ({ stream: streamName(name), id: 0 })
+  let caughtUp: Promise<void> | null = null
+  const known = (topicId: Buffer) => {
+    const found = knownTopicWithId(topicId, context)
+    return found === null ? null : { stream: found.name, id: found.id }
+  }
+  const later = async (topicId: Buffer) => {
+    caughtUp ??= context.service.streams.catchUp()
+    await caughtUp
+    const found = known(topicId)
+    if (found === null) throw unknownTopicId(topicId)
+    return found
+  }
+  return ({ topicId }) => known(topicId) ?? later(topicId)
+}
+
+/** A topic that is gone has an error code of its own if the request names it by ID. */
+export function partitionFailure(error: unknown, usesTopicIds: boolean, context: RequestContext): Failure {
+  const failure = context.failureOf(error)
+  if (!hasCode(error, 'NO_SUCH_STREAM', 'STREAM_REMADE')) return failure
+  return {
+    ...failure,
+    errorCode: errorCodes[usesTopicIds ? 'UNKNOWN_TOPIC_ID' : 'UNKNOWN_TOPIC_OR_PARTITION'],
+  }
 }

@@ -1,30 +1,36 @@
 /** Produce. A batch is acknowledged once it is durable on a majority, whatever `acks` asks for. */
-import { usesAppendTime } from '../../../metadata/topic-configs.ts'
 import { type ClientConnection, defineApi, type RequestContext } from '../api.ts'
 import { defineSchema, type RequestOf, type ResponseOf } from '../codec/message.ts'
-import { array, int16, int32, int64, nullableBytes, nullableString, string, struct } from '../codec/schema.ts'
+import { array, int16, int32, int64, nullableBytes, nullableString, struct } from '../codec/schema.ts'
 import { type Failure, KafkaError } from '../errors.ts'
 import { AppendLine } from './append-line.ts'
 import { noTransactions } from './init-producer-id.ts'
-import { allPartitions, mapPartitions, streamName } from './partitions.ts'
+import {
+  type NamedTopic,
+  partitionFailure,
+  topicFields,
+  topicIdsVersion,
+  topicResolver,
+} from './partitions.ts'
 
 export const produceSchema = defineSchema({
   name: 'Produce',
   key: 0,
   // librdkafka 2.0 compresses only if version 0 is advertised.
-  versions: [0, 7],
+  versions: [0, 13],
+  flexibleSince: 9,
   request: struct({
     transactionalId: nullableString.since(3).default(null),
     acks: int16.default(-1),
     timeoutMs: int32.default(30_000),
     topics: array(
-      struct({ name: string, partitions: array(struct({ partition: int32, records: nullableBytes })) }),
+      struct({ ...topicFields, partitions: array(struct({ partition: int32, records: nullableBytes })) }),
     ),
   }),
   response: struct({
     topics: array(
       struct({
-        name: string,
+        ...topicFields,
         partitions: array(
           struct({
             partition: int32,
@@ -32,6 +38,10 @@ export const produceSchema = defineSchema({
             baseOffset: int64.default(-1),
             logAppendTimeMs: int64.since(2).default(-1),
             logStartOffset: int64.since(5).default(0),
+            recordErrors: array(struct({ batchIndex: int32, errorMessage: nullableString }))
+              .since(8)
+              .default([]),
+            errorMessage: nullableString.since(8).default(null),
           }),
         ),
       }),
@@ -47,6 +57,8 @@ type Response = ResponseOf<typeof produceSchema>
 const versionMin = 3
 /** A request's timeout is raised to this. Some clients send 0 unless they wait for all replicas. */
 const timeoutMsMin = 1_000
+/** Every partition of a response has a message, which may quote a name from the request. */
+const messageLengthMax = 200
 const noBatch = Buffer.alloc(0)
 
 const lines = new WeakMap<ClientConnection, AppendLine>()
@@ -64,29 +76,46 @@ export const produce = defineApi(produceSchema, {
     // A client that wants no response may close the connection as soon as it has sent its records.
     const limits = request.acks === 0 ? { timeoutMs } : { timeoutMs, signal: connection.closedSignal }
     let failure = null as Failure | null
-    const topics = await allPartitions(
-      mapPartitions(request.topics, async (topic, { partition, records }) => {
-        try {
-          const target = { stream: streamName(topic), partition, ...limits }
-          const { offset, start, timestampMs } = await line.append(streams, target, records ?? noBatch)
-          const logAppendTimeMs = usesAppendTime(streams.known(topic) ?? {}) ? timestampMs : undefined
-          return { partition, baseOffset: offset, logStartOffset: start, logAppendTimeMs }
-        } catch (error) {
-          failure = context.failureOf(error)
-          return { partition, errorCode: failure.errorCode }
-        }
-      }),
+    const usesTopicIds = context.version >= topicIdsVersion
+    const resolve = topicResolver(usesTopicIds, context)
+    const append = async (
+      topic: NamedTopic,
+      { partition, records }: Request['topics'][number]['partitions'][number],
+    ) => {
+      try {
+        const appended = await line.append(
+          streams,
+          () => resolve(topic),
+          { partition, ...limits },
+          records ?? noBatch,
+        )
+        const { offset, start, timestampMs } = appended
+        return { partition, baseOffset: offset, logStartOffset: start, logAppendTimeMs: timestampMs }
+      } catch (error) {
+        failure = partitionFailure(error, usesTopicIds, context)
+        return failed(partition, failure)
+      }
+    }
+    const topics = await Promise.all(
+      request.topics.map(async topic => ({
+        ...topic,
+        partitions: await Promise.all(topic.partitions.map(partition => append(topic, partition))),
+      })),
     )
     return respond(request, { topics }, failure, context)
   },
   reject(request, failure, context) {
-    const topics = mapPartitions(request.topics, (_, { partition }) => ({
-      partition,
-      errorCode: failure.errorCode,
+    const topics = request.topics.map(topic => ({
+      ...topic,
+      partitions: topic.partitions.map(({ partition }) => failed(partition, failure)),
     }))
     return respond(request, { topics }, failure, context)
   },
 })
+
+function failed(partition: number, { errorCode, errorMessage }: Failure) {
+  return { partition, errorCode, errorMessage: errorMessage.slice(0, messageLengthMax) }
+}
 
 function check({ transactionalId, acks }: Request, { version }: RequestContext): void {
   if (version < versionMin)

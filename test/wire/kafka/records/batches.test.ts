@@ -4,8 +4,11 @@ import { setImmediate } from 'node:timers/promises'
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { RoundhouseError } from '../../../../src/errors.ts'
+import { asPackedRecords, hasBatch } from '../../../../src/keyspace/streams/compressed-batch.ts'
+import { expandRun } from '../../../../src/keyspace/streams/expand.ts'
 import {
   decodeRecord,
+  decodeStored,
   encodeRecord,
   encodeRecords,
   keepRecord,
@@ -14,17 +17,16 @@ import {
 } from '../../../../src/keyspace/streams/record.ts'
 import { RecordPositions } from '../../../../src/keyspace/streams/record-positions.ts'
 import { deferred } from '../../../../src/lib/deferred.ts'
-import { unpack } from '../../../../src/lib/packed.ts'
+import { type Packed, unpack } from '../../../../src/lib/packed.ts'
 import { Slices } from '../../../../src/lib/slices.ts'
 import type { StreamService } from '../../../../src/node/ports.ts'
 import { CallOrder } from '../../../../src/node/routing/call-order.ts'
+import { compressRecords } from '../../../../src/node/streams/compress.ts'
 import { errorCodes, type KafkaErrorName } from '../../../../src/wire/kafka/errors.ts'
 import { AppendLine, appendLineLimits } from '../../../../src/wire/kafka/records/append-line.ts'
-import { decompress, loadCodec } from '../../../../src/wire/kafka/records/compression.ts'
 import { decodeBatch } from '../../../../src/wire/kafka/records/decode-batch.ts'
-import { encodeBatch } from '../../../../src/wire/kafka/records/encode-batch.ts'
-import { batchOf, type KafkaRecord, recordsOf, sealed } from './batches.ts'
-import { compressedTexts, plainText } from './compressed.ts'
+import { encodeBatches } from '../../../../src/wire/kafka/records/encode-batch.ts'
+import { batchOf, type KafkaRecord, kafkaRecord, recordsOf, sealed } from './batches.ts'
 
 const text = fc.oneof(
   fc.constant(''),
@@ -51,6 +53,10 @@ const bodyOf = ({ key, value, headers, timestampMs }: KafkaRecord) => ({
   producerTimestampMs: timestampMs,
 })
 const stamped = (record: Uint8Array) => keepRecord(record, recordStamp(77, 1))
+function encodeBatch(found: Parameters<typeof encodeBatches>[0], from: number, isCompacted: boolean) {
+  const { batches, next } = encodeBatches(found, from, isCompacted ? { isCompacted } : {}, 0)
+  return { bytes: Buffer.concat(batches), next }
+}
 const failure = (name: KafkaErrorName) => ({ errorCode: errorCodes[name] })
 
 describe('a record batch', () => {
@@ -146,16 +152,107 @@ describe('a record batch', () => {
   })
 })
 
+describe('a compressed batch', () => {
+  const padding = { value: 'x'.repeat(5_000) }
+  const gzip = { attributes: 1, compress: gzipSync }
+  const kept = (batch: Buffer) => decodeBatch(batch, { keepsCompression: true }).records
+  const storedOf = (packed: Uint8Array) => Slices.of(unpack(packed).map(stamped))
+  const fetched = (packed: Uint8Array, from = 0) =>
+    encodeBatch({ stored: storedOf(packed), offsets: null }, from, false)
+  const expanded = ({ bytes, count }: Packed) =>
+    expandRun({ from: 0, to: count, items: storedOf(bytes) }, 0, count, 1 << 24).views()
+
+  it('reaches a Kafka consumer with the same compressed bytes, and other consumers as the same records', () =>
+    fc.assert(
+      fc.property(batches, given => {
+        const records = [...given, kafkaRecord(padding)]
+        const batch = batchOf(records, gzip)
+        const packed = kept(batch)
+        const { bytes, next } = fetched(packed.bytes, 2 ** 40)
+        assert.deepEqual([bytes.subarray(61), next], [batch.subarray(61), 2 ** 40 + records.length])
+        assert.deepEqual(
+          recordsOf(bytes),
+          records.map((record, i) => ({ ...record, offset: 2 ** 40 + i })),
+        )
+        assert.deepEqual(expanded(packed), unpack(encodeRecords(records.map(bodyOf)).bytes).map(stamped))
+      }),
+    ))
+
+  it('has the time of its append if its producer gave none', () => {
+    const untimed = [{ ...padding, timestampMs: -1 }, { timestampMs: -1 }]
+    const replaced = [{ ...padding, timestampMs: 5 }, { timestampMs: 9 }]
+    for (const packed of [
+      kept(batchOf(untimed, gzip)),
+      kept(batchOf(replaced, { ...gzip, attributes: 9 })),
+    ]) {
+      assert.ok(hasBatch(packed.bytes))
+      assert.deepEqual(
+        recordsOf(fetched(packed.bytes).bytes).map(each => each.timestampMs),
+        [77, 77],
+      )
+      assert.deepEqual(
+        expanded(packed).map(each => decodeStored(each).producerTimestampMs),
+        [undefined, undefined],
+      )
+    }
+  })
+
+  it('is converted if consumers would see other offsets or times in it, or if it is no smaller', () => {
+    // The fifth byte is the offset delta of the first record.
+    const misnumbered = { ...gzip, compress: (body: Buffer) => gzipSync(body.fill(8, 4, 5)) }
+    for (const batch of [
+      batchOf([padding], misnumbered),
+      batchOf([padding, { timestampMs: -1 }], gzip),
+      batchOf(['a'], gzip),
+    ])
+      assert.deepEqual(kept(batch), decodeBatch(batch).records)
+  })
+
+  it('that a node builds gives back exactly its records', () => {
+    const bodies = fc.array(
+      fc.record({
+        record: batches.map(([record]) => bodyOf(record!)),
+        changes: fc.constantFrom(
+          {},
+          {},
+          { type: 7 },
+          { producerTimestampMs: undefined },
+          { isNull: undefined },
+        ),
+      }),
+      { minLength: 1, maxLength: 12 },
+    )
+    fc.assert(
+      fc.property(bodies, fc.constantFrom('gzip', 'snappy'), (given, codec) => {
+        const plain = encodeRecords(
+          given.flatMap(({ record, changes }) => Array(9).fill({ ...record, ...changes })),
+        )
+        const packed = compressRecords(codec, [plain])
+        assert.ok(packed.bytes.length <= plain.bytes.length)
+        assert.equal(asPackedRecords(packed.bytes).count, plain.count)
+        assert.deepEqual(expanded(packed), unpack(plain.bytes).map(stamped))
+      }),
+    )
+  })
+})
+
 describe('the batches of a connection', () => {
-  const target = { stream: 's', partition: 0, timeoutMs: 1_000 }
+  const target = { partition: 0, timeoutMs: 1_000 }
   function lineOf(produceEncoded: StreamService['produceEncoded']) {
     const held = { bytes: 0 }
     const charge = (bytes: number) => {
       held.bytes += bytes
     }
     const line = new AppendLine({ order: new CallOrder(), charge })
-    const streams = { produceEncoded, known: () => ({ name: 's', createdMs: 5 }) } as unknown as StreamService
-    return { held, append: (batch: Buffer) => line.append(streams, target, batch) }
+    const streams = {
+      produceEncoded,
+      keepsCompression: () => false,
+      known: () => ({ name: 's', createdMs: 5 }),
+    } as unknown as StreamService
+    return {
+      held,
+      append: (batch: Buffer) => line.append(streams, () => ({ stream: 's', id: 0 }), target, batch),
+    }
   }
 
   it('overlap until their expanded size reaches the limit', async () => {
@@ -190,14 +287,4 @@ describe('the batches of a connection', () => {
     await assert.rejects(send(0), { code: 'NO_LEADER' })
     await assert.rejects(send(1), { code: 'PRODUCER_UNKNOWN' })
   })
-})
-
-describe('decompression', () => {
-  for (const [name, codec, bytes] of compressedTexts)
-    it(`reads ${name} up to the limit, and rejects it if it is incomplete`, async () => {
-      await loadCodec(codec)
-      assert.ok(plainText.equals(decompress(codec, bytes, plainText.length)))
-      assert.throws(() => decompress(codec, bytes, plainText.length - 1), failure('MESSAGE_TOO_LARGE'))
-      assert.throws(() => decompress(codec, bytes.subarray(0, -5), 1 << 20), failure('INVALID_RECORD'))
-    })
 })

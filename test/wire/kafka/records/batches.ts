@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { crc32c } from '@node-rs/crc32'
 import type { BatchSequence } from '../../../../src/keyspace/streams/producers.ts'
+import { codecOf, decompress } from '../../../../src/lib/compression/codecs.ts'
 
 /** Strings are latin1, so that they can hold any bytes. */
 export interface KafkaRecord {
@@ -82,11 +83,16 @@ export function sealed(batch: Buffer): Buffer {
   return batch
 }
 
-/** Decodes any number of uncompressed batches, and checks their headers. */
+/** Decodes any number of batches, and checks their headers. */
 export function recordsOf(bytes: Buffer | null): (KafkaRecord & { readonly offset: number })[] {
   if (bytes === null || bytes.length === 0) return []
-  const batch = bytes.subarray(0, 12 + bytes.readInt32BE(8))
-  assert.equal(batch.readUInt32BE(17), crc32c(batch.subarray(21)))
+  const sent = bytes.subarray(0, 12 + bytes.readInt32BE(8))
+  assert.equal(sent.readUInt32BE(17), crc32c(sent.subarray(21)))
+  const codec = codecOf(sent[22]! & 7)
+  const batch =
+    codec === undefined
+      ? sent
+      : Buffer.concat([sent.subarray(0, 61), decompress(codec, sent.subarray(61), 1 << 24)!])
   let at = 61
   const number = () => {
     let value = 0n
@@ -118,5 +124,5 @@ export function recordsOf(bytes: Buffer | null): (KafkaRecord & { readonly offse
     Number(batch.readBigInt64BE(35)),
     records.reduce((max, each) => Math.max(max, each.timestampMs), 0),
   )
-  return [...records, ...recordsOf(bytes.subarray(batch.length))]
+  return [...records, ...recordsOf(bytes.subarray(sent.length))]
 }

@@ -47,7 +47,7 @@ describe('Produce and Fetch', () => {
         'versions',
         batchOf([`v${version}`]),
         0,
-        3 + (version % 5),
+        version,
       )
       const found = await fetchFrom(clients[(version + 1) % 3]!, 'versions', offset, { version })
       assert.deepEqual(

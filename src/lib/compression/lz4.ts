@@ -1,6 +1,6 @@
 /**
  * Decodes the LZ4 frame format. The libraries either cannot limit their output or cannot read blocks that refer to
- * earlier ones. The frame's checksums are skipped, because the batch's own covers the same bytes.
+ * earlier ones. It is strict, because consumers' decoders get the frames that it accepts.
  *
  * ```
  *  frame     magic:4  flags:1  block size:1  [content size:8]  checksum:1  blocks  0:4  [checksum:4]
@@ -8,13 +8,14 @@
  *  sequence  token:1  [more literal length]  literals, and unless the block ends:  distance:2  [more match length]
  * ```
  */
-import { ByteReader, Malformed } from '../../../lib/byte-reader.ts'
-import type { Bytes } from '../../../lib/bytes.ts'
-import { copyBytes } from './batch-format.ts'
+import { ByteReader, Malformed } from '../byte-reader.ts'
+import { type Bytes, copyBytes, plainBytes } from '../bytes.ts'
+import { xxh32 } from './xxh32.ts'
 
 const magic = 0x184d_2204
 const frameFlags = {
   version: 0xc0,
+  independentBlocks: 32,
   blockChecksums: 16,
   contentSize: 8,
   contentChecksum: 4,
@@ -22,10 +23,25 @@ const frameFlags = {
 } as const
 const version1 = 0x40
 const matchBytesMin = 4
+/** Up to this length a loop is faster than a call. */
+const matchLoopBytesMax = 32
 
 /** Returns null if the output would exceed `bytesMax`. Throws Malformed. */
 export function decodeLz4(input: Bytes, bytesMax: number): Bytes | null {
   return new Lz4Decoder(input, bytesMax).decode()
+}
+
+/** Whether valid input is one frame of independent blocks, which is all that Kafka's Java client reads. */
+export function isPortableLz4(input: Buffer): boolean {
+  const flags = input[4]!
+  const sumBytes = (flag: number) => ((flags & flag) === 0 ? 0 : 4)
+  let at = (flags & frameFlags.contentSize) === 0 ? 7 : 15
+  while (input.readUInt32LE(at) !== 0)
+    at += 4 + (input.readUInt32LE(at) % 2 ** 31) + sumBytes(frameFlags.blockChecksums)
+  return (
+    (flags & frameFlags.independentBlocks) !== 0 &&
+    at + 4 + sumBytes(frameFlags.contentChecksum) === input.length
+  )
 }
 
 class Lz4Decoder {
@@ -34,9 +50,11 @@ class Lz4Decoder {
   private readonly bytesMax: number
   private out = new Uint8Array(0)
   private length = 0
+  /** The first byte of the output that a match may refer to. */
+  private window = 0
 
   constructor(input: Bytes, bytesMax: number) {
-    this.input = input
+    this.input = plainBytes(input)
     this.reader = new ByteReader(input)
     this.bytesMax = bytesMax
   }
@@ -50,16 +68,33 @@ class Lz4Decoder {
   private frame(): boolean {
     const { reader } = this
     if (this.uint32() !== magic) throw new Malformed('it does not start with an LZ4 frame')
+    const header = reader.at
     const flags = reader.byte()
     if ((flags & (frameFlags.version | frameFlags.dictionary)) !== version1)
       throw new Malformed(`frame flags ${flags}`)
-    reader.skip((flags & frameFlags.contentSize) === 0 ? 2 : 10)
+    const sizeCode = reader.byte()
+    if ((sizeCode & 0xcf) !== 0x40) throw new Malformed(`block size code ${sizeCode}`)
+    const blockBytesMax = 2 ** (8 + (sizeCode >> 3))
+    const declared = (flags & frameFlags.contentSize) === 0 ? 0 : this.uint32() + this.uint32() * 2 ** 32
+    if (((xxh32(this.input.subarray(header, reader.at)) >> 8) & 0xff) !== reader.byte())
+      throw new Malformed('the header does not match its checksum')
+    const start = this.length
     for (let size = this.uint32(); size !== 0; size = this.uint32()) {
-      if (!(size >= 2 ** 31 ? this.literals(size - 2 ** 31) : this.block(reader.at + size))) return false
-      if ((flags & frameFlags.blockChecksums) !== 0) reader.skip(4)
+      const [from, before] = [reader.at, this.length]
+      this.window = (flags & frameFlags.independentBlocks) === 0 ? start : before
+      if (!(size >= 2 ** 31 ? this.literals(size - 2 ** 31) : this.block(from + size))) return false
+      if (Math.max(reader.at - from, this.length - before) > blockBytesMax)
+        throw new Malformed(`a block exceeds ${blockBytesMax} bytes`)
+      if ((flags & frameFlags.blockChecksums) !== 0) this.verify(this.input.subarray(from, reader.at))
     }
-    if ((flags & frameFlags.contentChecksum) !== 0) reader.skip(4)
+    if ((flags & frameFlags.contentChecksum) !== 0) this.verify(this.out.subarray(start, this.length))
+    if (declared !== 0 && declared !== this.length - start)
+      throw new Malformed('a frame does not have its declared size')
     return true
+  }
+
+  private verify(bytes: Bytes): void {
+    if (this.uint32() !== xxh32(bytes)) throw new Malformed('a frame does not match its checksum')
   }
 
   private block(end: number): boolean {
@@ -83,11 +118,14 @@ class Lz4Decoder {
   }
 
   private match(distance: number, count: number): boolean {
-    if (distance === 0 || distance > this.length) throw new Malformed(`a match at distance ${distance}`)
+    if (distance === 0 || distance > this.length - this.window)
+      throw new Malformed(`a match at distance ${distance}`)
     if (!this.reserve(count)) return false
     const { out, length } = this
-    // A match may overlap its own output, so it is copied byte by byte.
-    for (let at = length; at < length + count; at++) out[at] = out[at - distance]!
+    // A match that overlaps its own output must be copied byte by byte.
+    if (count > matchLoopBytesMax && distance >= count)
+      out.copyWithin(length, length - distance, length - distance + count)
+    else for (let at = length; at < length + count; at++) out[at] = out[at - distance]!
     this.length += count
     return true
   }

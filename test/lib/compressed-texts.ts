@@ -1,6 +1,7 @@
 /** One text in every compressed form. The LZ4 and zstd forms come from the reference libraries. */
 import { gzipSync } from 'node:zlib'
 import snappy from 'snappyjs'
+import { type Codec, compress } from '../../src/lib/compression/codecs.ts'
 
 export const plainText = Buffer.from(Array.from({ length: 10_000 }, (_, i) => `record ${i % 7}, `).join(''))
 
@@ -120,22 +121,11 @@ const zstdWithoutSize =
   '5ZS7nHKXU+5yyl1OucspdznlLqfc5ZS7nHKXU+5yyl1OucspdznlLqfcZacPqBQA//sA478AFGAABOB/AAAAAAAAAAAAgAYkyP7/' +
   '/x8='
 
-export function snappyFramed(bytes: Buffer): Buffer {
-  const parts = [Buffer.from('\x82SNAPPY\0\0\0\0\x01\0\0\0\x01', 'latin1')]
-  for (let at = 0; at < bytes.length; at += 32_768) {
-    const block = snappy.compress(bytes.subarray(at, at + 32_768))
-    const size = Buffer.alloc(4)
-    size.writeInt32BE(block.length)
-    parts.push(size, Buffer.from(block))
-  }
-  return Buffer.concat(parts)
-}
-
-export const compressedTexts: readonly (readonly [name: string, codec: number, bytes: Buffer])[] = [
-  ['gzip', 1, gzipSync(plainText)],
-  ['snappy', 2, snappy.compress(plainText)],
-  ["snappy in Java's framing", 2, snappyFramed(plainText)],
-  ['LZ4', 3, Buffer.from(lz4, 'base64')],
-  ['zstd', 4, Buffer.from(zstd, 'base64')],
-  ['zstd without a content size', 4, Buffer.from(zstdWithoutSize, 'base64')],
+export const compressedTexts: readonly (readonly [name: string, codec: Codec, bytes: Buffer])[] = [
+  ['gzip', 'gzip', gzipSync(plainText)],
+  ['snappy', 'snappy', snappy.compress(plainText)],
+  ["snappy in Java's framing", 'snappy', Buffer.from(compress('snappy', plainText))],
+  ['LZ4', 'lz4', Buffer.from(lz4, 'base64')],
+  ['zstd', 'zstd', Buffer.from(zstd, 'base64')],
+  ['zstd without a content size', 'zstd', Buffer.from(zstdWithoutSize, 'base64')],
 ]
