@@ -7,10 +7,10 @@ import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { spaceForStreams } from './disk-space.ts'
 import { type Context, failedOf, measure, nodesCpuOf, type Suite, withCluster } from './suite.ts'
 
-const shape = { valueBytes: 1_024, partitions: 8 }
+export const shape = { valueBytes: 1_024, partitions: 8 }
 const batchRecords = 100
 const requestsInFlight = 64
-const endToEndRate = 1_000
+export const endToEndRate = 1_000
 /** These keep the suite within 90 seconds. */
 const limits = { warmUpMs: 1_500, durationMs: 4_000, rounds: 3 }
 /** The interpreters that `.ci/install` provides, with the newer librdkafka first. */
@@ -20,7 +20,7 @@ const run = promisify(execFile)
 
 type Workload = 'produce' | 'consume' | 'end-to-end'
 
-interface Measured {
+export interface Measured {
   readonly workload: Workload
   readonly client: string
   readonly perSecond: number
@@ -28,6 +28,8 @@ interface Measured {
   readonly clientCpuUs: number
   readonly p50: number | null
   readonly p99: number | null
+  /** The bytes that librdkafka has sent. */
+  readonly sentBytes?: number
 }
 
 export const kafka: Suite = {
@@ -95,11 +97,16 @@ export const kafka: Suite = {
   },
 }
 
+export async function nodesCpuS(cluster: OwnCluster): Promise<number> {
+  const stats = await Promise.all(cluster.nodes.map(({ address }) => cluster.bench.stats(address)))
+  return stats.reduce((sum, each) => sum + (each?.cpuS ?? Number.NaN), 0)
+}
+
 function median(results: readonly Measured[]): Measured {
   return [...results].sort((a, b) => a.perSecond - b.perSecond)[results.length >> 1]!
 }
 
-async function findPython(): Promise<string> {
+export async function findPython(): Promise<string> {
   for (const python of pythons)
     if (
       await run(python, ['-c', 'import confluent_kafka']).then(
@@ -111,7 +118,7 @@ async function findPython(): Promise<string> {
   throw new Error('confluent_kafka is not installed: run .ci/install')
 }
 
-async function withGrpc(context: Context, cluster: OwnCluster, workload: Workload): Promise<Measured> {
+export async function withGrpc(context: Context, cluster: OwnCluster, workload: Workload): Promise<Measured> {
   const isLatency = workload === 'end-to-end'
   const [result] = await measure(context, cluster, {
     ...shape,
@@ -135,18 +142,15 @@ async function withGrpc(context: Context, cluster: OwnCluster, workload: Workloa
   }
 }
 
-async function withKafka(
+export async function withKafka(
   { options, print, signal }: Context,
   cluster: OwnCluster,
   python: string,
   workload: Workload,
   topic: string,
+  compression = 'none',
 ): Promise<Measured> {
   print(`${workload}, librdkafka`)
-  const nodesCpuS = async () => {
-    const stats = await Promise.all(cluster.nodes.map(({ address }) => cluster.bench.stats(address)))
-    return stats.reduce((sum, each) => sum + (each?.cpuS ?? Number.NaN), 0)
-  }
   const amounts = [
     shape.partitions,
     shape.valueBytes,
@@ -156,9 +160,9 @@ async function withKafka(
     options.durationMs / 1_000,
   ]
   const args = ['-B', join(import.meta.dirname, 'kafka_load.py'), workload, cluster.nodes[0]!.address, topic]
-  const beforeS = await nodesCpuS()
-  const { stdout } = await run(python, [...args, ...amounts.map(String)], { signal })
-  const found = JSON.parse(stdout) as Record<'perSecond' | 'records' | 'cpuS', number> & {
+  const beforeS = await nodesCpuS(cluster)
+  const { stdout } = await run(python, [...args, ...amounts.map(String), compression], { signal })
+  const found = JSON.parse(stdout) as Record<'perSecond' | 'records' | 'cpuS' | 'sentBytes', number> & {
     version: string
     p50?: number
     p99?: number
@@ -167,9 +171,10 @@ async function withKafka(
     workload,
     client: `librdkafka ${found.version}`,
     perSecond: found.perSecond,
-    nodesCpuUs: (((await nodesCpuS()) - beforeS) * 1e6) / found.records,
+    nodesCpuUs: (((await nodesCpuS(cluster)) - beforeS) * 1e6) / found.records,
     clientCpuUs: (found.cpuS * 1e6) / found.records,
     p50: found.p50 ?? null,
     p99: found.p99 ?? null,
+    sentBytes: found.sentBytes,
   }
 }

@@ -1,9 +1,11 @@
-"""The librdkafka side of kafka.ts. Usage: MODE ADDRESS TOPIC PARTITIONS VALUE_BYTES IN_FLIGHT RATE WARM_UP_S DURATION_S
+"""The librdkafka side of kafka.ts. Usage: MODE ADDRESS TOPIC PARTITIONS VALUE_BYTES IN_FLIGHT RATE WARM_UP_S DURATION_S CODEC
 
+Values are random bytes if CODEC is `none`, and otherwise JSON that compresses about 15 times.
 Prints one JSON object: the records per second in the window, all records, the CPU time, and the latencies if measured.
 """
 import json
 import os
+import random
 import struct
 import sys
 import threading
@@ -14,14 +16,38 @@ from confluent_kafka import Consumer, Producer, TopicPartition, libversion
 mode, address, topic = sys.argv[1:4]
 partitions, value_bytes, in_flight, rate = map(int, sys.argv[4:8])
 warm_up, duration = map(float, sys.argv[8:10])
-values = [os.urandom(value_bytes) for _ in range(256)]
+codec = sys.argv[10]
 errors = []
+sent_bytes = 0
+
+
+def order(choose):
+    """An order with as many items as fit, padded to the size of a value."""
+    fields = {'order': f'{choose.getrandbits(64):016x}', 'customer': choose.randrange(10**6), 'status': 'paid', 'items': []}
+    while len(json.dumps(fields)) < value_bytes - 130:
+        sku = choose.randrange(20)
+        fields['items'].append({'sku': f'SKU-{sku:05}', 'name': f'Product number {sku}', 'quantity': choose.randrange(1, 4),
+                                'price': 100 + 37 * sku, 'currency': 'EUR'})
+    return json.dumps(fields).ljust(value_bytes).encode()
+
+
+if codec == 'none':
+    values = [os.urandom(value_bytes) for _ in range(256)]
+else:
+    # More than fit in a batch, so that none repeats within one.
+    values = [order(random.Random(seed)) for seed in range(2048)]
+
+
+def note_statistics(text):
+    global sent_bytes
+    sent_bytes = json.loads(text)['tx_bytes']
 
 
 def open_producer(**more):
     producer = Producer({
         'bootstrap.servers': address,
         'enable.idempotence': True,
+        'compression.type': codec,
         'queue.buffering.max.messages': in_flight,
         'delivery.report.only.error': True,
         'on_delivery': lambda error, _: error and errors.append(str(error)),
@@ -59,14 +85,14 @@ def measure(step):
 
 
 def produce():
-    producer = open_producer()
+    producer = open_producer(**{'statistics.interval.ms': 250, 'stats_cb': note_statistics})
     sent = 0
 
     def step():
         nonlocal sent
         try:
             for _ in range(100):
-                producer.produce(topic, values[sent % 256], partition=sent // 100 % partitions)
+                producer.produce(topic, values[sent % len(values)], partition=sent // 100 % partitions)
                 sent += 1
             producer.poll(0)
         except BufferError:
@@ -78,6 +104,8 @@ def produce():
     result = measure(step)
     if producer.flush(60) > 0:
         errors.append('records were not acknowledged')
+    time.sleep(0.3)
+    producer.poll(0)
     return {**result, 'records': sent}
 
 
@@ -137,4 +165,4 @@ cpu = time.process_time()
 outcome = {'produce': produce, 'consume': consume, 'end-to-end': end_to_end}[mode]()
 if errors:
     sys.exit(f'{len(errors)} errors, such as: {errors[0]}')
-print(json.dumps({**outcome, 'cpuS': time.process_time() - cpu, 'version': libversion()[0]}))
+print(json.dumps({**outcome, 'sentBytes': sent_bytes, 'cpuS': time.process_time() - cpu, 'version': libversion()[0]}))

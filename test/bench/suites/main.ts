@@ -21,6 +21,7 @@ import { floor } from './floor.ts'
 import { keys, nodes, shards, values } from './growth.ts'
 import { idle, move } from './idle-and-move.ts'
 import { kafka } from './kafka.ts'
+import { kafkaCost, kafkaParts } from './kafka-cost.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
 import { nats } from './nats.ts'
@@ -40,6 +41,7 @@ const suites: readonly Suite[] = [
     quick,
     streams,
     kafka,
+    kafkaCost,
     nats,
     transactions,
     queues,
@@ -97,6 +99,8 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --queue-parts rate,rate-sharded,failover,failover-redis
                                 parts of the queues suite; failover-sharded adds failovers in database 0
   --queue-duration 4s           duration of each of the --rounds runs for a rate; --queue-jobs 10000 in the failover parts
+  --kafka-parts compressed,records,partitions
+                                parts of the kafka-cost suite; --baseline PATH also measures another build's main.js
   --limit 30m                   time limit for each suite
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
@@ -146,6 +150,8 @@ const { values: flags, positionals } = parseArgs({
     move: { type: 'string', default: '100MiB' },
     'move-rate': { type: 'string', default: '500' },
     'move-quiet': { type: 'string', default: '10s' },
+    'kafka-parts': { type: 'string', default: kafkaParts.join(',') },
+    baseline: { type: 'string', default: '' },
     limit: { type: 'string', default: '30m' },
     out: { type: 'string', default: 'docs/plots' },
     help: { type: 'boolean', default: false },
@@ -184,6 +190,8 @@ function optionsOf(): SuiteOptions {
     things: one('things'),
     areaShards: list('area-shards'),
     floorPath: flags.floor === '' ? null : resolve(flags.floor),
+    baselinePath: flags.baseline === '' ? null : resolve(flags.baseline),
+    kafkaParts: flags['kafka-parts'].split(','),
     floorRounds: one('floor-rounds'),
     expiryKeys: one('expiry-keys'),
     expiryNodes: list('expiry-nodes'),
@@ -214,6 +222,10 @@ async function main(): Promise<number> {
     violations.push(`--floor: ${options.floorPath} does not exist`)
   for (const part of options.queueParts.filter(part => !queueParts.includes(part)))
     violations.push(`--queue-parts: expected ${queueParts.join(', ')}, got ${JSON.stringify(part)}`)
+  for (const part of options.kafkaParts.filter(part => !kafkaParts.includes(part)))
+    violations.push(`--kafka-parts: expected ${kafkaParts.join(', ')}, got ${JSON.stringify(part)}`)
+  if (options.baselinePath !== null && !existsSync(options.baselinePath))
+    violations.push(`--baseline: ${options.baselinePath} does not exist`)
   const limitMs = one('limit', parseDuration)
   const given = isForPage && positionals.length > 1 ? positionals.slice(1) : positionals
   const named = given.length === 0 ? ['quick'] : given

@@ -23,6 +23,9 @@ export interface SuiteOptions {
   /** The program of the floor suite (floor.ts), or null. */
   readonly floorPath: string | null
   readonly floorRounds: number
+  /** The `main.js` of another build, which the kafka-cost suite also measures, or null. */
+  readonly baselinePath: string | null
+  readonly kafkaParts: readonly string[]
   readonly inFlight: readonly number[]
   readonly nodes: readonly number[]
   readonly shards: readonly number[]
