@@ -220,6 +220,10 @@ const definitions = {
     'exhausted',
     f => `OVERLOADED ${f.what}: the limit is ${f.max}; slow down and try again`,
   ),
+  STALLED: define<{ shard: number }>(
+    'unavailable',
+    f => `TRYAGAIN the transaction was not applied: long scripts or commands are holding up shard ${f.shard}`,
+  ),
   SLOW_SUBSCRIBER: define<{ max: number }>(
     'exhausted',
     f =>

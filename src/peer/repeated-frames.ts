@@ -29,6 +29,7 @@ function isRepeat({ group, message: a }: PeerMessage, known: PeerMessage): boole
     a.index === b.index &&
     a.commit === b.commit &&
     a.leaderCommit === b.leaderCommit &&
+    a.reject === b.reject &&
     a.context.length === 0
   )
 }

@@ -16,6 +16,8 @@ const smallShare = 1 / 1024
 /** A follower applies without delay for this long after a read. Watches and blocked consumers read every second. */
 const readMs = 5_000
 
+const mayApply = ({ rules }: Replica) => rules.apply === 'go' || rules.apply === 'finish'
+
 /**
  * Applies committed entries and serves the reads that wait for them.
  *
@@ -74,7 +76,7 @@ export class Applier {
     for (const replica of released) this.held.delete(replica)
     // Released replicas run in this turn. By the next one, another checkpoint could hold them again.
     for (const replica of released.length === 0 ? dirty : new Set([...released, ...dirty])) {
-      if (replica.halted !== null || replica.isInstalling) continue
+      if (!mayApply(replica)) continue
       if (this.backlog.size > 0 && this.backlog.has(replica)) continue
       if (this.mayGather(replica, nowMs) && !isDue(replica) && !isShortOfMemory) this.finish(replica, true)
       else if (this.seenMs - nowMs > turnMsMax) this.backlog.add(replica)
@@ -93,6 +95,7 @@ export class Applier {
 
   /** A shard that holds and adds next to nothing does not wait, because the checkpoint of a large write takes seconds. */
   private mustWaitForMemory(replica: Replica): boolean {
+    if (replica.rules.apply === 'finish') return false
     const { freeSpace, memtablesBytesMax = 0 } = this.options
     const isSmall = replica.unwrittenBytes + replica.gatheredBytes < smallShare * memtablesBytesMax
     return !isSmall && freeSpace?.isOfUsers(replica.group) !== false
@@ -105,7 +108,7 @@ export class Applier {
     const waiting = [...this.backlog]
     for (const replica of waiting) {
       this.backlog.delete(replica)
-      if (replica.halted === null && !replica.isInstalling) this.advance(replica, untilMs, isShortOfMemory)
+      if (mayApply(replica)) this.advance(replica, untilMs, isShortOfMemory)
       this.backlogEndedMs = this.seenMs = clock.now()
       if (this.seenMs > untilMs) break
     }
@@ -137,7 +140,7 @@ export class Applier {
     for (const replica of [...this.deferred].sort((a, b) => rank(a) - rank(b))) {
       if (this.budget.isSpent || scriptSteps() - stepsBefore >= scriptStepsMax) break
       this.deferred.delete(replica)
-      if (replica.halted !== null || replica.isInstalling) continue
+      if (!mayApply(replica)) continue
       this.finish(replica, this.apply(replica, this.options.clock.now() + applyBudgetMs, this.budget))
       // Writes can wait behind seconds of sweeps that an earlier, large write has paid for (sweep-debt.ts).
       if (replica.hasCommitted) replica.noteBusy()
@@ -164,7 +167,7 @@ export class Applier {
     const nowMs = this.options.clock.now()
     const hasGathered = replica.hasCommitted && this.mayGather(replica, nowMs)
     replica.readAtMs = nowMs
-    if (!hasGathered || replica.halted !== null || replica.isInstalling || this.loop.isStopped) return
+    if (!hasGathered || !mayApply(replica) || this.loop.isStopped) return
     try {
       this.apply(replica, Number.POSITIVE_INFINITY, this.budget)
       this.loop.touch(replica)

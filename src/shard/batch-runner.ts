@@ -5,14 +5,13 @@ import { JobRunner } from '../commands/effects/runner.ts'
 import type { Envelope } from '../commands/machine/envelope.ts'
 import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import type { StateMachine } from '../commands/machine/machine.ts'
-import { unloadEngine } from '../commands/scripts/engine.ts'
-import { Outlasted, shortRun } from '../commands/scripts/supervision.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { type Write, withdraw } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
+import { runShort } from './short-runs.ts'
 
 const batchLimits = {
   writesMax: 256,
@@ -137,26 +136,9 @@ export class BatchRunner {
 
   /** Returns null if the job is too long for the main thread. */
   private runShort(runner: JobRunner, job: Job): Effects | null {
-    const { clock, log } = this.options
-    try {
-      return runner.run(
-        job,
-        shortRun(() => clock.now()),
-      )
-    } catch (error) {
-      if (error instanceof Outlasted) return null
-      if (isError(error)) throw error
-      // Nothing outside the runner has changed, and no other replica repeats the fault, so only this call fails.
-      log.error('a script or command failed unexpectedly', {
-        group: this.replica.group,
-        error: (error as Error).stack,
-      })
-      runner.drop()
-      unloadEngine()
-      const failure = new RoundhouseError('SCRIPT_ERROR', {
-        text: 'ERR internal error: the leader logged the cause',
-      })
-      return onlyResult(rejectionOf(failure, job.revision), true)
-    }
+    const outcome = runShort(this.options, this.replica.group, supervisor => runner.run(job, supervisor))
+    if (!(outcome instanceof Error)) return outcome
+    runner.drop()
+    return onlyResult(rejectionOf(outcome, job.revision), true)
   }
 }

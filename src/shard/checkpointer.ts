@@ -130,7 +130,7 @@ export class Checkpointer {
   /** In priority order: a pending VERIFY, corrupt entries, a full journal, then any replica that is due. */
   private candidate(): Replica | null {
     for (const replica of this.replicas.all())
-      if (replica.markedAt !== null && replica.halted === null && !replica.isInstalling) return replica
+      if (replica.markedAt !== null && replica.rules.checkpoint === 'go') return replica
     const broken = this.withBrokenEntries()
     if (broken !== null) return broken
     for (const id of this.options.journal.pinnedBy()) {
@@ -226,7 +226,7 @@ export class Checkpointer {
   }
 
   private isBehind(replica: Replica): boolean {
-    if (replica.halted !== null || replica.isInstalling || replica.isPartial) return false
+    if (replica.rules.checkpoint !== 'go') return false
     return replica.appliedIndex > (replica.state.checkpointed?.index ?? 0)
   }
 

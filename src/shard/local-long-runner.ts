@@ -1,14 +1,14 @@
 import type { CommandTable } from '../commands/command.ts'
-import { runJob } from '../commands/effects/runner.ts'
+import { runLongJob } from '../commands/effects/long-job.ts'
 import { isError, RoundhouseError } from '../errors.ts'
-import type { LongRunner } from './ports.ts'
+import type { LongRunner } from './long-runner.ts'
 
 const localLimits = { steps: 100_000_000, memoryBytes: 64 * 1024 * 1024 } as const
 
-/** Runs long writes on the calling thread, for a host without threads. Its limit counts steps, so a run is repeatable. */
+/** Runs long jobs on the calling thread, for a host without threads. Its limit counts steps, so a run is repeatable. */
 export function localLongRunner(table: CommandTable, schedule: (run: () => void) => void): LongRunner {
   return {
-    start({ rows, job }, done) {
+    start({ rows, job, checkRows }, done) {
       let isCanceled = false
       let spent = 0
       const supervisor = {
@@ -22,14 +22,14 @@ export function localLongRunner(table: CommandTable, schedule: (run: () => void)
       }
       const run = () => {
         try {
-          return runJob(rows, table, job, supervisor)
+          return runLongJob(rows, table, job, supervisor)
         } catch (error) {
           if (!isError(error)) throw error
           return error
         }
       }
       schedule(() => {
-        if (!isCanceled) done(run())
+        if (!isCanceled) done(checkRows?.() ?? run())
       })
       return () => {
         isCanceled = true

@@ -33,6 +33,11 @@ export function withdraw(write: Write): boolean {
   return true
 }
 
+/** Fails writes that will never be applied. */
+export function reject(writes: readonly (Write | null)[], error: RoundhouseError): void {
+  for (const write of writes) write?.settle({ ok: false, error, isDefinite: true })
+}
+
 export interface Read {
   readonly command: Command
   readonly args: readonly Bytes[]

@@ -1,12 +1,16 @@
 import { effectsLevel } from '../commands/effects/job.ts'
 import type { ReadResult, StateMachine } from '../commands/machine/machine.ts'
-import { shortRun } from '../commands/scripts/supervision.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
 import { appended } from '../lib/short-list.ts'
-import type { Read, Settled, Write } from './proposal.ts'
+import { LongReads } from './long-reads.ts'
+import type { LongRunner } from './long-runner.ts'
+import type { Read } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
+import { runShort } from './short-runs.ts'
+import { holdsLocks, stalledError } from './stalls.ts'
 
 /** A leader whose round has not confirmed a read after this many ticks sends Raft heartbeats. */
 const leaderTicksMax = 2
@@ -21,8 +25,10 @@ export interface ReadsOptions {
   readonly machine: StateMachine
   readonly clock: Clock
   readonly level: () => number
-  /** Queues a write and schedules a turn for it. */
-  readonly enqueueWrite: (write: Write) => void
+  readonly log: Logger
+  readonly longRunner: LongRunner
+  /** Schedules a turn for the replica. */
+  readonly touch: () => void
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
   readonly proposeClock: (stampMs: number) => number | null
 }
@@ -49,10 +55,13 @@ export class Reads {
   private queued: Read[] = []
   private requested: Batch[] = []
   private confirmed: Batch[] = []
-  /** Reads of a key that has expired by the wall clock but not by the log clock. They rerun after a clock entry. */
+  /** Confirmed reads that run again, after the clock entry if one is in flight (`awaitClock`). */
   private awaitingClock: Read[] = []
   /** The index of the clock entry in flight, or 0. */
   private clockEntryIndex = 0
+  private readonly long: LongReads
+  /** The long reads whose run has met such a key. */
+  private readonly clockWanted = new WeakSet<Read>()
   /** The number of the latest batch. */
   lastBatch = 0
   /** The latest batch that Raft was asked to confirm. */
@@ -63,6 +72,14 @@ export class Reads {
   constructor(replica: ReplicaView, options: ReadsOptions) {
     this.replica = replica
     this.options = options
+    this.long = new LongReads(replica, {
+      longRunner: options.longRunner,
+      serveAgain: (read, needsClock) => this.serveAgain(read, needsClock),
+    })
+  }
+
+  get hasLongReads(): boolean {
+    return this.long.count > 0
   }
 
   get queuedCount(): number {
@@ -71,13 +88,13 @@ export class Reads {
 
   /** Whether any read has left the queue and is not settled yet. */
   get isWaiting(): boolean {
-    return this.requested.length + this.confirmed.length + this.awaitingClock.length > 0
+    return this.requested.length + this.confirmed.length + this.awaitingClock.length + this.long.count > 0
   }
 
   /** Whether this is a follower that can expect to serve a read sooner than forwarding would. */
   get mayFollow(): boolean {
-    const { raft, halted, isDiverged, isInstalling } = this.replica
-    if (raft.isLeader || raft.lead === 0 || halted !== null || isDiverged || isInstalling) return false
+    const { raft, rules, isDiverged } = this.replica
+    if (raft.isLeader || raft.lead === 0 || rules.read === 'reject' || isDiverged) return false
     if (this.pausedUntilMs !== null && this.options.clock.now() >= this.pausedUntilMs)
       this.pausedUntilMs = null
     return this.pausedUntilMs === null
@@ -128,7 +145,7 @@ export class Reads {
 
   /** Serves the reads whose index is applied until `untilMs`, and at least one. Returns true if none is left. */
   serveApplied(untilMs: number): boolean {
-    if (this.replica.isPartial) return true
+    if (this.replica.rules.read !== 'go') return true
     const { appliedIndex } = this.replica
     if (appliedIndex >= this.clockEntryIndex) {
       this.clockEntryIndex = 0
@@ -194,50 +211,64 @@ export class Reads {
       read.settle({ ok: false, error: this.replica.clockUnknown(), isDefinite: true })
       return
     }
+    const longMs = read.command.mayBeLarge === true ? this.long.timeOf(read) : undefined
+    if (longMs !== undefined) {
+      const isClockBehind = this.clockWanted.has(read) && this.options.machine.logClockMs < longMs
+      if (isClockBehind) this.awaitClock(read, Math.max(longMs, wallNowMs))
+      else this.long.start(read, longMs)
+      return
+    }
     const result = this.run(read, wallNowMs)
     if (result.kind === 'reply') {
       read.settle({ ok: true, replies: [result.reply], index: result.revision })
     } else if (result.kind === 'rejected') {
       if (result.error.code === 'CORRUPT') this.replica.halt(result.error.message)
       read.settle({ ok: false, error: result.error, isDefinite: true })
-    } else if (result.kind === 'outlasted') this.serveAsWrite(read)
-    else {
-      // The key has expired by the wall clock but not by the log clock. The expiry must be committed before it is
-      // reported, or a new leader with a slower clock could bring the key back.
-      this.awaitingClock.push(read)
-      this.clockEntryIndex ||= this.options.proposeClock(wallNowMs) ?? 0
-      if (this.clockEntryIndex === 0) this.failAll()
-    }
+    } else if (result.kind === 'outlasted') this.long.start(read, wallNowMs)
+    else this.awaitClock(read, wallNowMs)
   }
 
-  /** A write can run off the main thread (leader-runs.ts). This one changes nothing, so it is confirmed like a read. */
-  private serveAsWrite(read: Read): void {
-    const { command, args, database, deadline } = read
-    const { level, enqueueWrite } = this.options
-    const operations = [{ command: command.name, args }]
-    const settle = (result: Settled) => read.settle(result)
-    enqueueWrite({ operations, session: null, level: level(), database, deadline, settle })
+  /**
+   * A key has expired by the wall clock but not by the log clock. The expiry must be committed before it is reported, or a
+   * new leader with a slower clock could bring the key back.
+   */
+  private awaitClock(read: Read, wallNowMs: number): void {
+    this.awaitingClock.push(read)
+    this.clockEntryIndex ||= this.options.proposeClock(wallNowMs) ?? 0
+    if (this.clockEntryIndex === 0) this.failAll()
+  }
+
+  private serveAgain(read: Read, needsClock: boolean): void {
+    if (needsClock) this.clockWanted.add(read)
+    this.awaitingClock.push(read)
+    // Its run may have outlived its deadline.
+    this.replica.noteBusy()
+    this.options.touch()
   }
 
   private run(
     { command, args, database }: Read,
     wallNowMs: number,
   ): ReadResult | { readonly kind: 'outlasted' } {
-    const { machine, clock, level } = this.options
+    const { machine, level } = this.options
     if (command.mayBeLarge !== true || level() < effectsLevel)
       return machine.read(command, args, { wallNowMs, database })
-    try {
-      return machine.read(command, args, { wallNowMs, database, supervisor: shortRun(() => clock.now()) })
-    } catch {
-      // Either `Outlasted` or a fault in the interpreter, which recurs in the write and fails only that call.
-      return { kind: 'outlasted' }
-    }
+    const outcome = runShort(this.options, this.replica.group, supervisor =>
+      machine.read(command, args, { wallNowMs, database, supervisor }),
+    )
+    if (outcome instanceof Error) return { kind: 'rejected', error: outcome, revision: machine.revision }
+    return outcome ?? { kind: 'outlasted' }
   }
 
   /** Rejects all pending reads with NOT_LEADER, so that their callers try the leader. */
   failAll(): void {
     const batches = [...this.confirmed, ...this.requested]
-    const reads = [...this.awaitingClock, ...batches.flatMap(batch => batch.reads), ...this.queued]
+    const reads = [
+      ...this.long.abort(),
+      ...this.awaitingClock,
+      ...batches.flatMap(batch => batch.reads),
+      ...this.queued,
+    ]
     this.queued = []
     this.requested = []
     this.confirmed = []
@@ -251,19 +282,25 @@ export class Reads {
 
   /** Fails the reads whose deadline has passed, and falls back if the others have waited too long. */
   tick(nowMs: number): void {
-    const isInTime = (read: Read) => {
-      if (read.deadline > nowMs) return true
-      const error = new RoundhouseError('NO_LEADER', { shard: this.replica.group, waitedMs: 0 })
+    const isInTime = (read: Read, isHeld: boolean) => {
+      const { group, isStalled } = this.replica
+      const { command, args, deadline } = read
+      const mustYield =
+        isHeld && isStalled && holdsLocks({ command: command.name, args }, this.options.level())
+      if (deadline > nowMs && !mustYield) return true
+      const error = mustYield
+        ? stalledError(group)
+        : new RoundhouseError('NO_LEADER', { shard: group, waitedMs: 0 })
       read.settle({ ok: false, error, isDefinite: true })
       return false
     }
     for (const batch of [...this.confirmed, ...this.requested]) {
-      batch.reads = batch.reads.filter(isInTime)
+      batch.reads = batch.reads.filter(read => isInTime(read, this.replica.rules.read === 'wait'))
       batch.ticks++
     }
     this.requested = this.requested.filter(batch => batch.reads.length > 0)
     this.confirmed = this.confirmed.filter(batch => batch.reads.length > 0)
-    this.awaitingClock = this.awaitingClock.filter(isInTime)
+    this.awaitingClock = this.awaitingClock.filter(read => isInTime(read, true))
     const isLate = this.replica.raft.isLeader
       ? this.requested.some(({ number, ticks }) => number > this.lastRaftBatch && ticks >= leaderTicksMax)
       : ((this.confirmed[0] ?? this.requested[0])?.ticks ?? 0) >= followerTicksMax

@@ -9,6 +9,7 @@ import type { JournalRecord, PeerMessage } from './ports.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 import type { SnapshotReceiver } from './snapshot-receiver.ts'
+import { markUnsettled } from './stale-reads.ts'
 
 interface Frame {
   readonly appends: PeerMessage[]
@@ -95,8 +96,7 @@ export class ReadyHandler {
   /** Makes the rows durable, then the journal reset, and then responds. Other storage work waits meanwhile. */
   private install(replica: Replica, snapshot: Snapshot, reset: () => void): void {
     const { host, loop, replicas, snapshotReceiver, onInstalled } = this.options
-    replica.isInstalling = true
-    replica.dropApplicable()
+    replica.startInstall()
     const install = () => snapshotReceiver.install(replica, snapshot, installed)
     const installed = (error: Error | null) => {
       if (replicas.get(replica.id) !== replica) return
@@ -110,7 +110,6 @@ export class ReadyHandler {
       }
       if (isError(error, 'CORRUPT')) {
         // Raft's log already starts after the snapshot, so the replica cannot continue without the rows.
-        replica.isInstalling = false
         replica.halt(error.message)
         return
       }
@@ -118,7 +117,6 @@ export class ReadyHandler {
         host.onFatal(error)
         return
       }
-      replica.isInstalling = false
       replica.installed()
       reset()
       for (const held of replica.heldForInstall.splice(0)) this.dispatch(replica, held)
@@ -149,6 +147,7 @@ export class ReadyHandler {
     }
     const node = replica.nodeOf(message.to)
     if (node === null) return
+    if (message.kind === 'MsgHeartbeat' && !replica.isSettledLeader) markUnsettled(message)
     const sent = { group: replica.group, message }
     if (message.kind === 'MsgHeartbeatResp' && message.index > 0 && this.postpone(node, sent)) return
     const frame = this.frameTo(node)

@@ -1,6 +1,7 @@
 import type { RoundhouseError } from '../errors.ts'
 import type { RawNode } from '../raft/raw-node.ts'
 import type { Configuration } from './configuration.ts'
+import type { Event, Phase, Rules } from './phases.ts'
 import type { ReplicaState } from './ports.ts'
 import type { Read } from './proposal.ts'
 
@@ -12,11 +13,17 @@ export interface ReplicaView {
   readonly raft: RawNode
   readonly configuration: Configuration
   readonly appliedIndex: number
+  readonly appliedTerm: number
+  readonly phase: Phase
+  readonly rules: Rules
   readonly halted: string | null
   readonly isLeader: boolean
   readonly isDiverged: boolean
-  readonly isInstalling: boolean
-  readonly isPartial: boolean
+  readonly isCaughtUpLeader: boolean
+  readonly isSettledLeader: boolean
+  /** See `Writes.isStalled`. */
+  readonly isStalled: boolean
+  advance(event: Event): void
   enqueueRead(read: Read): void
   noteBusy(): void
   nodeOf(replica: number): string | null

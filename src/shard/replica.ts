@@ -37,10 +37,13 @@ import {
   nextConfiguration,
   nodesOf,
 } from './configuration.ts'
-import type { CheckpointMeta, Journal, LongRunner, ReplicaState, RowsDigest } from './ports.ts'
-import type { Read, Settled, UncommittedBudget, Write } from './proposal.ts'
+import type { LongRunner } from './long-runner.ts'
+import { type Event, hasBatch, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
+import type { CheckpointMeta, Journal, ReplicaState, RowsDigest } from './ports.ts'
+import { type Read, reject, type Settled, type UncommittedBudget, type Write } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 import { Reads } from './reads.ts'
+import { type StaleRead, StaleReads } from './stale-reads.ts'
 import { SweepDebt } from './sweep-debt.ts'
 import { Writes } from './writes.ts'
 
@@ -48,7 +51,8 @@ import { Writes } from './writes.ts'
  * One replica: its Raft node, its state machine, and the requests that wait for either.
  *
  * A replica does no I/O and never blocks. The host loop steps messages into it, takes its Ready, and reports what has
- * become durable. Writes are in writes.ts, and linearizable reads in reads.ts. Every request is settled exactly once.
+ * become durable. phases.ts decides what it may do next. Writes are in writes.ts, linearizable reads in reads.ts, and the
+ * others in stale-reads.ts. Every request is settled exactly once.
  */
 export interface ReplicaOptions {
   readonly id: number
@@ -96,8 +100,6 @@ export type RaftLimits = Partial<
   >
 >
 
-/** The maximum difference between two nodes' views of the cluster time. */
-const clocksApartMsMax = 1_000
 /** The most writes, and separately the most reads, queued at one replica. Further ones are rejected. */
 export const queuedMax = 50_000
 /** The most senders outside the configuration that a replica remembers. */
@@ -138,12 +140,11 @@ export class Replica {
   appliedBytes = 0
   /** The writes applied since then that were not the first of their entry. */
   sharingWrites = 0
-  /** Why this replica has halted, or null while it runs. */
-  halted: string | null = null
+  /** Only `advance` changes these two. */
+  phase: Phase = open
+  rules: Rules = rules.open
   /** The leader's log contradicts entries that are committed here. The rows may be the only copy of acknowledged writes. */
   isDiverged = false
-  /** True while a snapshot replaces the rows. Storage messages wait meanwhile. */
-  isInstalling = false
   /** The index of a just-applied VERIFY entry. Applying pauses until a checkpoint has frozen the rows there. */
   markedAt: number | null = null
   /** A caller is waiting for a checkpoint that covers this index. */
@@ -166,6 +167,7 @@ export class Replica {
 
   private readonly options: ReplicaOptions
   private readonly machine: StateMachine
+  private readonly staleReads: StaleReads
   private readonly sweepDebt: SweepDebt
   private sweepEntryIndex: number | null = null
   /** The result of the last sweep that this replica proposed and applied. */
@@ -184,19 +186,6 @@ export class Replica {
   private readonly senders = new Map<number, string>()
   private voters: { readonly of: Configuration; readonly nodes: readonly string[] } | null = null
   private wasLeader = false
-  /** The first complete commit index since startup, as leader or from one. Stale reads wait until it is applied. */
-  private freshFrom: number | null = null
-  private readonly lastAtStart: { readonly index: number; readonly term: number }
-  /** The term whose leader is known to have committed an entry of its own, so that its commit index is complete. */
-  private freshTerm = 0
-  /** A received commit index that is not applied yet, and its arrival time. */
-  private awaited: { readonly index: number; readonly atMs: number } | null = null
-  private caughtUpAtMs = 0
-  /**
-   * The latest time that stale reads used for expiry, in Unix milliseconds. It never decreases, so expired keys stay
-   * expired. It starts as a double so that V8 does not deoptimize on the first timestamp.
-   */
-  private staleMs = Number.NEGATIVE_INFINITY
 
   constructor(options: ReplicaOptions) {
     this.options = options
@@ -225,14 +214,11 @@ export class Replica {
     this.reads = new Reads(this, {
       machine: this.machine,
       clock: options.clock,
+      log,
+      longRunner,
       level: options.level,
-      enqueueWrite: write => {
-        this.enqueueWrite(write)
-        options.touch(this)
-      },
-      // With an index that is already applied, the reads try again in the next turn.
-      proposeClock: stampMs =>
-        this.writes.holdsOwnEntries ? this.appliedIndex : this.writes.proposeOwn(clockEnvelope(stampMs)),
+      touch: () => options.touch(this),
+      proposeClock: stampMs => this.proposeClock(stampMs),
     })
     const storage = new RaftStorage(
       options.journal,
@@ -255,7 +241,28 @@ export class Replica {
       storage,
     )
     const { lastIndex } = this.raft
-    this.lastAtStart = { index: lastIndex, term: storage.term(lastIndex) ?? options.applied.term }
+    this.staleReads = new StaleReads(this, {
+      machine: this.machine,
+      clock,
+      clusterMs: () => this.clusterMs(),
+      lastAtStart: { index: lastIndex, term: storage.term(lastIndex) ?? options.applied.term },
+    })
+  }
+
+  advance(event: Event): void {
+    this.phase = nextPhase(this.phase, event)
+    this.rules = rules[this.phase.kind]
+  }
+
+  /** Why this replica has halted, or null while it runs. */
+  get halted(): string | null {
+    const { phase } = this
+    return phase.kind === 'halted' ? phase.reason : null
+  }
+
+  /** Storage messages wait meanwhile. */
+  get isInstalling(): boolean {
+    return this.phase.kind === 'installing'
   }
 
   get isLeader(): boolean {
@@ -283,34 +290,39 @@ export class Replica {
     return this.machine.revision
   }
 
-  /** Only a part of the next entry is in the rows. Nothing may read or checkpoint them until the rest is. */
   get isPartial(): boolean {
-    return this.machine.isPartial
+    return this.phase.kind === 'partlyApplied'
   }
 
   /** Reads the local rows, however stale. For callers that must not wait for a leader. */
   peek(command: Command, args: readonly Uint8Array[]): Reply | null {
-    if (this.halted !== null || this.isInstalling || this.isPartial) return null
+    if (this.rules.read !== 'go') return null
     const result = this.machine.read(command, args, { wallNowMs: null })
     if (result.kind === 'rejected' && result.error.code === 'CORRUPT') this.halt(result.error.message)
     return result.kind === 'reply' ? result.reply : null
   }
 
   /** A leader that has applied an entry of its own term has applied everything committed earlier (Raft §8). */
-  private get isCaughtUpLeader(): boolean {
+  get isCaughtUpLeader(): boolean {
     return this.isLeader && this.appliedTerm === this.raft.term
   }
 
-  /**
-   * Whether the rows are at least as new as anything this node served or acted on before it restarted. They may be
-   * older until the replica has applied a commit index received from a leader since.
-   */
+  /** Whether this is the leader, and every write that has a timestamp is applied. */
+  get isSettledLeader(): boolean {
+    return this.appliedIndex === this.raft.lastIndex && this.isCaughtUpLeader && !hasBatch(this.phase)
+  }
+
+  get level(): number {
+    return this.options.level()
+  }
+
+  get isStalled(): boolean {
+    return this.writes.isStalled
+  }
+
+  /** See stale-reads.ts. */
   get isFresh(): boolean {
-    if (this.isCaughtUpLeader) return true
-    // A leader's message may predate the restart. The node served only entries that were in its log then, so also wait
-    // until those are applied or replaced.
-    const isReplayed = this.appliedIndex >= this.lastAtStart.index || this.appliedTerm > this.lastAtStart.term
-    return isReplayed && this.freshFrom !== null && this.appliedIndex >= this.freshFrom
+    return this.staleReads.isFresh
   }
 
   get waitsForDeadlines(): boolean {
@@ -352,7 +364,8 @@ export class Replica {
   // --- Requests -----------------------------------------------------------------------------------------------------
 
   enqueueWrite(write: Write): void {
-    if (!this.reject(write, this.writes.queuedCount)) this.writes.enqueue(write)
+    const mayServe = this.raft.isLeader && this.rules.write !== 'reject'
+    if (!this.reject(write, this.writes.queuedCount, mayServe)) this.writes.enqueue(write)
   }
 
   enqueueRead(read: Read): void {
@@ -360,11 +373,7 @@ export class Replica {
     if (!this.reject(read, this.reads.queuedCount, mayServe)) this.reads.enqueue(read)
   }
 
-  private reject(
-    caller: { settle(result: Settled): void },
-    queued: number,
-    mayServe = this.isLeader,
-  ): boolean {
+  private reject(caller: { settle(result: Settled): void }, queued: number, mayServe: boolean): boolean {
     if (this.closed !== null || !mayServe) {
       caller.settle({ ok: false, error: this.closed ?? this.notLeader(), isDefinite: true })
       return true
@@ -380,46 +389,8 @@ export class Replica {
     return false
   }
 
-  /**
-   * Reads the local state without contacting the leader. `lagMs` is the time since the replica was last known to be
-   * caught up, and no key in the result expired longer ago than that. Throws NOT_READY until the replica has applied
-   * the first commit index received since startup. Also throws the command's own errors.
-   */
-  readStale(
-    command: Command,
-    args: readonly Bytes[],
-    database = 0,
-  ): { readonly reply: Reply; readonly index: number; readonly lagMs: number } {
-    const { group } = this
-    if (this.halted !== null) throw new RoundhouseError('QUARANTINED', { shard: group, why: this.halted })
-    // An install replaces rows and record logs in separate steps, so do not read during one.
-    if (!this.isFresh || this.isInstalling)
-      throw new RoundhouseError('NOT_READY', {
-        why: `its replica of shard ${group} has not caught up since its start`,
-      })
-    if (this.isPartial)
-      throw new RoundhouseError('NOT_READY', {
-        why: `its replica of shard ${group} is applying a large write`,
-      })
-    const clusterMs = this.clusterMs()
-    if (Number.isNaN(clusterMs)) throw this.clockUnknown()
-    let lagMs = this.isCaughtUpLeader
-      ? 0
-      : Math.max(0, Math.round(this.options.clock.now() - this.caughtUpAtMs))
-    // The log clock stops while a shard is idle, so expiry uses the cluster time as of this state, minus the maximum
-    // clock difference. Otherwise a key could be expired here but still exist on the leader.
-    this.staleMs = Math.max(this.staleMs, Math.floor(clusterMs - clocksApartMsMax - lagMs))
-    let result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs, database })
-    if (result.kind === 'clock-wanted') {
-      result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: null, database })
-      lagMs += clocksApartMsMax
-    }
-    assert(result.kind !== 'clock-wanted', 'a stale read requested a clock entry')
-    if (result.kind === 'rejected') {
-      if (result.error.code === 'CORRUPT') this.halt(result.error.message)
-      throw result.error
-    }
-    return { reply: result.reply, index: result.revision, lagMs }
+  readStale(command: Command, args: readonly Bytes[], database = 0): StaleRead {
+    return this.staleReads.read(command, args, database)
   }
 
   // --- A turn of the loop, in its order -----------------------------------------------------------------------------
@@ -430,7 +401,7 @@ export class Replica {
     const result = isIgnored ? 'diverged' : this.raft.step(message)
     if (result === 'lostEntries') this.halt('a leader proved that it has lost entries it had acknowledged')
     else if (result === 'diverged') this.diverge()
-    else if (message.from === this.raft.lead) this.noteLeaderCommit(message)
+    else if (message.from === this.raft.lead) this.staleReads.received(message)
   }
 
   /** The halt is not durable yet: after a crash, the replica opens again and finds the same conflict. */
@@ -447,34 +418,11 @@ export class Replica {
   }
 
   /**
-   * Tracks the leader's commit index. A new leader's may be lower than what this node has already served. It is
-   * complete only once the leader sends `leaderCommit`; from then on, the commit index in its appends is complete too.
-   */
-  private noteLeaderCommit({ kind, term, commit, leaderCommit }: Message): void {
-    if (leaderCommit > 0) this.freshTerm = term
-    const reported = kind === 'MsgApp' ? commit : leaderCommit
-    if (reported === 0 || term !== this.freshTerm) return
-    // A delayed message that is behind the applied index proves nothing about freshness.
-    if (reported < this.appliedIndex) return
-    this.freshFrom ??= reported
-    // Keep the oldest target. Under load, a target that followed every message would never be reached.
-    if (this.awaited === null || this.appliedIndex >= this.awaited.index)
-      this.awaited = { index: reported, atMs: this.options.clock.now() }
-    this.noteCaughtUp()
-  }
-
-  private noteCaughtUp(): void {
-    if (this.awaited === null || this.appliedIndex < this.awaited.index) return
-    this.caughtUpAtMs = this.awaited.atMs
-    this.awaited = null
-  }
-
-  /**
    * Passes queued writes to Raft. Each write becomes an entry.
    * Proposed bytes are subtracted from `budget`, the node's remaining budget for uncommitted data.
    */
   proposeQueued(budget: UncommittedBudget): void {
-    if (this.hasQueuedWrites && this.sweepDebt.isOwed && !this.writes.holdsOwnEntries)
+    if (this.hasQueuedWrites && this.sweepDebt.isOwed && this.rules.upkeep === 'go')
       this.proposeOwedSweeps(budget)
     this.writes.propose(budget)
   }
@@ -506,6 +454,7 @@ export class Replica {
   /** The timestamp for a new entry: the cluster time, but never before the log clock. Null if the time is unknown. */
   stampMs(): number | null {
     const clusterMs = this.clusterMs()
+    if (this.isSettledLeader) this.staleReads.settledAsLeader(clusterMs)
     return Number.isNaN(clusterMs) ? null : Math.max(this.machine.logClockMs, Math.floor(clusterMs))
   }
 
@@ -516,6 +465,13 @@ export class Replica {
     return this.options.clusterMs(this.voters.nodes)
   }
 
+  private proposeClock(stampMs: number): number | null {
+    const { upkeep } = this.rules
+    // With an index that is already applied, the reads try again in the next turn.
+    if (upkeep === 'wait') return this.appliedIndex
+    return upkeep === 'go' ? this.writes.proposeOwn(clockEnvelope(stampMs)) : null
+  }
+
   /** A sweep that this replica proposed is in flight. */
   get isSweeping(): boolean {
     return this.sweepEntryIndex !== null
@@ -523,7 +479,7 @@ export class Replica {
 
   /** Proposes a sweep of up to `rows` rows if this replica leads and something is due. Returns whether it did. */
   proposeSweep(rows: number): boolean {
-    if (this.isSweeping || this.writes.holdsOwnEntries || this.sweepBacklogMs() === null) return false
+    if (this.isSweeping || this.rules.upkeep !== 'go' || this.sweepBacklogMs() === null) return false
     this.lastSweep = { rows: 0, elapsedMs: 0 }
     this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(this.stampMs()!, rows, this.options.level()))
     return this.isSweeping
@@ -536,7 +492,7 @@ export class Replica {
 
   /** Runs `work`, which reads the rows that are due, if this replica leads and knows the time. */
   private withSweepTime<Result>(work: (stampMs: number) => Result): Result | null {
-    const stampMs = this.isLeader && !this.isInstalling ? this.stampMs() : null
+    const stampMs = this.isLeader && this.rules.upkeep !== 'reject' ? this.stampMs() : null
     try {
       return stampMs === null ? null : work(stampMs)
     } catch (error) {
@@ -556,8 +512,10 @@ export class Replica {
 
   /** Proposes a VERIFY entry, at which all replicas compute a digest. Returns its index, or null if not proposed. */
   proposeVerify(): number | null {
-    const stampMs = this.isLeader ? this.stampMs() : null
-    return stampMs === null ? null : this.writes.proposeOwn(verifyEnvelope(stampMs))
+    const stampMs = this.isLeader && this.rules.verify !== 'reject' ? this.stampMs() : null
+    if (stampMs === null) return null
+    const envelope = verifyEnvelope(stampMs, this.options.level())
+    return this.rules.verify === 'pass' ? this.writes.pass(envelope) : this.writes.proposeOwn(envelope)
   }
 
   /** A checkpoint has frozen the rows at the mark, so applying resumes. `verified` is set once it is durable. */
@@ -613,7 +571,10 @@ export class Replica {
    * Drops the queued entries that a snapshot supersedes. Raft has already adopted the snapshot's configuration, so no
    * older configuration change may be applied.
    */
-  dropApplicable(): void {
+  startInstall(): void {
+    // A leader may have stepped down in this very turn.
+    this.writes.rejectQueued(this.notLeader())
+    this.advance({ kind: 'installStarted' })
     for (const batch of this.applyQueue.splice(0))
       for (const response of batch.responses) this.raft.step(response)
   }
@@ -627,11 +588,7 @@ export class Replica {
     const isThrough = this.applyQueued(untilMs, budget)
     // End the batch on every path: this turn may freeze the rows for a checkpoint, which must include the last index.
     this.machine.endBatch()
-    // A leader receives no commit index, so it records its own for the stale reads that it serves after stepping down.
-    if (isThrough && this.isCaughtUpLeader) {
-      this.freshFrom ??= this.appliedIndex
-      this.caughtUpAtMs = this.options.clock.now()
-    }
+    if (isThrough && this.isCaughtUpLeader) this.staleReads.caughtUpAsLeader()
     return isThrough
   }
 
@@ -651,7 +608,7 @@ export class Replica {
           this.isAtBackground = true
           return false
         }
-        if (this.isPartial && this.halted === null) {
+        if (this.isPartial) {
           if (this.options.clock.now() >= untilMs || ++steps === partialStepsMax) return false
           continue
         }
@@ -690,14 +647,18 @@ export class Replica {
       this.halt(error.message, error.code !== 'UNSUPPORTED_ENTRY')
       return
     }
-    if (this.isPartial) return
+    if (this.machine.isPartial) {
+      this.advance({ kind: 'applyPaused' })
+      return
+    }
+    if (this.isPartial) this.advance({ kind: 'applyCompleted' })
     const isNewTerm = entry.term !== this.appliedTerm
     this.appliedIndex = entry.index
     this.appliedTerm = entry.term
     this.appliedBytes += entry.data.length
     if (results.length > 1) this.sharingWrites += results.length - 1
     if (this.machine.marked === entry.index) this.markedAt = entry.index
-    this.noteCaughtUp()
+    this.staleReads.applied(this.appliedIndex)
     if (this.sweepEntryIndex !== null && entry.index >= this.sweepEntryIndex) {
       const applied = results[0]
       const reply = applied?.kind === 'replies' ? applied.replies[0] : undefined
@@ -746,8 +707,8 @@ export class Replica {
 
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
-    if (this.writes.isRunning) this.noteBusy()
-    const dueMs = this.isBusyLeader ? Number.NEGATIVE_INFINITY : nowMs
+    if (this.phase.kind === 'running') this.noteBusy()
+    const dueMs = this.suspendsDeadlines ? Number.NEGATIVE_INFINITY : nowMs
     this.writes.expire(dueMs)
     this.reads.tick(dueMs)
   }
@@ -757,21 +718,27 @@ export class Replica {
     this.busyUntilMs = this.options.clock.now() + busyMs
   }
 
-  get isBusyLeader(): boolean {
+  get suspendsDeadlines(): boolean {
     return this.isLeader && this.options.clock.now() < this.busyUntilMs
+  }
+
+  /** Whether callers should wait beyond their timeouts. A long read delays nothing else, so the others still time out here. */
+  get isBusyLeader(): boolean {
+    return this.suspendsDeadlines || this.reads.hasLongReads
   }
 
   /** Reloads the replica after a snapshot has replaced its rows. */
   installed(): void {
     const meta = this.state.checkpointed
     assert(meta !== null, 'a snapshot was installed and left no checkpoint')
+    this.advance({ kind: 'installCompleted' })
     this.markedAt = null
     this.marking = null
     this.machine.reload()
     this.configuration = decodeConfiguration(meta.configuration)
     this.appliedIndex = meta.index
     this.appliedTerm = meta.term
-    this.noteCaughtUp()
+    this.staleReads.applied(this.appliedIndex)
     // The snapshot covers these entries but does not reveal the outcome of their writes.
     this.writes.abandonUpTo(meta.index, 'a snapshot replaced the entry')
   }
@@ -783,7 +750,7 @@ export class Replica {
 
   /** Completes the rows and returns their metadata. The caller must freeze them before another entry is applied. */
   prepareCheckpoint(): CheckpointMeta {
-    assert(!this.isPartial, 'a checkpoint of a partly applied entry')
+    assert(!this.machine.isPartial, 'a checkpoint of a partly applied entry')
     // Without its sessions, a checkpoint would let a retried write apply again after a restart or in a snapshot.
     this.machine.flush()
     return {
@@ -796,9 +763,12 @@ export class Replica {
   /** Stops participating. The halt must be lasting if votes or acknowledged entries may be lost. */
   halt(why: string, isPermanent = true): void {
     if (this.halted !== null) return
-    this.halted = why
+    const error = new RoundhouseError('QUARANTINED', { shard: this.group, why })
+    const writes = this.writes.takeQueued()
+    this.advance({ kind: 'halted', reason: why })
     this.options.onHalt(this, why, isPermanent)
-    this.close(new RoundhouseError('QUARANTINED', { shard: this.group, why }))
+    this.close(error)
+    reject(writes, error)
   }
 
   /** Fails all pending requests. */

@@ -1,5 +1,6 @@
 import type { Command, PrepareContext } from '../commands/command.ts'
 import { isFreeing } from '../commands/command.ts'
+import { mayPass } from '../commands/effects/passing.ts'
 import {
   type Envelope,
   encodeEnvelope,
@@ -11,7 +12,7 @@ import type { Applied } from '../commands/machine/machine.ts'
 import type { EntryResult } from '../commands/shared/entry-result.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { Arena } from '../lib/arena.ts'
-import { BrokenInvariant } from '../lib/assert.ts'
+import { assert, BrokenInvariant } from '../lib/assert.ts'
 import { BusyMap } from '../lib/busy-map.ts'
 import type { Random } from '../lib/prng.ts'
 import { shortList } from '../lib/short-list.ts'
@@ -19,8 +20,10 @@ import type { Entry } from '../raft/types.ts'
 import { mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { EntryWriter } from './entry-writer.ts'
 import { LeaderRuns, type LeaderRunsOptions } from './leader-runs.ts'
-import { settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
+import { batchPhaseOf, hasBatch } from './phases.ts'
+import { reject, settledOf, type UncommittedBudget, type Write, withdraw } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
+import { holdsLocks, stalledError } from './stalls.ts'
 
 /** The private parts of a replica that its writes need. */
 export interface WritesOptions extends LeaderRunsOptions {
@@ -55,8 +58,6 @@ export class Writes {
   private queued: Write[] = []
   private readonly proposed = new BusyMap<number, Proposed>()
   private readonly runs: LeaderRuns
-  /** The queue starts with a batch, which waits until the log is applied. */
-  private isBatchNext = false
   /** Too much is uncommitted. The writes try again when an entry has been applied, or at the next tick. */
   isWaitingForSpace = false
   /** When the last batch started, on the monotonic clock. */
@@ -83,43 +84,34 @@ export class Writes {
 
   /** Whether a write is not settled, or an entry that this replica proposed has not been applied or replaced yet. */
   get isWaiting(): boolean {
-    return this.proposed.size + this.queued.length > 0 || !this.runs.isIdle
+    return this.proposed.size + this.queued.length > 0 || hasBatch(this.replica.phase)
   }
 
   /** Whether the next turn can propose or run something. */
   get isReady(): boolean {
-    const { runs } = this
     if (this.isWaitingForSpace) return false
-    if (!runs.isIdle) return runs.maySend
-    return this.queued.length > 0 && (!this.isBatchNext || runs.mayStart)
+    if (this.replica.rules.write === 'go') return this.queued.length > 0
+    return this.replica.phase.kind === 'waiting' ? this.runs.mayStart : this.runs.maySend
   }
 
   get isBatchDue(): boolean {
-    return this.isBatchNext && this.isReady
+    return this.replica.phase.kind === 'waiting' && this.isReady
   }
 
-  /** Whether a long write is running. */
-  get isRunning(): boolean {
-    return this.runs.isRunning
-  }
-
-  get isRunningOrSending(): boolean {
-    return this.runs.isBusy
-  }
-
-  /** Sweeps and clock entries would delay a batch that is about to start, and outdate one that is running. */
-  get holdsOwnEntries(): boolean {
-    return this.isBatchNext || this.runs.isBusy
+  /** Whether a long job has made the other writes wait for so long that transactions should release their locks. */
+  get isStalled(): boolean {
+    return this.replica.rules.step === 'yield' && this.runs.isOverdue
   }
 
   enqueue(write: Write): void {
-    this.queued.push(write)
+    if (this.isStalled && isStep(write)) reject([write], stalledError(this.replica.group))
+    else this.queued.push(write)
   }
 
   /** Proposes the queued writes that fit. Their bytes are subtracted from `budget`. */
   propose(budget: UncommittedBudget): void {
     if (!this.isReady) return
-    if (!this.runs.isIdle) {
+    if (this.replica.phase.kind === 'sending') {
       this.runs.send(budget)
       return
     }
@@ -142,8 +134,8 @@ export class Writes {
     const { table } = this.options
     let count = 0
     while (count < queued.length && !runsAtLeader(queued[count]!, table)) count++
-    this.isBatchNext = count < queued.length
-    if (!this.isBatchNext) {
+    this.noteJobQueued(count < queued.length)
+    if (count === queued.length) {
       this.queued = shortList()
       return queued
     }
@@ -153,9 +145,14 @@ export class Writes {
       : queued.splice(0, count)
   }
 
+  private noteJobQueued(isQueued: boolean): void {
+    const isWaiting = batchPhaseOf(this.replica.phase).kind === 'waiting'
+    if (isQueued !== isWaiting) this.replica.advance({ kind: isQueued ? 'jobQueued' : 'jobDequeued' })
+  }
+
   /** Runs the batch that is due, until about `untilMs`, and proposes its effects. */
   runBatch(untilMs: number, budget: UncommittedBudget): void {
-    this.isBatchNext = false
+    this.noteJobQueued(false)
     this.batchStartedMs = this.options.clock.now()
     this.runs.start(untilMs)
     if (this.queued.length > 0) this.replica.noteBusy()
@@ -163,11 +160,20 @@ export class Writes {
   }
 
   /** Proposes an internal entry, such as a clock entry or a sweep. Returns its index, or null if Raft rejects it. */
-  proposeOwn(envelope: Envelope): number | null {
+  proposeOwn(envelope: Envelope, writes: Write[] = []): number | null {
     const { raft } = this.replica
     if (raft.propose(encodeEnvelope(envelope)) !== 'ok') return null
-    this.noteProposed(raft.lastIndex, [])
+    this.noteProposed(raft.lastIndex, writes)
     return raft.lastIndex
+  }
+
+  /** Like `proposeOwn`, but the effects of the batch in progress stay valid. */
+  pass(envelope: Envelope, writes: Write[] = []): number | null {
+    assert(mayPass(envelope), 'an entry that a job may read passes a batch')
+    // A later clock would let reads report the expiry of a key that the job has seen alive, and may have renewed.
+    const index = this.proposeOwn({ ...envelope, timestampMs: this.options.machine.logClockMs }, writes)
+    if (index !== null) this.replica.advance({ kind: 'entryPassed' })
+    return index
   }
 
   /** Every rejection happens here, before the next write is looked at, so that a write can be withdrawn in time. */
@@ -194,7 +200,7 @@ export class Writes {
         const isFull = uncommittedBytes + bytes > 0 && uncommittedBytes + bytes + bytesMax > max
         if (isFull || bytes >= nodeBytesLeft) {
           this.queued = writes.slice(i).concat(this.queued)
-          this.isBatchNext = false
+          this.noteJobQueued(false)
           this.isWaitingForSpace = true
           break
         }
@@ -293,10 +299,33 @@ export class Writes {
   }
 
   rejectQueued(error: RoundhouseError): void {
+    reject(this.takeQueued(), error)
+  }
+
+  /** Ends the batch, and removes the writes that are not in the log. The caller must reject them. */
+  takeQueued(): Write[] {
     const writes = [...this.runs.abort(), ...this.queued]
     this.queued = []
-    this.isBatchNext = this.isWaitingForSpace = false
-    reject(writes, error)
+    this.isWaitingForSpace = false
+    return writes
+  }
+
+  /** Takes the requests out of the queue that keep keys of other shards locked for as long as they wait. */
+  private releaseTransactions(): void {
+    const { replica } = this
+    if (replica.rules.resolve === 'pass')
+      this.queued = this.queued.filter(write => !(mayPass(write) && this.passWrite(write)))
+    if (!this.isStalled) return
+    const steps = this.queued.filter(isStep)
+    if (steps.length === 0) return
+    this.queued = this.queued.filter(write => !isStep(write))
+    reject(steps, stalledError(replica.group))
+  }
+
+  private passWrite(write: Write): boolean {
+    const { random, touch } = this.options
+    touch()
+    return this.pass(this.envelopeOf(write, { wallMs: 0, random }), [write]) !== null
   }
 
   /** Reports the outcome of the writes that were proposed up to an index as unknown. Their sessions can still tell. */
@@ -315,10 +344,11 @@ export class Writes {
       this.options.touch()
     }
     this.runs.expire(nowMs)
+    this.releaseTransactions()
     const late = this.queued.filter(({ deadline }) => deadline <= nowMs)
     if (late.length > 0) {
       this.queued = this.queued.filter(({ deadline }) => deadline > nowMs)
-      this.isBatchNext &&= this.queued.length > 0
+      if (this.queued.length === 0) this.noteJobQueued(false)
       const why = `the call timed out waiting for earlier writes in shard ${this.replica.group}`
       reject(late, new RoundhouseError('NOT_READY', { why }))
     }
@@ -332,10 +362,7 @@ export class Writes {
   }
 }
 
-/** Fails writes that will never be applied. */
-function reject(writes: readonly (Write | null)[], error: RoundhouseError): void {
-  for (const write of writes) write?.settle({ ok: false, error, isDefinite: true })
-}
+const isStep = ({ operations, level }: Write) => operations.some(each => holdsLocks(each, level))
 
 /** Fails writes that may have been applied, or may still be. */
 function abandon(writes: readonly (Write | null)[], why: string): void {

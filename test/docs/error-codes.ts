@@ -79,6 +79,8 @@ const descriptions: Record<ErrorCode, string> = {
   SHUTTING_DOWN: 'The node is shutting down.',
   SLOW_SUBSCRIBER: 'The subscriber fell too far behind and its subscription was ended.',
   STALE_GENERATION: 'The consumer used an outdated generation of its group.',
+  STALLED:
+    'Long scripts or commands held up a shard of the transaction for too long, so nothing was applied.',
   STORAGE_FAILED: 'The storage of the node failed. The other replicas decide the outcome of the write.',
   STORE_MISMATCH: 'The node ID is registered with a different data directory. Use `roundhouse replace`.',
   STREAMS_FULL: 'The cluster has reached its limit of streams or partitions.',

@@ -3,6 +3,7 @@ import type { Mutation } from './mutations.ts'
 
 const applier = 'src/commands/effects/applier.ts'
 const batch = 'src/shard/computed-batch.ts'
+const phases = 'src/shard/phases.ts'
 const runs = 'src/shard/leader-runs.ts'
 
 export const effectsMutations: readonly Mutation[] = [
@@ -46,8 +47,8 @@ export const effectsMutations: readonly Mutation[] = [
     name: 'batch-starts-early',
     reason: 'A script that only reads overtakes a write that is already in the log.',
     file: runs,
-    find: 'this.isIdle && this.replica.appliedIndex === this.replica.raft.lastIndex',
-    replace: 'this.isIdle',
+    find: 'return this.replica.appliedIndex === this.replica.raft.lastIndex',
+    replace: 'return true',
   },
   {
     name: 'unchanged-script-unconfirmed',
@@ -59,9 +60,9 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'write-overtakes-batch',
     reason: 'A plain write is proposed while an earlier script of its connection is still running.',
-    file: runs,
-    find: "return this.phase.kind === 'idle'",
-    replace: "return this.phase.kind === 'idle' || this.phase.kind === 'long'",
+    file: phases,
+    find: "running:       row('wait',",
+    replace: "running:       row('go',",
   },
   {
     name: 'unchanged-script-not-stored',
@@ -96,14 +97,35 @@ export const effectsMutations: readonly Mutation[] = [
     name: 'read-sees-partial-effects',
     reason: 'A read is served while a large write is only partly applied.',
     file: 'src/shard/reads.ts',
-    find: 'if (this.replica.isPartial) return true',
+    find: "if (this.replica.rules.read !== 'go') return true",
     replace: '',
   },
   {
     name: 'checkpoint-of-partial-effects',
     reason: 'A checkpoint holds a part of a large write, and has lost the chunks that were already moved.',
     file: 'src/shard/checkpointer.ts',
-    find: ' || replica.isPartial',
+    find: "if (replica.rules.checkpoint !== 'go') return false",
+    replace: 'if (replica.halted !== null || replica.isInstalling) return false',
+  },
+  {
+    name: 'passing-entry-advances-clock',
+    reason: 'A read sees a key expire because of a VERIFY entry, and a long script then renews it.',
+    file: 'src/shard/writes.ts',
+    find: '{ ...envelope, timestampMs: this.options.machine.logClockMs }',
+    replace: 'envelope',
+  },
+  {
+    name: 'heartbeat-hides-running-script',
+    reason: 'A stale read at a follower sees a key expire, and a long script then renews it.',
+    file: 'src/shard/stale-reads.ts',
+    find: ' && !isUnsettled',
+    replace: '',
+  },
+  {
+    name: 'leader-settled-during-script',
+    reason: 'A stale read at the leader sees a key expire, and a long script then renews it.',
+    file: 'src/shard/replica.ts',
+    find: ' && !hasBatch(this.phase)',
     replace: '',
   },
 ]

@@ -569,9 +569,9 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'applied-over-snapshot',
     reason: 'Entries that were queued for apply are applied on top of a newer snapshot.',
-    file: 'src/shard/ready.ts',
-    find: '    replica.dropApplicable()\n',
-    replace: '',
+    file: 'src/shard/replica.ts',
+    find: 'of this.applyQueue.splice(0))',
+    replace: 'of this.applyQueue.splice(0, 0))',
   },
   {
     name: 'entries-before-reset',
@@ -704,8 +704,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'stale-read-after-restart',
     reason: 'After a restart, a replica serves stale reads from older rows than before.',
-    file: 'src/shard/replica.ts',
-    find: 'return isReplayed && this.freshFrom !== null && this.appliedIndex >= this.freshFrom',
+    file: 'src/shard/stale-reads.ts',
+    find: 'return isReplayed && this.freshFrom !== null && appliedIndex >= this.freshFrom',
     replace: 'return true',
   },
   {
@@ -826,9 +826,9 @@ export const mutations: readonly Mutation[] = [
     name: 'stale-read-of-expired',
     reason:
       'A replica of an idle shard returns long-expired keys to stale reads, because no entry has advanced its clock.',
-    file: 'src/shard/replica.ts',
-    find: 'this.staleMs = Math.max(this.staleMs, Math.floor(clusterMs - clocksApartMsMax - lagMs))',
-    replace: '',
+    file: 'src/shard/stale-reads.ts',
+    find: 'let result = machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs, database })',
+    replace: 'let result = machine.read(command, args, { nowMs: 0, wallNowMs: null, database })',
   },
   {
     name: 'expired-without-clock-entry',

@@ -5,18 +5,20 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import type { Worker } from 'node:worker_threads'
-import type { Effects, Job } from '../../src/commands/effects/job.ts'
+import type { Effects, Job, LongJob, ReadJob } from '../../src/commands/effects/job.ts'
 import { runJob } from '../../src/commands/effects/runner.ts'
 import { encodeEnvelope, type Operation } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
+import { finishedIn } from '../../src/commands/scripts/outcome.ts'
 import { requestArgs } from '../../src/commands/scripts/request.ts'
+import { decodeResult } from '../../src/commands/shared/entry-result.ts'
 import { commands } from '../../src/commands/table.ts'
-import type { RoundhouseError } from '../../src/errors.ts'
-import { emptyBytes, fromLatin1 } from '../../src/lib/bytes.ts'
+import { RoundhouseError } from '../../src/errors.ts'
+import { emptyBytes, fromLatin1, toLatin1 } from '../../src/lib/bytes.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { ThreadPool } from '../../src/server/script-threads/pool.ts'
+import { poolLimits, ThreadPool } from '../../src/server/script-threads/pool.ts'
 import { threadLimits } from '../../src/server/script-threads/thread.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
 import { until } from '../wire/grpc/harness.ts'
@@ -31,7 +33,13 @@ const clock = {
   },
 } as Clock
 const timersOf = (ms: number) => [...timers].filter(([, each]) => each === ms).map(([run]) => run)
-const started = (count = 1) => until('the runs start', () => timersOf(timeoutMs).length === count, 60_000)
+/** A run that waits for a thread has the same timer as one that has started. */
+const started = (count = 1) =>
+  until(
+    'the runs start',
+    () => timersOf(timeoutMs).length === count && timersOf(poolLimits.startMsMax).length === 0,
+    60_000,
+  )
 
 const directory = mkdtempSync(join(tmpdir(), 'script-threads-'))
 const state = new LmdbStateStore({ directory, replicasMax: 8, isTemporary: true })
@@ -82,13 +90,21 @@ const jobOf = (...operations: Operation[]): Job => ({
   isOutOfSpace: false,
 })
 
-const start = (job: Job, done: (outcome: Effects | RoundhouseError) => void) =>
+const start = (job: LongJob, done: (outcome: Effects | RoundhouseError) => void) =>
   pool.start({ group: 0, replica: 1, rows, job }, done)
 
-const run = (...operations: Operation[]) =>
+const readOf = (operation: Operation): ReadJob => ({ operations: [operation], database: 0, wallNowMs: 1_000 })
+
+const finish = (job: LongJob) =>
   new Promise<Effects>((resolve, reject) => {
-    start(jobOf(...operations), outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)))
+    start(job, outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)))
   })
+
+function apply(...operations: Operation[]): void {
+  machine.apply(++index, encodeEnvelope({ timestampMs: 1_000, session: null, operations, level: 5 }))
+}
+
+const run = (...operations: Operation[]) => finish(jobOf(...operations))
 
 async function assertSameEffects(...operations: Operation[]): Promise<void> {
   const expected = runJob(rows, commands, jobOf(...operations), { check() {}, reserve() {} })
@@ -109,10 +125,7 @@ describe('script threads', () => {
       return {call('keys', '*'), call('lrange', 'l', 0, -1), call('smembers', 's'), call('hgetall', 'h'), call('spop', 's'),
         call('zunionstore', 'u', 2, 'z', 's'), call('lrem', 'l', 0, 7), call('del', 'h'), math.random(1000)}`)
     for (let round = 0; round < 40; round++) {
-      for (let i = random.below(80); i > 0; i--) {
-        const operations = [randomCommand()]
-        machine.apply(++index, encodeEnvelope({ timestampMs: 1_000, session: null, operations, level: 5 }))
-      }
+      for (let i = random.below(80); i > 0; i--) apply(randomCommand())
       const committing = random.below(3) === 0 ? checkpoint() : null
       await assertSameEffects(randomCommand(), readAll, randomCommand(), readAll)
       await committing
@@ -130,14 +143,64 @@ describe('script threads', () => {
     await assertSameEffects(short)
   })
 
-  it('kill the scripts that are running, but not one that waits for a thread', async () => {
-    const killed = [run(endless), run(endless)].map(each => assert.rejects(each, { code: 'SCRIPT_KILLED' }))
-    const waiting = assertSameEffects(short)
-    await started(2)
+  it('kill the scripts that are running, and those that wait for a thread', async () => {
+    const killed = [1, 2, 3].map(() => assert.rejects(run(endless), { code: 'SCRIPT_KILLED' }))
+    await started(3)
     assert.equal(pool.stats().long_runs_active, 3)
-    assert.equal(pool.killScripts(), 2)
-    await Promise.all([...killed, waiting])
+    assert.equal(pool.killScripts(), 3)
+    await Promise.all(killed)
     assert.equal(pool.killScripts(), 0)
+    await Promise.all([assertSameEffects(short), assertSameEffects(short)])
+  })
+
+  it('reject a job that has waited too long for a thread', async () => {
+    const cancels = [1, 2].map(() => start(jobOf(endless), () => assert.fail('a canceled run ended')))
+    await started(2)
+    const rejected = assert.rejects(run(short), { code: 'OVERLOADED' })
+    timersOf(timeoutMs).at(-1)!()
+    await rejected
+    for (const cancel of cancels) cancel()
+    await Promise.all([assertSameEffects(short), assertSameEffects(short)])
+  })
+
+  it('leave a thread to the writes, however many reads wait', async () => {
+    const read = readOf({ ...script('while true do end'), command: 'SCRIPT.READ' })
+    const killed = [1, 2, 3].map(() => assert.rejects(finish(read), { code: 'SCRIPT_KILLED' }))
+    await assertSameEffects(short)
+    pool.killScripts()
+    await Promise.all(killed)
+    await Promise.all([assertSameEffects(short), assertSameEffects(short)])
+  })
+
+  it('read the rows of one moment while writes and checkpoints continue', async () => {
+    const setBoth = (value: number) => apply(command(`MSET {r}a ${value} {r}b ${value}`))
+    const slowly = script(`local first = redis.call('get', '{r}a')
+      for i = 1, 3e7 do end
+      return first .. redis.call('get', '{r}b')`)
+    for (const isCheckpointed of [true, false]) {
+      setBoth(1)
+      if (isCheckpointed) await checkpoint()
+      let effects: Effects | undefined
+      const reading = finish(readOf({ ...slowly, command: 'SCRIPT.READ' })).then(each => (effects = each))
+      for (let value = 2; effects === undefined; value++) {
+        setBoth(value)
+        await checkpoint()
+      }
+      const result = decodeResult((await reading).result)
+      assert.ok(result.kind === 'replies')
+      const { value } = finishedIn(result.replies[0]!)
+      assert.equal(value.kind === 'bulk' && toLatin1(value.value), '11')
+    }
+  })
+
+  it('end a run whose rows are not whole when it gets its thread', async () => {
+    const error = new RoundhouseError('NOT_READY', { why: 'a test' })
+    const cancels = [1, 2].map(() => start(jobOf(endless), () => assert.fail('a canceled run ended')))
+    const run = { group: 0, replica: 1, rows, job: readOf(command('LPOS l 1')), checkRows: () => error }
+    const ended = new Promise(resolve => pool.start(run, resolve))
+    for (const cancel of cancels) cancel()
+    assert.equal(await ended, error)
+    await Promise.all([assertSameEffects(short), assertSameEffects(short)])
   })
 
   it('do not kill a command, and do not report a canceled run', async () => {
@@ -145,7 +208,7 @@ describe('script threads', () => {
     assert.equal(pool.killScripts(), 0)
     await removing
     const cancels = [1, 2, 3].map(() => start(jobOf(endless), () => assert.fail('a canceled run ended')))
-    await started(2)
+    await started(3)
     for (const cancel of cancels) cancel()
     await assertSameEffects(short)
   })

@@ -1,80 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Command } from '../../src/commands/command.ts'
-import { effectsLevel } from '../../src/commands/effects/job.ts'
-import type { Operation } from '../../src/commands/machine/envelope.ts'
-import { requestArgs } from '../../src/commands/scripts/request.ts'
+import { Outlasted } from '../../src/commands/scripts/supervision.ts'
 import { commands } from '../../src/commands/table.ts'
-import type { RoundhouseError } from '../../src/errors.ts'
-import { systemRows } from '../../src/keyspace/rows/rows.ts'
-import type { SessionUse } from '../../src/keyspace/sessions.ts'
-import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { RoundhouseError } from '../../src/errors.ts'
+import { BrokenInvariant } from '../../src/lib/assert.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
-import { sessionId } from '../commands/shard.ts'
-import { textOf } from '../sim/client.ts'
-import { SingleHost } from './single-host.ts'
-
-const slowMs = 20
-const keyCount = 200
-
-const op = (command: string, ...args: string[]): Operation => ({ command, args: args.map(fromUtf8) })
-
-function script(body: string): Operation {
-  const args = requestArgs({
-    routingKey: fromUtf8('k'),
-    script: fromUtf8(body),
-    form: 'body',
-    keys: [],
-    args: [],
-    isReadOnly: false,
-    isAllOrNothing: false,
-    shardCount: 1,
-    caller: 1,
-    grants: null,
-  })
-  return { command: 'SCRIPT.RUN', args }
-}
-
-const largeWrite = script(`for i = 1, ${keyCount} do redis.call('incr', 'k' .. i) end`)
-
-/** A host that leads replica 1. Its chunks hold a few rows each, and INCRBY takes `slowMs`. */
-async function leader(prepare: (host: SingleHost) => void = () => {}) {
-  const host = new SingleHost()
-  const disk = { isNearlyFull: false }
-  const incrby = commands.get('INCRBY')!
-  const run: Command['run'] = (...args) => {
-    host.world.nowMs += slowMs
-    return incrby.run(...args)
-  }
-  host.table = new Map([...commands, ['INCRBY', { ...incrby, run }]])
-  host.raft = { ...host.raft, limits: { maxSizePerMsg: 128, maxUncommittedEntriesSize: 512 } }
-  host.freeSpace = { isFull: () => false, isNearlyFull: () => disk.isNearlyFull, isOfUsers: () => true }
-  prepare(host)
-  host.start()
-  await host.found(1, 1)
-  const replica = () => host.host.replica(1)!
-  const send = (operations: readonly Operation[], session: SessionUse | null = null) => {
-    const outcomes: Settled[] = []
-    const deadline = host.world.nowMs + 5_000
-    const settle = (outcome: Settled) => void outcomes.push(outcome)
-    replica().enqueueWrite({ operations, session, level: effectsLevel, deadline, settle })
-    host.host.touch(replica())
-    return outcomes
-  }
-  /** Waits for the only outcome of a write, and returns its first reply or its error code. */
-  const outcomeOf = async (outcomes: readonly Settled[]) => {
-    await host.run(60_000, () => outcomes.length > 0)
-    assert.equal(outcomes.length, 1)
-    const outcome = outcomes[0]!
-    if (outcome.ok) return textOf(outcome.replies[0]!)
-    assert.ok(outcome.isDefinite)
-    return (outcome.error as RoundhouseError).code
-  }
-  const session: SessionUse = { id: sessionId(Math.floor(host.world.wallMs)), sequence: 1, ackedBelow: 1 }
-  const hasChunks = () => replica().state.get(systemRows.chunks) !== undefined
-  const ends = () => [host.get(1, 'k1'), host.get(1, `k${keyCount}`)]
-  return { host, disk, replica, send, outcomeOf, session, hasChunks, ends }
-}
+import { largeWrite, leader, op, script, slowMs } from './leader.ts'
+import type { SingleHost } from './single-host.ts'
 
 describe('a batch on a nearly full disk', () => {
   it('does not build on a write that it has rejected', async () => {
@@ -101,7 +34,64 @@ describe('a batch on a nearly full disk', () => {
   })
 })
 
+describe('a command that fails', () => {
+  const failing = (error: object) =>
+    leader(host => {
+      const fail = (name: string): [string, Command] => [
+        name,
+        {
+          ...commands.get(name)!,
+          run() {
+            throw error
+          },
+        },
+      ]
+      host.table = new Map([...commands, fail('LREM'), fail('LPOS')])
+      const corruption = new RoundhouseError('CORRUPT', { where: 'a thread', what: 'a row' })
+      host.longRunner = { start: (_, done) => host.incarnation.clock.after(1, () => done(corruption)) }
+    })
+
+  function sendRead(host: SingleHost): Settled[] {
+    const outcomes: Settled[] = []
+    const replica = host.host.replica(1)!
+    replica.enqueueRead({
+      command: host.table.get('LPOS')!,
+      args: op('LPOS', 'k', 'a').args,
+      deadline: host.world.nowMs + 5_000,
+      settle: outcome => void outcomes.push(outcome),
+    })
+    host.host.touch(replica)
+    return outcomes
+  }
+
+  for (const access of ['read', 'write']) {
+    const call = async (error: object) => {
+      const { host, send, outcomeOf } = await failing(error)
+      const code = await outcomeOf(access === 'read' ? sendRead(host) : send([op('LREM', 'k', '0', 'a')]))
+      return { code, isQuarantined: host.host.quarantined.has(1) }
+    }
+
+    it(`stops the node if a ${access} has broken an invariant`, () =>
+      assert.rejects(call(new BrokenInvariant('broken')), BrokenInvariant))
+
+    it(`fails only that ${access} after any other fault`, async () =>
+      assert.deepEqual(await call(new RangeError('fault')), { code: 'SCRIPT_ERROR', isQuarantined: false }))
+
+    it(`quarantines the replica if a long ${access} meets corruption`, async () =>
+      assert.equal((await call(new Outlasted())).isQuarantined, true))
+  }
+})
+
 describe('a write in chunks', () => {
+  it('does not wait for memory once it is partly applied', async () => {
+    const { host, replica, send, outcomeOf, ends } = await leader(host => {
+      host.memtablesBytesMax = 1024 * 1024
+    })
+    Object.defineProperty(host.host.checkpointer, 'holdsUpApply', { get: () => replica().isPartial })
+    await outcomeOf(send([largeWrite]))
+    assert.deepEqual(ends(), ['1', '1'])
+  })
+
   it('is rejected if the disk becomes nearly full between them', async () => {
     const { host, disk, send, outcomeOf, hasChunks, ends } = await leader()
     const large = send([largeWrite])

@@ -7,6 +7,7 @@ import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import { Host } from '../../src/shard/host.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
+import type { LongRunner } from '../../src/shard/long-runner.ts'
 import type { FreeSpace, JournalRecord, PeerMessage, ReplicaRecovery } from '../../src/shard/ports.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
 import { Journal } from '../../src/storage/journal/journal.ts'
@@ -40,6 +41,8 @@ export class SingleHost {
   memtablesBytesMax = Number.POSITIVE_INFINITY
   limits: Partial<HostLimits> = {}
   raft = defaultRaftSettings
+  level = 1
+  longRunner: LongRunner | undefined
   /** What the next run knows about free disk space. Null means that there is always enough. */
   freeSpace: FreeSpace | null = null
   /** The number of runs started, including this one. */
@@ -104,7 +107,8 @@ export class SingleHost {
       schedule: run => clock.soon(0, run),
       tableOf: () => this.table,
       clusterMs: () => clock.wall(),
-      level: () => 1,
+      level: () => this.level,
+      longRunner: this.longRunner,
       fetch: () => Promise.reject(new Error('there is nobody to fetch from')),
       fetchBytesPerSecond: 1e9,
       reportFailure: () => {},

@@ -16,11 +16,13 @@ import { Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Steps } from '../../lib/steps.ts'
+import type { Envelope } from '../machine/envelope.ts'
 import type { Applied } from '../machine/operations.ts'
 import { decodeResult } from '../shared/entry-result.ts'
 import { ChangeReader, type ChangeVisitor, isGeoObjectRow } from './changes.ts'
 import { type ComputedWrite, type EntryHead, readHead, readWrites } from './entry.ts'
 import { effectsLevel } from './job.ts'
+import { mayPass, passingLevel } from './passing.ts'
 import type { WatchedChanges } from './watched-changes.ts'
 
 /** The private parts of a state machine. */
@@ -59,7 +61,7 @@ function placeholder(effects: 'applied' | 'outdated', revision: number): Applied
 
 export class EffectsApplier implements ChangeVisitor {
   private readonly options: ApplierOptions
-  /** The number of stored chunks. They are those of the entries just before the next one. */
+  /** The number of stored chunks. They belong to the write whose entries come next. */
   private chunks = 0
 
   constructor(options: ApplierOptions) {
@@ -71,8 +73,13 @@ export class EffectsApplier implements ChangeVisitor {
     this.chunks = readCount(this.options.base, systemRows.chunks)
   }
 
-  /** Must be called before any other kind of entry is applied. The rest of the chunks can then no longer arrive. */
-  dropChunks(): void {
+  /** Must be called before any other kind of entry is applied. `only` is its write, if it has exactly one. */
+  interrupt(only: Envelope | null | undefined): void {
+    if (this.chunks === 0 || (only != null && (only.level ?? 1) >= passingLevel && mayPass(only))) return
+    this.dropChunks()
+  }
+
+  private dropChunks(): void {
     if (this.chunks === 0) return
     const { base } = this.options
     while (this.chunks > 0) base.delete(chunkRow(--this.chunks))
@@ -92,7 +99,8 @@ export class EffectsApplier implements ChangeVisitor {
   private *stepsOf({ index, term, data }: Entry, revisionMin: number): Steps<AppliedEffects> {
     const head = readHead(data)
     if (head.chunks !== this.chunks) this.dropChunks()
-    // One leader wrote all entries of a term, and an index has one entry in it. So nothing but the chunks came in between.
+    // One leader wrote all entries of a term, and an index has one entry in it. So only the chunks came in between, and
+    // the entries that this leader has let pass and has added to `head.index`.
     const isInPlace =
       term === head.term && index === head.index + head.chunks + 1 && head.chunks === this.chunks
     if (head.kind !== 'writes') {

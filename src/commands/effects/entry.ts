@@ -21,7 +21,10 @@ import { ChangeReader } from './changes.ts'
 export const chunksMax = 4_096
 
 export interface Origin {
-  /** The last entry that was applied to the rows from which the effects were computed, and the term of that leader. */
+  /**
+   * The last entry that was applied to the rows from which the effects were computed, plus the entries that have passed
+   * since, and the term of that leader.
+   */
   readonly index: number
   readonly term: number
   /** The effects add no data, so a replica accepts them on a full disk. */
@@ -76,6 +79,15 @@ export function* entriesOf(
     yield chunk('result', result.subarray(at, at + chunkBytes))
   const rest = { session, result: result.subarray(at), changes: emptyBytes }
   return encodeWrites(origin, chunks, { ...computed, writes: [rest] }, 48 + rest.result.length)
+}
+
+/** Returns the entry for a position that is `count` entries later, because these have passed the job (passing.ts). */
+export function withPassed(entry: Bytes, count: number): Bytes {
+  if (count === 0) return entry
+  const { kind, index, term, isFreeing, chunks, body } = readHead(entry)
+  const writer = startEntry(kind, { index: index + count, term, isFreeing }, chunks, body.length)
+  writer.raw(body)
+  return writer.finish()
 }
 
 function startEntry(kind: EntryHead['kind'], origin: Origin, chunks: number, bodyBytes: number): ByteWriter {

@@ -23,6 +23,18 @@ export interface Job {
   readonly isOutOfSpace: boolean
 }
 
+/** A read that is too long for the main thread. Its effects are only a result, or `needsClock`. */
+export interface ReadJob {
+  readonly operations: readonly [Operation]
+  readonly database: number
+  /** The leader's clock at a moment after the read arrived, in ms since 1970. */
+  readonly wallNowMs: number
+}
+
+export type LongJob = Job | ReadJob
+
+export const isReadJob = (job: LongJob): job is ReadJob => 'wallNowMs' in job
+
 export interface Effects {
   /** The changed rows with their events, and the appended records (changes.ts). Empty if nothing has changed. */
   readonly changes: Bytes

@@ -24,6 +24,7 @@ import type { Steps } from '../../lib/steps.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
 import { effectsLevel } from '../effects/job.ts'
+import { passingLevel } from '../effects/passing.ts'
 import { WatchedChanges } from '../effects/watched-changes.ts'
 import type { Supervisor } from '../scripts/supervision.ts'
 import { clock } from '../server/clock.ts'
@@ -194,9 +195,9 @@ export class StateMachine {
     if (this.steps !== null) return this.takeStep(this.steps)
     if (isEffectsEntry(bytes)) return this.takeStep(this.applyEffects(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
-    this.effects.dropChunks()
-    // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
     const only = envelopes.length === 1 ? envelopes[0] : null
+    this.effects.interrupt(only)
+    // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
     if (only != null && this.needsSteps(only)) return this.takeStep(this.applyInSteps(index, term, only))
     const results = new Array<Applied>(envelopes.length)
     for (let i = 0; i < envelopes.length; i++)
@@ -433,6 +434,7 @@ export function clockEnvelope(timestampMs: number): Envelope {
 }
 
 /** The entry that makes replicas compute a digest of their rows for comparison. */
-export function verifyEnvelope(timestampMs: number): Envelope {
-  return { timestampMs, session: null, operations: [{ command: verify.name, args: [] }] }
+export function verifyEnvelope(timestampMs: number, level = 1): Envelope {
+  const operations = [{ command: verify.name, args: [] }]
+  return { timestampMs, session: null, operations, level: level >= passingLevel ? level : 1 }
 }

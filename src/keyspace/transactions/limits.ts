@@ -16,6 +16,11 @@ export const transactionLimits = {
   largePieceBytes: 32 * 1024,
   stepItemsMax: 512,
   /**
+   * A shard makes its writes wait while it applies a piece, and the shards of a node share one thread. A large transaction
+   * therefore has pieces with about this many arguments in flight, and at least one. Each shard then waits only for its own.
+   */
+  inFlightArgumentsMax: 32_768,
+  /**
    * From this number on, pieces that only read are checked by reading again instead of being prepared. That saves two entries
    * for each, but costs one at the primary shard and a round of reads.
    */

@@ -30,7 +30,7 @@ export class Verifier {
   private readonly options: VerifierOptions
   /** The time of the next verification for each group that this node leads. */
   private readonly due = new Map<number, number>()
-  private isBusy = false
+  private isVerifying = false
 
   constructor(options: VerifierOptions) {
     this.options = options
@@ -50,7 +50,7 @@ export class Verifier {
   /** Starts the verification of one shard that is due. Each shard has its own schedule. */
   verifyDue(): void {
     const { intervalMs, clock, random, host, log } = this.options
-    if (intervalMs === 0 || this.isBusy) return
+    if (intervalMs === 0 || this.isVerifying) return
     const now = clock.now()
     for (const replica of host.all()) {
       if (!replica.isLeader) {
@@ -60,16 +60,15 @@ export class Verifier {
       const dueMs = this.due.get(replica.group)
       // The time of the last verification is not stored, so the first one is at a random point in the interval.
       if (dueMs === undefined) this.due.set(replica.group, now + random.next() * intervalMs)
-      // The entry would outdate a long script, which could then start over after every verification.
-      else if (dueMs <= now && !replica.writes.isRunningOrSending) {
+      else if (dueMs <= now) {
         this.due.set(replica.group, now + intervalMs)
-        this.isBusy = true
+        this.isVerifying = true
         this.verifyLocally(replica)
           .catch((error: Error) =>
             log.info('verification skipped', { group: replica.group, why: error.message }),
           )
           .finally(() => {
-            this.isBusy = false
+            this.isVerifying = false
           })
         return
       }

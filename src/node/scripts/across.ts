@@ -24,17 +24,16 @@ export interface AcrossRun {
   /** By SHA-1. Null marks a script that is not stored. */
   readonly sources: ReadonlyMap<string, ScriptSource | null>
   readonly caller: number
-  readonly deadline: number
 }
 
 /** The body's reply has the same form as that of an attempt in one shard, because a retry can get either from its session. */
 export function procedureOf(
   { call, steps, transaction }: ScriptCall,
-  { sources, caller, deadline }: AcrossRun,
+  { sources, caller }: AcrossRun,
   { commands, random, clock }: Pick<NodeContext, 'commands' | 'random' | 'clock'>,
 ): Procedure {
   const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
-  const checkTime = () => {
+  const checkTime = ({ deadline }: Trial) => {
     if (clock.now() >= deadline)
       throw new RoundhouseError('NOT_READY', { why: 'the script timed out reading keys at other nodes' })
   }
@@ -45,7 +44,14 @@ export function procedureOf(
     const program = programOf(sources.get(script.sha) ?? null, budget)
     if (program instanceof Error) return rejectedReply(program)
     const seed = random.below(2 ** 32)
-    const context = { trial, table: commands, budget, seed, access: call.access, checkTime }
+    const context = {
+      trial,
+      table: commands,
+      budget,
+      seed,
+      access: call.access,
+      checkTime: () => checkTime(trial),
+    }
     const outcome = await runInTrial(program, script, context)
     if (outcome.value.kind === 'error' && isAllOrNothing) throw scriptError(outcome.value.text)
     return finishedReply({ ...outcome, isNew: false, caller })

@@ -1,6 +1,6 @@
 import type { Grant, Grants, ScriptNeed } from '../../commands/scripts/grants.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { LongRunner } from '../../shard/ports.ts'
+import type { LongRunner } from '../../shard/long-runner.ts'
 
 /** The access rules of a script's caller, in the call's database. */
 export interface ScriptAccess {
@@ -14,6 +14,6 @@ export interface ScriptAccess {
 
 /** Runs long scripts and commands off the main thread. */
 export interface ScriptThreads extends LongRunner {
-  /** Fails the scripts that are running, and returns their number. */
+  /** Fails the scripts that are running or waiting for a thread, and returns their number. */
   killScripts(): number
 }

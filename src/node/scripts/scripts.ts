@@ -237,6 +237,8 @@ export class Scripts {
       const isOnlyCopy = attempt === 0 && call.isSessionOwn === true && scriptCall.transaction === null
       const running = this.attempt(scriptCall, state, next, isOnlyCopy)
       const result = await (mayMove ? this.orEarlierResult(scriptCall, state, running) : running)
+      // The attempt may have waited for a busy shard beyond the deadline.
+      state.deadline = this.options.clock.now() + call.timeoutMs
       const replies = scriptCall.split(result.reply)
       const retryRequest = retryRequestIn(replies[0]!)
       if (retryRequest === null) {
@@ -244,8 +246,6 @@ export class Scripts {
         const reply = await this.finish(scriptCall, state, replies, true)
         return { ...result, reply }
       }
-      // The attempt may have waited for a busy shard beyond the deadline.
-      state.deadline = this.options.clock.now() + call.timeoutMs
       if (retryRequest.kind === 'script') {
         // The scripts were probably flushed at another node.
         this.bodies.forgetAll()
@@ -395,6 +395,7 @@ export class Scripts {
     // The router counts the call toward its limits while it waits in the queue of transactions.
     return this.options.execute(scriptCall.call, async () => {
       const result = await this.interact(scriptCall, state)
+      state.deadline = this.options.clock.now() + scriptCall.call.timeoutMs
       return {
         ...result,
         reply: await this.finish(scriptCall, state, scriptCall.split(result.reply), false),

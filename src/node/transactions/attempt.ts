@@ -13,6 +13,7 @@ import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type KeyLocks, noLocks, type Participants } from '../../keyspace/transactions/rows.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome } from '../routing/call-outcome.ts'
 import type { Lease } from './leases.ts'
@@ -71,6 +72,9 @@ const retryMsMin = 200
 /** Encoding a piece with this many arguments takes a few milliseconds. */
 const unpausedArgumentsMax = 4_096
 
+/** FINISH of the largest piece takes about this long. */
+const finishWaitMsMax = 2_000
+
 /** Sends the requests of a state. */
 type Send = (state: Pending) => Promise<CallOutcome<Verdict>>[]
 
@@ -90,6 +94,8 @@ export class Attempt {
   private readonly steps: Steps
   private readonly lease: Lease
   private state: State = { name: 'open' }
+  /** The most shards that prepare or finish at a time. */
+  private width = Number.POSITIVE_INFINITY
   /** The pieces that a commit applies. */
   private participants: Participants = new Map()
   /** The latest result from the primary shard. */
@@ -100,13 +106,16 @@ export class Attempt {
     this.transactionState = state
     this.primary = primary
     const id = Buffer.alloc(16)
-    id.writeUIntBE(Math.max(steps.timeMs, state.primaryClockMs) + transactionLimits.attemptMs, 0, 6)
+    const { clock, timeoutMsMax } = steps.options
+    // A large transaction has more time than a call, and its attempts must last as long.
+    const addedMs = Math.max(0, Math.floor(state.deadline - clock.now() - timeoutMsMax))
+    id.writeUIntBE(Math.max(steps.timeMs, state.primaryClockMs) + transactionLimits.attemptMs + addedMs, 0, 6)
     id.set(steps.options.random.bytes(10), 6)
     this.id = toLatin1(id)
     this.lease = {
       id: this.id,
       shards: this.contacted,
-      startedMs: steps.options.clock.now(),
+      startedMs: clock.now(),
       deadline: state.deadline,
     }
   }
@@ -124,7 +133,11 @@ export class Attempt {
     held.add(this.lease)
     const replies = new Map<number, Bytes>()
     const facts = { hasSession: false, needsReplies: false }
-    const state = await this.run(startPreparing(shards, options.mayWait), facts, state => {
+    const { inFlightArgumentsMax } = transactionLimits
+    const count = pieces.reduce((sum, { piece }) => sum + argumentsOf(piece), 0)
+    if (count > inFlightArgumentsMax) this.width = Math.ceil((shards.length * inFlightArgumentsMax) / count)
+    const first = startPreparing(shards, options.mayWait, Math.min(this.width, shards.length))
+    const state = await this.run(first, facts, state => {
       if (state.name === 'releasing') return state.shards.map(shard => this.release(shard))
       assert(state.name === 'preparing', 'nothing is committed while preparing')
       const mayWait = state.mayWait && state.shards.length === 1
@@ -198,7 +211,7 @@ export class Attempt {
     replies: Map<number, Bytes>,
   ): Promise<CallOutcome<Verdict>> {
     const { id, primary: primaryShard, transactionState } = this
-    if (isLong(piece)) await this.steps.pause()
+    if (argumentsOf(piece) > unpausedArgumentsMax) await this.steps.pause()
     const args = encodePrepare({
       id,
       mayWait,
@@ -259,12 +272,13 @@ export class Attempt {
   private finish(how: Finish): void {
     const { id, steps, contacted } = this
     const finishAll = async (isCommitted: boolean) => {
-      const outcomes = await Promise.all(
-        [...contacted].map(shard => {
-          const revision = (isCommitted && this.participants.get(shard)) || 0
-          return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
-        }),
-      )
+      const finishOne = (shard: number) => {
+        const revision = (isCommitted && this.participants.get(shard)) || 0
+        return steps.finish(shard, { id, verdict: revision > 0 ? 'commit' : 'abort', revision })
+      }
+      // Dropping a piece takes no time.
+      const isPaced = isCommitted && contacted.size > this.width
+      const outcomes = await (isPaced ? this.paced(finishOne) : Promise.all([...contacted].map(finishOne)))
       if (outcomes.every(({ status }) => status === 'applied'))
         await this.transactionState.onStage('finished')
     }
@@ -274,10 +288,28 @@ export class Attempt {
         if (outcome.status === 'applied') await finishAll(outcome.result.isCommitted)
       })
   }
+
+  /** Finishes `width` shards at a time. A lease keeps the leaders of the others from finishing them all at once. */
+  private async paced(finishOne: (shard: number) => Promise<CallOutcome>): Promise<CallOutcome[]> {
+    const { leases, options } = this.steps
+    const { clock } = options
+    const lease = { ...this.lease, deadline: clock.now() + transactionLimits.attemptMs }
+    leases.held.add(lease)
+    const shards = [...this.contacted]
+    const outcomes: Promise<CallOutcome>[] = []
+    for (let from = 0; from < shards.length; from += this.width) {
+      const sent = shards.slice(from, from + this.width).map(finishOne)
+      outcomes.push(...sent)
+      // A shard that is stalled or unavailable must not keep the keys of the later ones locked.
+      await Promise.race([Promise.all(sent), sleep(clock, finishWaitMsMax)])
+    }
+    leases.held.delete(lease)
+    return await Promise.all(outcomes)
+  }
 }
 
-function isLong({ operations }: Piece): boolean {
-  return operations.reduce((sum, { args }) => sum + args.length, 0) > unpausedArgumentsMax
+function argumentsOf({ operations }: Piece): number {
+  return operations.reduce((sum, { args }) => sum + args.length, 0)
 }
 
 const ok = applied<Verdict>('ok')

@@ -15,6 +15,7 @@ import { BusyMap } from '../../lib/busy-map.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Replica } from '../../shard/replica.ts'
+import { holdsLocks, stalledError } from '../../shard/stalls.ts'
 import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
 import type { LocatedCall } from '../routing/located-call.ts'
 import { awaitedBy, isOnAllKeys } from './all-keys.ts'
@@ -329,8 +330,10 @@ class ShardQueue {
     const { replica } = this
     if (!replica.isLeader || replica.raft.term !== term) return replica.notLeader()
     if (isOrderBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
+    const operation = { command: located.command.name, args: located.args }
+    if (replica.isStalled && holdsLocks(operation, replica.level)) return stalledError(replica.group)
     // In a busy shard, the FINISH that releases the key may only be waiting for its turn.
-    const isInTime = nowMs < located.deadline || replica.isBusyLeader
+    const isInTime = nowMs < located.deadline || replica.suspendsDeadlines
     if (isInTime && located.call.signal?.aborted !== true) return null
     const why = `the call timed out waiting for a transaction in shard ${replica.group}`
     return new RoundhouseError('NOT_READY', { why })

@@ -18,9 +18,11 @@ export type Pending =
       readonly shards: readonly number[]
       readonly later: readonly number[]
       readonly mayWait: boolean
+      /** The most shards that prepare at a time. */
+      readonly width: number
     }
-  /** FINISH at each of `shards`, so that the attempt can wait for a lock at the lower shard `busy`. */
-  | { readonly name: 'releasing'; readonly shards: readonly number[]; readonly busy: number }
+  /** FINISH at each of `shards`, so that the attempt can wait for a lock at a lower shard, where it continues with `next`. */
+  | { readonly name: 'releasing'; readonly shards: readonly number[]; readonly next: State }
   /** COMMIT at the primary shard. */
   | { readonly name: 'committing' }
   /** RESOLVE at the primary shard, after COMMIT has ended with `cause`. */
@@ -75,8 +77,9 @@ export interface Facts {
 
 type Outcomes = readonly CallOutcome<Verdict>[]
 
-export function startPreparing(shards: readonly number[], mayWait: boolean): State {
-  return shards.length === 0 ? { name: 'open' } : { name: 'preparing', shards, later: [], mayWait }
+export function startPreparing(shards: readonly number[], mayWait: boolean, width = shards.length): State {
+  if (shards.length === 0) return { name: 'open' }
+  return { name: 'preparing', shards: shards.slice(0, width), later: shards.slice(width), mayWait, width }
 }
 
 /** `outcomes` has one item for each request of the state. */
@@ -87,7 +90,7 @@ export function nextSteps(state: Pending, outcomes: Outcomes, facts: Facts): Nex
     case 'releasing': {
       const failure = outcomes.find(isFailure)
       if (failure !== undefined) return abortBeforeCommit(failure)
-      return { state: { name: 'preparing', shards: [state.busy], later: state.shards, mayWait: true } }
+      return { state: state.next }
     }
     case 'committing':
       return afterCommit(outcomes[0]!, facts)
@@ -112,15 +115,23 @@ export function mayAbort({ name }: State): boolean {
  * at that shard, and then tries the rest again. It thus waits only while it holds lower shards, which rules out deadlocks.
  */
 function afterPrepare(
-  { shards, later, mayWait }: Pending & { name: 'preparing' },
+  { shards, later, mayWait, width }: Pending & { name: 'preparing' },
   outcomes: Outcomes,
 ): NextSteps {
   const failures = outcomes.filter(isFailure)
-  if (failures.length === 0) return { state: startPreparing(later, mayWait) }
+  if (failures.length === 0) return { state: startPreparing(later, mayWait, width) }
   const fatal = failures.find(failure => !isConflict(failure))
   if (fatal !== undefined || !mayWait || shards.length === 1) return abortBeforeCommit(fatal ?? failures[0]!)
-  const busy = outcomes.findIndex(isFailure)
-  return { state: { name: 'releasing', shards: shards.slice(busy + 1), busy: shards[busy]! } }
+  const locked = outcomes.findIndex(isFailure)
+  const higher = shards.slice(locked + 1)
+  const next: State = {
+    name: 'preparing',
+    shards: [shards[locked]!],
+    later: [...higher, ...later],
+    mayWait,
+    width,
+  }
+  return { state: { name: 'releasing', shards: higher, next } }
 }
 
 /** Before COMMIT is sent, nothing can have been applied, whatever became of a request. */

@@ -5,7 +5,10 @@ import type { KeyLocks } from '../../keyspace/transactions/rows.ts'
 export interface Queued {
   /** The declared keys. */
   readonly locks: KeyLocks
-  /** It has too many keys to run beside another transaction, so `locks` need not list them. */
+  /**
+   * It has so many keys that `locks` does not list them, and only one such transaction runs at a time. Others run beside it
+   * for the seconds that it takes, and meet its locks in the shards.
+   */
   readonly isSolitary?: boolean
   /** Transactions of the same kind may be committed as one. Null for a transaction that must run alone. */
   readonly batchKind: string | null
@@ -60,11 +63,14 @@ export class TransactionQueue<Job extends Queued> {
   }
 
   private isBlocked({ locks, isSolitary }: Job, startingKeys = 0): boolean {
+    if (isSolitary === true) {
+      // One that is not blocked starts at once, because it conflicts with no batch.
+      const isBlocked = this.isSolitaryRunning
+      this.isSolitaryRunning = true
+      return isBlocked
+    }
     const keys = this.running.size + startingKeys
-    const isTooLarge = isSolitary === true || keys + locks.size > transactionLimits.runningKeysMax
-    this.isFull ||= this.isSolitaryRunning || (keys > 0 && isTooLarge)
-    // A solitary transaction that is not blocked starts at once, because it conflicts with no batch.
-    this.isSolitaryRunning ||= isSolitary === true && !this.isFull
+    this.isFull ||= keys > 0 && keys + locks.size > transactionLimits.runningKeysMax
     return this.isFull || this.running.excludesAny(locks) || this.wanted.excludesAny(locks)
   }
 
@@ -77,8 +83,10 @@ export class TransactionQueue<Job extends Queued> {
     for (const job of jobs) this.running.add(job, job.locks)
     void this.run(jobs).then(() => {
       for (const job of jobs) this.running.remove(job, job.locks)
-      if (jobs[0]!.isSolitary === true) this.isSolitaryRunning = false
-      if (this.isFull || jobs.some(({ locks }) => this.wanted.excludesAny(locks))) this.advance()
+      const isSolitary = jobs[0]!.isSolitary === true
+      if (isSolitary) this.isSolitaryRunning = false
+      if (isSolitary || this.isFull || jobs.some(({ locks }) => this.wanted.excludesAny(locks)))
+        this.advance()
     })
   }
 

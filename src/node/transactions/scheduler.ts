@@ -1,14 +1,21 @@
-/** Runs the transactions that the queue releases (queue.ts), alone or as a batch, each within its own deadline. */
+/**
+ * Runs the transactions that the queue releases (queue.ts), alone or as a batch, each within its own deadline.
+ *
+ * A transaction that needs a stalled shard (shard/stalls.ts) is *parked*: it holds no locks and leaves the queue, so that it
+ * delays no other. It runs again when the shard accepts writes.
+ */
 import type { Reply } from '../../commands/command.ts'
 import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
 import { nil } from '../../commands/shared/replies.ts'
 import { Split } from '../../commands/transactions/split.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { stalledError } from '../../shard/stalls.ts'
 import type { Call } from '../ports.ts'
 import { applied, type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
 import type { ShardContext } from '../routing/context.ts'
 import type { Coordinator, Procedure, ProcedureRun, SplitResult, SplitRun } from './coordinator.ts'
 import { type Queued, TransactionQueue } from './queue.ts'
+import type { Steps } from './steps.ts'
 
 interface SplitJob extends Queued {
   readonly kind: 'split'
@@ -27,18 +34,25 @@ interface ProcedureJob extends Queued {
 
 type Job = SplitJob | ProcedureJob
 
+/** A transaction fails if it meets a stalled shard again after this many waits. */
+const stallsMax = 3
+
 export class Scheduler {
   private readonly coordinator: Coordinator
+  private readonly steps: Steps
   private readonly options: Pick<ShardContext, 'clock' | 'shardCount'>
   private readonly queue = new TransactionQueue<Job>(jobs =>
     this.run(jobs).catch(error => failAll(jobs, error)),
   )
   /** The members of running batches that may reach their deadline before their batch ends. */
   private readonly members = new Set<Job>()
+  /** By connection, the end of its last parked procedure. Only the queue orders scripts, so its later ones are parked too. */
+  private readonly parked = new Map<object, Promise<void>>()
 
-  constructor(coordinator: Coordinator, options: Scheduler['options']) {
+  constructor(coordinator: Coordinator, steps: Steps) {
     this.coordinator = coordinator
-    this.options = options
+    this.steps = steps
+    this.options = steps.options
   }
 
   get queued(): number {
@@ -75,8 +89,8 @@ export class Scheduler {
   }
 
   private async run(queued: readonly Job[]): Promise<void> {
-    const jobs = queued.filter(job => !this.failIfOver(job))
-    if (jobs.length <= 1) return jobs[0] && this.runAlone(jobs[0], false)
+    const jobs = queued.filter(job => !this.failIfOver(job) && !this.parkIfBehind(job))
+    if (jobs.length <= 1) return jobs[0] && this.runAlone(jobs[0])
     // The batch takes the deadline and the session of its most patient member. An earlier deadline would fail the others
     // with it, and the session of a call that has returned may be acknowledged while the batch still needs it.
     const owner = jobs.reduce((latest, job) => (job.run.deadline > latest.run.deadline ? job : latest))
@@ -92,14 +106,63 @@ export class Scheduler {
     for (const job of jobs) {
       if (failure.status === 'unknown') job.settle(failure)
       // Nothing was applied. One member must not fail the others, so each gets its own run.
-      else if (!this.failIfOver(job)) await this.runAlone(job, job === owner)
+      else if (!this.failIfOver(job) && !this.parkIfBehind(job))
+        await this.runAlone(job === owner ? withoutSession(job) : job)
     }
   }
 
-  /** `isSessionSpent`: the job's session may have stored the rejection of its batch. */
-  private async runAlone(job: Job, isSessionSpent: boolean): Promise<void> {
-    if (job.kind === 'procedure') job.settle(await this.coordinator.runProcedure(job.run))
-    else job.settle(await this.coordinator.runSplit(isSessionSpent ? { ...job.run, session: null } : job.run))
+  private async runAlone(job: Job): Promise<void> {
+    const stalled = await this.runUnlessStalled(job, true)
+    if (stalled !== null) this.park(job, stalled)
+  }
+
+  /** Returns the shard that is stalled, or null if the job is settled. */
+  private async runUnlessStalled(job: Job, mayWait: boolean): Promise<number | null> {
+    const settle = <Result>(outcome: CallOutcome<Result>, done: (outcome: CallOutcome<Result>) => void) => {
+      if (mayWait && outcome.status === 'notSent' && isError(outcome.error, 'STALLED'))
+        return outcome.error.facts.shard
+      done(outcome)
+      return null
+    }
+    return job.kind === 'procedure'
+      ? settle(await this.coordinator.runProcedure(job.run), job.settle)
+      : settle(await this.coordinator.runSplit(job.run), job.settle)
+  }
+
+  private parkIfBehind(job: Job): boolean {
+    const isBehind = this.parked.size > 0 && this.parked.has(orderOf(job))
+    if (isBehind) this.park(job, null)
+    return isBehind
+  }
+
+  private park(job: Job, stalled: number | null): void {
+    const order = orderOf(job)
+    const ended = this.runParked(job, stalled, this.parked.get(order))
+      .catch(error => failAll([job], error))
+      .then(() => {
+        if (this.parked.get(order) === ended) this.parked.delete(order)
+      })
+    this.parked.set(order, ended)
+  }
+
+  /** As for a write in one shard, the time behind a long job does not count toward the deadline. */
+  private async runParked(
+    job: Job,
+    first: number | null,
+    previous: Promise<void> | undefined,
+  ): Promise<void> {
+    const { clock } = this.options
+    const leftMs = job.run.deadline - clock.now()
+    await previous
+    let stalled = first
+    for (let waits = 1; ; waits++) {
+      const waited = stalled === null ? null : await this.steps.awaitWritable(stalled, job.call)
+      if (waited !== null && waited.status !== 'applied') return job.settle(notSent(stalledError(stalled!)))
+      const resumed = { ...job, run: { ...job.run, deadline: clock.now() + leftMs } } as Job
+      if (this.failIfOver(resumed)) return
+      stalled = await this.runUnlessStalled(resumed, waits < stallsMax)
+      if (stalled === null) return
+    }
   }
 
   /** Commits the transactions as one. They take effect in order, at the same instant. */
@@ -134,6 +197,16 @@ export class Scheduler {
     for (const [i, reply] of repliesOf(result.reply).entries()) jobs[i]!.settle(applied({ ...result, reply }))
     return null
   }
+}
+
+/** The job's session may have stored the rejection of its batch. */
+function withoutSession(job: Job): Job {
+  return job.kind === 'split' ? { ...job, run: { ...job.run, session: null } } : job
+}
+
+/** Jobs with the same result must keep their order. The call order (routing/call-order.ts) does that for all others. */
+function orderOf(job: Job): object {
+  return (job.kind === 'procedure' && job.call.order) || job
 }
 
 /** Only a bug gets here. The queue must still release the keys. */

@@ -5,6 +5,7 @@ import { parseSpanningCall } from '../../commands/table.ts'
 import {
   commit,
   finish,
+  forget,
   prepare,
   readPiece,
   resolve,
@@ -21,14 +22,15 @@ import {
   readResponse,
 } from '../../commands/transactions/messages.ts'
 import { dumpKey, putKey } from '../../commands/transactions/transfer.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { decodeOutcome, type Outcome } from '../../keyspace/transactions/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
+import { stalledError } from '../../shard/stalls.ts'
 import { type Call, type CallResult, plainCall, type Session } from '../ports.ts'
 import { requireJoined } from '../require.ts'
-import { applied, type CallOutcome, unwrap } from '../routing/call-outcome.ts'
+import { applied, type CallOutcome, notSent, unwrap } from '../routing/call-outcome.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
 import { Leases } from './leases.ts'
 
@@ -66,7 +68,6 @@ export class Steps {
   private readonly shards: ShardCalls
   private inFlight = 0
   private lastPause = Promise.resolve()
-  private readonly ended = () => void this.inFlight--
 
   constructor(options: TransactionOptions, shards: ShardCalls) {
     this.options = options
@@ -95,9 +96,23 @@ export class Steps {
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.inFlight++
     const call = plainCall(command.name, args, timeoutMs, session)
-    const outcome = this.shards.call({ shard, command, args }, call)
-    void outcome.then(this.ended, this.ended)
-    return outcome
+    return this.shards.call({ shard, command, args }, call).then(outcome => {
+      this.inFlight--
+      // An error from another node has no facts, and the scheduler needs the shard.
+      const isStalled = outcome.status === 'notSent' && hasCode(outcome.error, 'STALLED')
+      return isStalled ? notSent(stalledError(shard)) : outcome
+    })
+  }
+
+  /** Waits until a stalled shard accepts writes again, as long as one of the caller's own writes would. */
+  awaitWritable(shard: number, { timeoutMs, signal }: Call): Promise<CallOutcome> {
+    // This write changes nothing.
+    const args = encodeIds([])
+    const call = plainCall(forget.name, args, timeoutMs)
+    return this.shards.call(
+      { shard, command: forget, args },
+      signal === undefined ? call : { ...call, signal },
+    )
   }
 
   /** Like `call` for a step that cannot commit a transaction, such as a read. Its error never suggests that one did. */

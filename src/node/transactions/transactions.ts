@@ -41,9 +41,9 @@ export interface Interaction {
 const operationsPerProcedure = 16
 /** A key counts as contended for one to two seconds after a conflict, or a few more on an idle node. */
 const reviewsPerContention = 10
-/** A call with many arguments gets this much more time for each, within the lifetime of an attempt. */
-const msPerArgument = 0.05
-const addedMsMax = 20_000
+/** A call with many arguments gets this much more time for each. That is several times what it needs on an idle node. */
+const msPerArgument = 0.1
+const addedMsMax = 120_000
 /** A call with more arguments pauses between the steps that visit all its keys, so that the node can send heartbeats. */
 const unpausedArgumentsMax = 50_000
 
@@ -63,7 +63,7 @@ export class Transactions {
     this.shards = shards
     this.steps = new Steps(options, shards)
     this.coordinator = new Coordinator(this.steps)
-    this.scheduler = new Scheduler(this.coordinator, options)
+    this.scheduler = new Scheduler(this.coordinator, this.steps)
     this.resolver = new Resolver(this.steps)
   }
 

@@ -39,6 +39,8 @@ import type { Steps } from './steps.ts'
 export interface Trial {
   /** The transaction's time in ms since 1970. */
   readonly nowMs: number
+  /** On the node's monotonic clock. */
+  readonly deadline: number
   /** The feature level at which its commands run. */
   readonly level: number
   /**
@@ -260,6 +262,10 @@ export class TrialRun implements Trial {
       for (const operation of earlier.operations) runner.run(earlier, operation)
     piece.local = { replica, revision, runner }
     return runner
+  }
+
+  get deadline(): number {
+    return this.state.deadline
   }
 
   /** The leader keeps no state for a trial, so each request repeats the earlier writes. */

@@ -1,5 +1,5 @@
 /** What the main thread and a script thread exchange. */
-import type { Effects, Job } from '../../commands/effects/job.ts'
+import type { Effects, Job, LongJob, ReadJob } from '../../commands/effects/job.ts'
 import type { FactsOf } from '../../errors.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
@@ -35,26 +35,27 @@ export type ThreadReply =
   | { readonly kind: 'ended'; readonly outcome: RunOutcome; readonly isLarge: boolean }
 
 /** Cloning would copy the whole buffer behind each argument, and would take seconds for a million of them. */
-export type PackedJob = Omit<Job, 'operations'> & { readonly operations: Bytes }
+export interface PackedJob {
+  readonly rest: Omit<Job, 'operations'> | Omit<ReadJob, 'operations'>
+  readonly operations: Bytes
+}
 
-export function packJob(job: Job): PackedJob {
+export function packJob({ operations, ...rest }: LongJob): PackedJob {
   const writer = new ByteWriter()
-  writer.varint(job.operations.length)
-  for (const { command, args } of job.operations) {
+  writer.varint(operations.length)
+  for (const { command, args } of operations) {
     writer.sizedLatin1(command)
     writer.varint(args.length)
     for (const arg of args) writer.sized(arg)
   }
-  return { ...job, operations: writer.finish() }
+  return { rest, operations: writer.finish() }
 }
 
-export function unpackJob(job: PackedJob): Job {
+export function unpackJob(job: PackedJob): LongJob {
   const reader = new ByteReader(job.operations)
   const repeat = <Item>(read: () => Item) => Array.from({ length: reader.varint() }, read)
-  return {
-    ...job,
-    operations: repeat(() => ({ command: reader.name(), args: repeat(() => reader.sized()) })),
-  }
+  const operations = repeat(() => ({ command: reader.name(), args: repeat(() => reader.sized()) }))
+  return { ...job.rest, operations } as LongJob
 }
 
 /** Smaller results are copied, because they may share their buffer with other data. */

@@ -1,10 +1,11 @@
 /**
- * Runs the scripts and commands that are too long for the main thread, in order of arrival, on a few threads.
+ * Runs the scripts and commands that are too long for the main thread on a few threads. Writes go first, because their
+ * shards wait for them, and reads leave one thread to them if there are several. Otherwise the order is that of arrival.
  *
  * A run only computes effects. It can therefore be failed at any moment, without waiting for its thread, and whatever
  * happens to the thread affects no other call.
  */
-import type { Effects } from '../../commands/effects/job.ts'
+import { type Effects, isReadJob } from '../../commands/effects/job.ts'
 import { nameOfWrite } from '../../commands/effects/packed-write.ts'
 import { internalNames } from '../../commands/scripts/run.ts'
 import { atomic } from '../../commands/server/atomic.ts'
@@ -13,13 +14,15 @@ import { type FactsOf, RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import type { ScriptThreads } from '../../node/scripts/ports.ts'
-import type { LongRun } from '../../shard/ports.ts'
+import type { LongRun } from '../../shard/long-runner.ts'
 import type { LmdbStateStore } from '../../storage/state/lmdb-state.ts'
+import { viewersMax } from '../../storage/state/read-marks.ts'
+import type { ViewSource } from '../../storage/state/read-view.ts'
 import { packJob, type RunOutcome } from './messages.ts'
 import { ScriptThread } from './thread.ts'
 
 export const poolLimits = {
-  threadsMax: 4,
+  threadsMax: viewersMax,
   /** A thread takes about 25 MiB even without a run, so there is one for each such amount of memory for runs. */
   bytesPerThread: 80 * 1024 * 1024,
   /** The time for starting a thread and opening the view, which does not count toward the timeout. */
@@ -27,9 +30,10 @@ export const poolLimits = {
 } as const
 
 export interface ThreadPoolOptions {
-  readonly state: Pick<LmdbStateStore, 'environment' | 'withView' | 'declareLost'>
+  readonly state: Pick<LmdbStateStore, 'environment' | 'withView' | 'withSnapshot' | 'declareLost'>
   readonly clock: Clock
   readonly log: Logger
+  /** The limit on a run, and separately on its wait for a thread. */
   readonly timeoutMs: number
   readonly memoryBytesMax: number
 }
@@ -46,7 +50,7 @@ export class ThreadPool implements ScriptThreads {
   private readonly options: ThreadPoolOptions
   private readonly threads: readonly ScriptThread[]
   private readonly idle: Set<ScriptThread>
-  /** The tasks whose callers are waiting, in order of arrival. A replica has at most one. */
+  /** The tasks whose callers are waiting, in order of arrival. */
   private readonly tasks = new Set<Task>()
   private startedCount = 0
   private stoppedCount = 0
@@ -69,14 +73,17 @@ export class ThreadPool implements ScriptThreads {
     const task: Task = { run, done, thread: null, cancelTimer: () => {} }
     this.tasks.add(task)
     this.startedCount++
+    const facts = { what: 'long scripts and commands at once', max: this.threads.length }
+    const { clock, timeoutMs } = this.options
+    task.cancelTimer = clock.after(timeoutMs, () => this.fail(task, new RoundhouseError('OVERLOADED', facts)))
     this.dispatch()
     return () => void this.remove(task)
   }
 
   killScripts(): number {
-    const running = [...this.tasks].filter(({ thread, run }) => thread !== null && hasScript(run))
-    for (const task of running) this.fail(task, new RoundhouseError('SCRIPT_KILLED', {}))
-    return running.length
+    const scripts = [...this.tasks].filter(({ run }) => hasScript(run))
+    for (const task of scripts) this.fail(task, new RoundhouseError('SCRIPT_KILLED', {}))
+    return scripts.length
   }
 
   stats(): Record<string, number> {
@@ -94,12 +101,25 @@ export class ThreadPool implements ScriptThreads {
   }
 
   private dispatch(): void {
-    for (const task of this.tasks) {
+    for (let task = this.nextTask(); task !== undefined; task = this.nextTask()) {
       const idle = [...this.idle]
-      const thread = idle.find(({ isAlive }) => isAlive) ?? idle[0]
-      if (thread === undefined) return
-      if (task.thread === null) void this.execute(task, thread)
+      const error = task.run.checkRows?.() ?? null
+      if (error === null) void this.execute(task, idle.find(({ isAlive }) => isAlive) ?? idle[0]!)
+      else {
+        this.remove(task)
+        task.done(error)
+      }
     }
+  }
+
+  /** Returns the task that gets an idle thread now, if any. */
+  private nextTask(): Task | undefined {
+    if (this.idle.size === 0) return undefined
+    const tasks = [...this.tasks]
+    const waiting = tasks.filter(({ thread }) => thread === null)
+    const reading = tasks.filter(task => task.thread !== null && isRead(task)).length
+    const mayRead = reading < Math.max(1, this.threads.length - 1)
+    return waiting.find(task => !isRead(task)) ?? (mayRead ? waiting[0] : undefined)
   }
 
   private async execute(task: Task, thread: ScriptThread): Promise<void> {
@@ -108,12 +128,17 @@ export class ThreadPool implements ScriptThreads {
     this.idle.delete(thread)
     task.thread = thread
     this.limitTime(task, poolLimits.startMsMax)
-    const outcome = await state
-      .withView<RunOutcome>(replica, async view => {
-        if (!this.tasks.has(task)) return { kind: 'stopped' }
-        return await thread.run({ view, job: packJob(job) }, () => this.limitTime(task, timeoutMs))
+    const run = async (view: ViewSource, onOpen = () => {}): Promise<RunOutcome> => {
+      if (!this.tasks.has(task)) return { kind: 'stopped' }
+      return await thread.run({ view, job: packJob(job) }, () => {
+        onOpen()
+        this.limitTime(task, timeoutMs)
       })
-      .catch((error: Error): RunOutcome => ({ kind: 'fault', why: error.stack ?? error.message }))
+    }
+    const running = isRead(task) ? state.withSnapshot(replica, run) : state.withView(replica, run)
+    const outcome = await running.catch(
+      (error: Error): RunOutcome => ({ kind: 'fault', why: error.stack ?? error.message }),
+    )
     this.idle.add(thread)
     // After a cancellation the rows may have changed during the run, so its outcome means nothing.
     if (this.tasks.has(task)) this.settle(task, outcome)
@@ -157,6 +182,8 @@ export class ThreadPool implements ScriptThreads {
   }
 
   private fail(task: Task, error: RoundhouseError): void {
+    // The caller of an earlier task may have canceled this one.
+    if (!this.tasks.has(task)) return
     this.remove(task)
     this.stoppedCount++
     this.options.log.warn('a long script or command was stopped', {
@@ -173,6 +200,8 @@ export class ThreadPool implements ScriptThreads {
     task.thread?.stop()
   }
 }
+
+const isRead = ({ run }: Task) => isReadJob(run.job)
 
 const hasScript = ({ job }: LongRun) =>
   job.operations.some(({ command }) => command === internalNames.run || command === internalNames.read)

@@ -2,7 +2,7 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { parentPort, workerData } from 'node:worker_threads'
-import { runJob } from '../../commands/effects/runner.ts'
+import { runLongJob } from '../../commands/effects/long-job.ts'
 import { commands } from '../../commands/table.ts'
 import { isError } from '../../errors.ts'
 import { ViewReader } from '../../storage/state/read-view.ts'
@@ -21,11 +21,11 @@ const largeShare = 1 / 4
 
 const port = parentPort!
 const data = workerData as ThreadData
-const views = new ViewReader(data.environment)
+const views = new ViewReader(data.environment, data.position)
 setFlagsFromString('--expose-gc')
 const controls = {
   collectGarbage: runInNewContext('gc') as () => void,
-  onInterval: () => views.releaseSnapshot(),
+  onInterval: () => views.refresh(),
 }
 const restingBytes = heapBytes()
 
@@ -33,13 +33,13 @@ function run({ view, job }: ThreadRequest, supervisor: ThreadSupervisor): RunOut
   try {
     const rows = views.open(view)
     port.postMessage({ kind: 'started' } satisfies ThreadReply)
-    return { kind: 'done', effects: runJob(rows, commands, unpackJob(job), supervisor) }
+    return { kind: 'done', effects: runLongJob(rows, commands, unpackJob(job), supervisor) }
   } catch (error) {
     if (error instanceof Stopped) return { kind: error.reason }
     if (isError(error, 'CORRUPT')) return { kind: 'corrupt', facts: error.facts }
     return { kind: 'fault', why: (error instanceof Error && error.stack) || String(error) }
   } finally {
-    views.releaseSnapshot()
+    views.close()
   }
 }
 

@@ -7,6 +7,7 @@ import { isError, RoundhouseError } from '../../errors.ts'
 import { Arena } from '../../lib/arena.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { deferred } from '../../lib/deferred.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { FileDisk } from '../../log/file-disk.ts'
 import { heapMapper, memoryMapper } from '../../log/mapped-file.ts'
@@ -36,7 +37,7 @@ import {
   rowsName,
 } from './lmdb-env.ts'
 import { chooseMapBytes } from './map-size.ts'
-import type { Memtable } from './memtable.ts'
+import type { Listing, Memtable } from './memtable.ts'
 import { ReadMarks, reading, readMarks } from './read-marks.ts'
 import type { ViewSource } from './read-view.ts'
 import { keyBytesMax, packedBytes, packRow } from './row-codec.ts'
@@ -126,6 +127,8 @@ class LmdbBase implements StateBase {
   private readonly busy = new Map<number, Set<Promise<unknown>>>()
   /** The part of that work that reads through a view. Even a replaced generation must outlive it. */
   private readonly viewers = new Map<number, Promise<unknown>>()
+  /** The snapshots that another thread has not opened yet (`holdCommits`). */
+  private readonly opening = new Set<{ readonly replica: number; readonly opened: Promise<void> }>()
   /** File deletions that `close` waits for. */
   private readonly tasks = new Set<Promise<unknown>>()
   private readonly stages = new Set<StagedFiles>()
@@ -363,14 +366,28 @@ class LmdbBase implements StateBase {
   }
 
   async commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void> {
+    // A snapshot that is requested later has these rows in its copy of the memtables.
+    const opening = [...this.opening].filter(each => each.replica === replica)
     await this.ready()
     const packed = await packInTurns([rows])
+    for (const { opened } of opening) await opened
     await this.ready()
     await this.writer.request(
       { kind: 'commit', replica, meta, rows: packed },
       packed.map(slice => slice.buffer),
     )
     if (!this.handles.has(replica)) await this.openLater(replica)
+  }
+
+  /** Keeps the rows that are put from now on out of LMDB, until the returned function is called. */
+  holdCommits(replica: number): () => void {
+    const { promise: opened, resolve } = deferred<void>()
+    const hold = { replica, opened }
+    this.opening.add(hold)
+    return () => {
+      this.opening.delete(hold)
+      resolve()
+    }
   }
 
   /** Keeps the replica's databases until the work has ended. */
@@ -603,7 +620,7 @@ class LmdbBase implements StateBase {
   }
 }
 
-async function packInTurns(memtables: readonly Memtable[]): Promise<Uint8Array<ArrayBuffer>[]> {
+async function packInTurns(memtables: readonly Listing[]): Promise<Uint8Array<ArrayBuffer>[]> {
   const packed: Uint8Array<ArrayBuffer>[] = []
   for (const rows of memtables)
     for (const slice of packSlices(rows)) {
@@ -614,7 +631,7 @@ async function packInTurns(memtables: readonly Memtable[]): Promise<Uint8Array<A
 }
 
 /** Packs the rows into buffers that can be transferred to another thread. Null only asks for a pause. */
-function* packSlices(rows: Memtable): Generator<Uint8Array<ArrayBuffer> | null> {
+function* packSlices(rows: Listing): Generator<Uint8Array<ArrayBuffer> | null> {
   let slice = Buffer.allocUnsafeSlow(Math.min(sliceBytes, rows.bytes + 64))
   let length = 0
   let count = 0
@@ -660,7 +677,22 @@ export class LmdbStateStore extends LayeredStateStore {
    */
   withView<T>(replica: number, read: (source: ViewSource) => Promise<T>): Promise<T> {
     const { generation, memtables } = this.layersOf(replica)
-    const reading = packInTurns(memtables).then(packed => read({ replica, generation, memtables: packed }))
+    const reading = packInTurns(memtables).then(packed =>
+      read({ replica, generation, memtables: packed, isSnapshot: false }),
+    )
+    return this.lmdb.whileViewed(replica, reading)
+  }
+
+  /**
+   * Like `withView`, but the view stays as it is now, whatever is applied. The replica's checkpoints wait until `read`
+   * reports that the thread has opened it.
+   */
+  withSnapshot<T>(replica: number, read: (source: ViewSource, onOpen: () => void) => Promise<T>): Promise<T> {
+    const { generation, memtables } = this.layersOf(replica)
+    const release = this.lmdb.holdCommits(replica)
+    const reading = packInTurns(memtables.map(memtable => memtable.copy()))
+      .then(packed => read({ replica, generation, memtables: packed, isSnapshot: true }, release))
+      .finally(release)
     return this.lmdb.whileViewed(replica, reading)
   }
 

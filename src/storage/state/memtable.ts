@@ -111,7 +111,21 @@ export class Memtable {
   all(): Iterable<readonly [string, Bytes | null]> {
     return this.rows
   }
+
+  /** The rows as they are now. It copies only references, which takes a few nanoseconds for each row. */
+  copy(): Listing {
+    const keys = [...this.rows.keys()]
+    const values = [...this.rows.values()]
+    return {
+      bytes: this.bytes,
+      *all() {
+        for (let i = 0; i < keys.length; i++) yield [keys[i]!, values[i] as Bytes | null]
+      },
+    }
+  }
 }
+
+export type Listing = Pick<Memtable, 'bytes' | 'all'>
 
 /** Merges sorted layers into one sorted view. For equal keys the earlier layer wins, and a tombstone hides the row. */
 export function* mergeLayers(

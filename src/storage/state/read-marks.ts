@@ -3,7 +3,9 @@
  * memory map, so an unreadable page kills the process with SIGBUS and no indication of the replica. The next start
  * reads these marks and checks the replica (crash-examination.ts) before using it.
  *
- *     state/reading   | main thread | writer | bulk worker | a sweep died |   float64 each, in native byte order
+ *     state/reading   | main thread | writer | bulk worker | a sweep died | four script threads |
+ *
+ * Each is a float64 in native byte order. Release 0.5 and earlier wrote only the first four.
  *
  * The file is not synced. It only needs to survive a process crash, and a power loss at worst causes a needless check.
  */
@@ -14,8 +16,10 @@ import { isNoSpace } from '../no-space.ts'
 
 const fileName = 'reading'
 const slotBytes = 8
-const slots = { main: 0, writer: 1, bulk: 2, sweepDied: 3 } as const
-const fileBytes = 4 * slotBytes
+const slots = { main: 0, writer: 1, bulk: 2, sweepDied: 3, firstViewer: 4 } as const
+/** The most threads that read through views (read-view.ts). */
+export const viewersMax = 4
+const fileBytes = (slots.firstViewer + viewersMax) * slotBytes
 
 /** Special marks used instead of a replica id: no read, pages shared by all replicas, and unreferenced generations. */
 export const reading = { nothing: 0, shared: -1, leftovers: -2 } as const
@@ -32,14 +36,15 @@ export interface LeftMarks {
 }
 
 export function readMarks(statePath: string): LeftMarks {
-  let marks = new Float64Array(fileBytes / slotBytes)
+  const marks = new Float64Array(fileBytes / slotBytes)
   try {
     const bytes = readFileSync(join(statePath, fileName))
-    if (bytes.length === fileBytes) marks = new Float64Array(new Uint8Array(bytes).buffer)
+    if (bytes.length === fileBytes || bytes.length === slots.firstViewer * slotBytes)
+      marks.set(new Float64Array(new Uint8Array(bytes).buffer))
   } catch {
     // No file exists before the first start of a release that writes marks.
   }
-  const threads = [...marks.subarray(slots.main, slots.sweepDied)]
+  const threads = [...marks].filter((_, slot) => slot !== slots.sweepDied)
   return {
     replicas: [...new Set(threads.filter(mark => Number.isSafeInteger(mark) && mark > 0))],
     isShared: threads.includes(reading.shared),
@@ -87,8 +92,18 @@ export class ReadMarks {
 
 /** Returns a worker's setter. It uses a plain write, which is cheap compared with a transaction. */
 export function workerMarks(statePath: string, isBulk: boolean): (mark: number) => void {
+  return marksAt(statePath, isBulk ? slots.bulk : slots.writer)
+}
+
+/** Returns the setter of the script thread at `position`. */
+export function viewerMarks(statePath: string, position: number): (mark: number) => void {
+  return marksAt(statePath, slots.firstViewer + position)
+}
+
+/** The exit of a worker closes the file. */
+function marksAt(statePath: string, slot: number): (mark: number) => void {
   const file = openSync(join(statePath, fileName), 'r+')
-  const at = (isBulk ? slots.bulk : slots.writer) * slotBytes
+  const at = slot * slotBytes
   return mark => {
     try {
       writeSync(file, Float64Array.of(mark), 0, slotBytes, at)

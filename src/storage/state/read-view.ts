@@ -1,8 +1,9 @@
 /**
  * A replica's rows as another thread reads them: a copy of the memtables on top of the checkpoint in LMDB.
  *
- * The view is correct while no entry is applied to the replica. It needs no snapshot of LMDB, which would block page
- * reuse for all replicas: a checkpoint that commits meanwhile changes only rows that the copy hides.
+ * The view of a write is correct while no entry changes its rows. It needs no snapshot of LMDB, which would block page
+ * reuse for all replicas: a checkpoint that commits meanwhile changes only rows that the copy hides. The view of a read
+ * does hold a snapshot, because the replica continues to apply entries.
  */
 import { RoundhouseError } from '../../errors.ts'
 import type { RecordStore, RowStore } from '../../keyspace/rows/row-store.ts'
@@ -11,6 +12,7 @@ import { BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { checkedValue, openEnvironment, openRows, type Root, rowSalt, rowsName } from './lmdb-env.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
+import { reading, viewerMarks } from './read-marks.ts'
 import { keyBytesMax, unpackRows } from './row-codec.ts'
 import { type Handle, inChunks, readChunk } from './row-ranges.ts'
 import type { Environment } from './state-worker-port.ts'
@@ -22,31 +24,56 @@ export interface ViewSource {
   readonly generation: number | null
   /** Packed rows and tombstones. Later ones override earlier ones. Their buffers may be transferred. */
   readonly memtables: readonly Uint8Array<ArrayBuffer>[]
+  /** The view must keep showing LMDB as it is when the view opens. */
+  readonly isSnapshot: boolean
 }
 
 /** Opens views in a worker thread. The thread's exit closes the environment and its read transaction. */
 export class ViewReader {
   private readonly root: Root
+  private readonly mark: (replica: number) => void
+  private isSnapshot = false
 
-  constructor({ path, replicasMax, isTemporary, mapBytes }: Environment) {
+  constructor({ path, replicasMax, isTemporary, mapBytes }: Environment, position: number) {
     this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
+    this.mark = viewerMarks(path, position)
   }
 
-  open({ replica, generation, memtables }: ViewSource): RowStore {
+  /** The caller must not yield before `close`, because lmdb-js renews its transaction in every turn of the event loop. */
+  open({ replica, generation, memtables, isSnapshot }: ViewSource): RowStore {
     const memtable = new Memtable()
     for (const packed of memtables)
       for (const { key, deleted, value } of unpackRows(packed, why => new BrokenInvariant(why)))
         memtable.set(key, deleted ? null : value)
+    this.isSnapshot = isSnapshot
     // An earlier transaction could lack rows that the memtables no longer have.
-    this.releaseSnapshot()
+    this.root.resetReadTxn()
     if (generation === null) return new ReadView(replica, memtable, null)
+    this.mark(replica)
     const rows = openRows(this.root, rowsName(replica, generation))
+    // The first read starts the transaction.
+    noticing(replica, () => rows.getBinaryFast('\x00'))
     return new ReadView(replica, memtable, { rows, generation, salt: rowSalt(replica, generation) })
   }
 
-  /** Lets LMDB reuse the pages that were freed since the last call. A thread that does not yield must call it regularly. */
-  releaseSnapshot(): void {
+  /** Lets LMDB reuse the pages that were freed since the last call, if the view allows it. It must be called regularly. */
+  refresh(): void {
+    if (!this.isSnapshot) this.root.resetReadTxn()
+  }
+
+  close(): void {
     this.root.resetReadTxn()
+    this.mark(reading.nothing)
+  }
+}
+
+/** Reports an error of LMDB, which has a numeric code, as corruption. A script can cause others, such as a stack overflow. */
+function noticing<T>(replica: number, read: () => T): T {
+  try {
+    return read()
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error && typeof error.code === 'number')) throw error
+    throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what: error.message })
   }
 }
 
@@ -68,7 +95,7 @@ class ReadView implements RowStore {
     if (fresh !== undefined) return fresh ?? undefined
     if (handle === null || key.length === 0 || key.length > keyBytesMax) return undefined
     // The next read overwrites this buffer.
-    const borrowed = handle.rows.getBinaryFast(key)
+    const borrowed = noticing(this.replica, () => handle.rows.getBinaryFast(key))
     return borrowed && checkedValue(borrowed, key, this.replica, handle.salt, this.arena)
   }
 
@@ -78,7 +105,9 @@ class ReadView implements RowStore {
     const base =
       handle === null
         ? []
-        : inChunks(from, to, (start, end, limit) => readChunk(replica, handle, start, end, limit))
+        : inChunks(from, to, (start, end, limit) =>
+            noticing(replica, () => readChunk(replica, handle, start, end, limit)),
+          )
     return memtable.touches(from, to) ? mergeLayers([memtable.range(from, to), base]) : base
   }
 

@@ -22,7 +22,7 @@ function overdue(words: readonly string[], changed: Partial<Call> = {}) {
   const replica = {
     group: 0,
     isLeader: true,
-    isBusyLeader: true,
+    suspendsDeadlines: true,
     raft: { term: 1 },
     appliedTerm: 1,
     appliedIndex: 1,
@@ -66,7 +66,7 @@ describe('a call that waits for a lock in a busy shard', () => {
 
   it('times out once the shard is no longer busy', () => {
     const { replica, review } = overdue(set)
-    replica.isBusyLeader = false
+    replica.suspendsDeadlines = false
     assert.deepEqual(review(), ['notSent NOT_READY'])
   })
 

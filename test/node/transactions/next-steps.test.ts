@@ -22,13 +22,14 @@ type FailureName = keyof typeof failures
 
 const outcomeOf = (name: string): CallOutcome<Verdict> =>
   failures[name as FailureName] ?? applied(name as Verdict)
-const preparing = (shards: number[], mayWait = true, later: number[] = []): Pending => ({
+const preparing = (shards: number[], mayWait = true, later: number[] = [], width = 3): Pending => ({
   name: 'preparing',
   shards,
   later,
   mayWait,
+  width,
 })
-const releasing: Pending = { name: 'releasing', shards: [2], busy: 1 }
+const releasing: Pending = { name: 'releasing', shards: [2], next: preparing([1], true, [2]) }
 const committing: Pending = { name: 'committing' }
 const resolving = (cause: FailureName): Pending => ({ name: 'resolving', cause: failures[cause] })
 const fetching: Pending = { name: 'fetching' }
@@ -37,7 +38,7 @@ function textOf({ state, finish }: NextSteps): string {
   const words: string[] = [state.name]
   if ('shards' in state) words.push(state.shards.join(','))
   if (state.name === 'preparing' && state.later.length > 0) words.push(`then ${state.later}`)
-  if (state.name === 'releasing') words.push(`for ${state.busy}`)
+  if (state.name === 'releasing') words.push(`for ${textOf({ state: state.next })}`)
   if (state.name === 'resolving') words.push(state.cause.status)
   if (state.name === 'failed') words.push(state.failure.status)
   return words.join(' ') + (finish === undefined ? '' : `; ${finish}`)
@@ -49,14 +50,16 @@ const hasSession = true
 const table: readonly (readonly [state: Pending, outcomes: string, next: string, facts?: Partial<Facts>])[] =
   [
     [preparing([0, 1, 2]), 'ok ok ok', 'open'],
-    [preparing([0, 1, 2]), 'ok conflict ok', 'releasing 2 for 1'],
-    [preparing([0, 1, 2]), 'conflict ok conflict', 'releasing 1,2 for 0'],
+    [preparing([0, 1, 2]), 'ok conflict ok', 'releasing 2 for preparing 1 then 2'],
+    [preparing([0, 1, 2]), 'conflict ok conflict', 'releasing 1,2 for preparing 0 then 1,2'],
     [preparing([0, 1, 2], false), 'ok conflict ok', 'aborted; abort'],
     [preparing([0, 1, 2]), 'conflict rejected ok', 'failed rejected; abort'],
     [preparing([0, 1, 2]), 'ok ok notSent', 'failed notSent; abort'],
     [preparing([0, 1, 2]), 'ok unknown ok', 'aborted; abort'],
     [preparing([1], true, [2, 4]), 'ok', 'preparing 2,4'],
     [preparing([1], true, [2, 4]), 'conflict', 'aborted; abort'],
+    [preparing([0, 1], true, [2, 3, 4], 2), 'ok ok', 'preparing 2,3 then 4'],
+    [preparing([0, 1], true, [2, 3, 4], 2), 'conflict ok', 'releasing 1 for preparing 0 then 1,2,3,4'],
 
     [releasing, 'ok', 'preparing 1 then 2'],
     [releasing, 'notSent', 'failed notSent; abort'],

@@ -39,7 +39,7 @@ describe('the queue of a coordinator', () => {
     assert.deepEqual(await batchesOf(job('AB'), job('CDEF'), job('G')), ['AB', 'CDEF', 'G'])
   })
 
-  it('runs a solitary transaction after all earlier ones and before all later ones', async () => {
+  it('runs one solitary transaction at a time, and the others beside it', async () => {
     const events: string[] = []
     const queue = new TransactionQueue<Job>(async ([first]) => {
       events.push(`start ${first!.name}`)
@@ -49,9 +49,6 @@ describe('the queue of a coordinator', () => {
     const solitary = (name: string): Job => ({ ...job(''), name, isSolitary: true })
     for (const each of [job('A'), solitary('1'), solitary('2'), job('B')]) queue.add(each)
     await new Promise(setImmediate)
-    assert.deepEqual(
-      events,
-      ['A', '1', '2', 'B'].flatMap(name => [`start ${name}`, `end ${name}`]),
-    )
+    assert.deepEqual(events, ['start A', 'start 1', 'start B', 'end A', 'end 1', 'end B', 'start 2', 'end 2'])
   })
 })

@@ -18,7 +18,10 @@ import { evalOf, type Scene, sceneOn, sendPipeline, withLongRuns } from './scene
 const append = "return redis.call('append', KEYS[1], ARGV[1])"
 const get = "return redis.call('get', KEYS[1])"
 const appendIfPresent = "return redis.call('exists', KEYS[1]) == 1 and redis.call('append', KEYS[1], ARGV[1])"
+const persist = "return redis.call('persist', KEYS[1])"
 const expiryMs = 30
+/** Longer than the margin of stale reads for clock differences. */
+const slowRunMs = 1_800
 const isolatedMs = 300
 
 export const plays = {
@@ -30,6 +33,7 @@ export const plays = {
   overtakeFirstCopy,
   loseBatchResponse,
   seeExpiry,
+  renewSlowly,
   watchLargeWrite,
   reloadBetweenChunks,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
@@ -217,4 +221,36 @@ async function seeExpiry(scene: Scene): Promise<string | null> {
   return isReported && replica.logClockMs < Number(expiry.text)
     ? `a script has reported the expiry of ${key} before the log has`
     : null
+}
+
+/** A long script renews a key whose time runs out meanwhile. No read may see the key expire, even after a VERIFY entry. */
+async function renewSlowly(scene: Scene): Promise<string | null> {
+  const { cluster, leader, replica, key, run } = scene
+  const { world, machines } = cluster
+  await store(scene, persist)
+  const set = await run(callOf('SET', key, 'alive', 'PX', '200'))
+  // Every replica that has the key by now could show it.
+  await world.run(world.nowMs + 50)
+  const stale = { ...callOf('GET', key), read: 'stale' } as const
+  const before = machines.map(machine => send(machine, stale))
+  let during: Sent[] = []
+  const play = async () => {
+    const sent = send(leader, evalOf(persist, key))
+    await world.run(world.nowMs + slowRunMs - 300)
+    replica.proposeVerify()
+    leader.node?.host.touch(replica)
+    await world.run(world.nowMs + 100)
+    during = machines.map(machine => send(machine, stale))
+    await settle(cluster, [sent, ...before, ...during])
+    return sent
+  }
+  const { term } = replica.raft
+  const renewed = await withLongRuns(scene, () => {}, play, slowRunMs)
+  if (!areDone(set, renewed) || renewed.text !== '1' || !leadsSince(scene, term)) return null
+  const hasExpired = (sent: Sent, i: number) =>
+    machines[i]!.node?.host.group(replica.group) !== undefined &&
+    before[i]!.text === 'alive' &&
+    areDone(sent) &&
+    sent.text === ''
+  return during.some(hasExpired) ? `a stale read sees ${key} expire, although a script renews it` : null
 }

@@ -5,7 +5,7 @@ import type { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { leaderRunLimits } from '../../../src/shard/leader-runs.ts'
-import type { LongRunner } from '../../../src/shard/ports.ts'
+import type { LongRunner } from '../../../src/shard/long-runner.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
@@ -68,12 +68,13 @@ export async function sendPipeline(
 
 /**
  * Runs `play` while every script of the shard counts as long, and its effects travel one row at a time. `onRun` is called
- * when such a run has computed its effects, which the replica learns a little later.
+ * when such a run has computed its effects, which the replica learns `runMs` later.
  */
 export async function withLongRuns<Result>(
   { replica, leader }: Scene,
   onRun: () => void,
   play: () => Promise<Result>,
+  runMs = 20,
 ): Promise<Result> {
   const { config } = replica.raft.raft
   const { options } = replica.writes as unknown as { readonly options: { longRunner: LongRunner } }
@@ -84,7 +85,7 @@ export async function withLongRuns<Result>(
     start: (run, done) =>
       longRunner.start(run, outcome => {
         onRun()
-        leader.clock.soon(20, () => done(outcome))
+        leader.clock.soon(runMs, () => done(outcome))
       }),
   }
   try {

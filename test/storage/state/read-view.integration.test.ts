@@ -1,6 +1,6 @@
 /** The simulator runs long scripts on a replica's own rows. These properties show that a read view is the same. */
 import assert from 'node:assert/strict'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
@@ -8,12 +8,13 @@ import fc from 'fast-check'
 import type { RowStore } from '../../../src/keyspace/rows/row-store.ts'
 import { emptyBytes, fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
+import { readMarks } from '../../../src/storage/state/read-marks.ts'
 import { ViewReader } from '../../../src/storage/state/read-view.ts'
 import { transfer } from './state-contract.ts'
 
 const directory = mkdtempSync(join(tmpdir(), 'read-view-'))
 const store = new LmdbStateStore({ directory, replicasMax: 16, isTemporary: true })
-const reader = new ViewReader(store.environment)
+const reader = new ViewReader(store.environment, 0)
 after(async () => {
   await store.close()
   rmSync(directory, { recursive: true })
@@ -60,7 +61,7 @@ describe('a read view', () => {
       await store.withView(replica, async source => {
         const view = reader.open(source)
         const compare = () => {
-          reader.releaseSnapshot()
+          reader.refresh()
           const found = [...model.keys()].map(name => view.get(name))
           assert.deepEqual(
             found.map(bytes => (bytes === undefined ? null : toLatin1(bytes))),
@@ -93,7 +94,7 @@ describe('a read view', () => {
       for (const [name, bytes] of reader.open(source).range('a', 'b')) {
         if (seen.push([name, toLatin1(bytes)]) !== 100) continue
         await state.checkpoint(meta())
-        reader.releaseSnapshot()
+        reader.refresh()
       }
       assert.deepEqual(seen, listed(state))
     })
@@ -117,10 +118,33 @@ describe('a read view', () => {
       // Both workers handle these requests after any that would drop the view's database.
       await store.open(other).checkpoint(meta())
       for (const each of [snapshot, await store.open(other).takeSnapshot()]) each.release()
-      reader.releaseSnapshot()
+      reader.refresh()
       assert.deepEqual(listed(view), [['a', String(replica)]])
     })
     await destroying
     assert.ok(!store.replicas().includes(replica))
+  })
+
+  it('reports a damaged page as corruption, and marks the replica in case it crashes the process', async () => {
+    const replica = ++lastNumber
+    const value = 'a row in a page that will be damaged'
+    store.open(replica).put('a', fromLatin1(value))
+    await store.open(replica).checkpoint(meta())
+    const { path } = store.environment
+    const bytes = readFileSync(join(path, 'data.mdb'))
+    const file = openSync(join(path, 'data.mdb'), 'r+')
+    const [pageBytes, flagsAt] = [4_096, 18]
+    const at = bytes.indexOf(value)
+    await store.withView(replica, async source => {
+      const view = reader.open(source)
+      writeSync(file, Buffer.alloc(2), 0, 2, at - (at % pageBytes) + flagsAt)
+      assert.throws(() => view.get('a'), { code: 'CORRUPT' })
+      assert.throws(() => listed(view), { code: 'CORRUPT' })
+      assert.deepEqual(readMarks(path).replicas, [replica])
+      reader.close()
+      assert.deepEqual(readMarks(path).replicas, [])
+    })
+    closeSync(file)
+    store.declareLost(replica)
   })
 })

@@ -1,0 +1,213 @@
+/** What one long script or read may delay, and what it must not. */
+import assert from 'node:assert/strict'
+import { afterEach, before, describe, it } from 'node:test'
+import { shortRunLimits } from '../../../src/commands/scripts/supervision.ts'
+import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
+import { Prng } from '../../../src/lib/prng.ts'
+import type { Call, Peers } from '../../../src/node/ports.ts'
+import { CallOrder } from '../../../src/node/routing/call-order.ts'
+import type { LongRunner } from '../../../src/shard/long-runner.ts'
+import { keyIn } from '../fork.ts'
+import { callOf, type Sent, send } from '../scripted-calls.ts'
+import { SimCluster } from '../sim-cluster.ts'
+import { evalOf, sceneOn, withLongRuns } from './scene.ts'
+
+const shardCount = 4
+const runMs = 12_000
+const cluster = new SimCluster(3, { isWatched: true, shardCount })
+const { world } = cluster
+const pass = (ms: number) => world.run(world.nowMs + ms)
+const long = (body: string) => `for i = 1, ${2 * shortRunLimits.steps} do end ${body}`
+
+async function finished(sent: Sent, ms = 2 * runMs): Promise<string> {
+  await world.run(world.nowMs + ms, () => sent.outcome !== 'pending')
+  return sent.outcome === 'done' ? sent.text : sent.outcome
+}
+
+let scenes = 0
+let restore = () => {}
+
+/** Makes the long runs of a shard take `ms`, and counts them. */
+function slowShard(shard: number, ms = runMs) {
+  const scene = sceneOn(cluster, { below: () => shard } as unknown as Prng, `long-${scenes++}`)!
+  const random = new Prng(scenes)
+  const { longRunner } = (scene.replica.writes as unknown as { options: { longRunner: LongRunner } }).options
+  const { start } = longRunner
+  const runs = { count: 0 }
+  longRunner.start = (run, done) => {
+    runs.count++
+    return start(run, outcome => scene.leader.clock.soon(ms, () => done(outcome)))
+  }
+  restore = () => Object.assign(longRunner, { start })
+  const newSession = sceneOn(cluster, random, '')!.newSession
+  const keyOf = (other: number) => `{${keyIn(other, shardCount)}}${scenes}`
+  /** Returns the reply to a call that must not wait for the long run. */
+  const promptly = (call: Call, at = scene.leader) => finished(send(at, call), 500)
+  return { ...scene, newSession, runs, keyOf, promptly }
+}
+
+before(async () => {
+  assert.ok(await cluster.boot(3))
+  for (const { node } of cluster.machines) {
+    // As in production, a forwarded call may outlast its timeout while its shard is busy.
+    const { peers } = (node!.router.shards as unknown as { readonly options: { peers: Peers } }).options
+    const { execute } = peers
+    peers.execute = (address, call, graceMs = 0) =>
+      execute.call(peers, address, { ...call, timeoutMs: call.timeoutMs + graceMs })
+  }
+  // The leaders move to their planned nodes.
+  await pass(15_000)
+})
+afterEach(() => {
+  restore()
+  assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])
+})
+
+describe('a long script', () => {
+  const increment = long("return redis.call('incr', KEYS[1])")
+
+  it('runs once while its shard is verified in a loop', async () => {
+    const { leader, replica, key, runs } = slowShard(0, 2_000)
+    const sent = send(leader, evalOf(increment, key))
+    for (let i = 0; i < 20; i++) {
+      await pass(200)
+      const index = replica.proposeVerify()
+      leader.node!.host.touch(replica)
+      assert.ok(await world.run(world.nowMs + 1_000, () => replica.verified?.index === index))
+    }
+    assert.deepEqual([sent.text, runs.count], ['1', 1])
+  })
+
+  it('runs once if VERIFY entries fall between the chunks of its effects', async () => {
+    const scene = slowShard(0, 0)
+    const { leader, replica, key, runs, run } = scene
+    const setAll = "for i = 1, 20 do redis.call('set', KEYS[1] .. i, i) end return 1"
+    let verified = 0
+    const play = async () => {
+      const sent = send(leader, evalOf(setAll, key))
+      while (sent.outcome === 'pending' && verified++ < 200) {
+        replica.proposeVerify()
+        leader.node!.host.touch(replica)
+        await pass(5)
+      }
+      return sent.text
+    }
+    assert.equal(await withLongRuns(scene, () => {}, play), '1')
+    assert.deepEqual([runs.count, verified > 2, (await run(callOf('GET', `${key}20`))).text], [1, true, '20'])
+  })
+
+  it('does not let a read see a key expire that it renews', async () => {
+    const { leader, replica, key, run, promptly } = slowShard(0, 4_000)
+    await run(callOf('SET', key, 'alive', 'PX', '500'))
+    const sent = send(leader, evalOf(long("return redis.call('persist', KEYS[1])"), key))
+    await pass(3_000)
+    replica.proposeVerify()
+    leader.node!.host.touch(replica)
+    await pass(300)
+    const waiting = send(leader, callOf('GET', key))
+    for (const machine of cluster.machines)
+      assert.equal(await promptly({ ...callOf('GET', key), read: 'stale' }, machine), 'alive', machine.nodeId)
+    assert.deepEqual([await finished(sent), await finished(waiting)], ['1', 'alive'])
+  })
+
+  for (const [role, stalled, healthy] of [
+    ['primary shard', 2, 0],
+    ['participant', 1, 0],
+  ] as const)
+    it(`in the ${role} of a transaction keeps no key of another shard locked`, async () => {
+      const { leader, other, key, keyOf, promptly, runs } = slowShard(stalled)
+      const [shared, free] = [keyOf(healthy), keyOf(3 - stalled - healthy)]
+      const script = send(leader, evalOf(increment, key))
+      await pass(100)
+      const transaction = send(other!, callOf('MSET', shared, 'last', key, 'last', free, 'last'))
+      await pass(2_000)
+      assert.equal(await promptly(callOf('APPEND', shared, 'a')), '1')
+      await promptly(callOf('MSET', shared, 'b', free, 'b'), other)
+      assert.equal(await promptly(callOf('GET', free)), 'b')
+      assert.equal(await finished(script), '1')
+      await finished(transaction)
+      assert.deepEqual([transaction.outcome, runs.count], ['done', 1])
+      for (const each of [shared, key, free]) assert.equal(await promptly(callOf('GET', each)), 'last')
+    })
+
+  it('keeps the order of pipelined scripts across shards if only the first needs its shard', async () => {
+    const { leader, other, key, keyOf, promptly, newSession } = slowShard(2, 4_000)
+    const append = "for _, key in ipairs(KEYS) do redis.call('append', key, ARGV[1]) end"
+    const across = (second: string, text: string) => callOf('EVAL', append, '2', keyOf(0), second, text)
+    await promptly(across(keyOf(1), 'a'), other)
+    send(leader, evalOf(increment, key))
+    await pass(100)
+    const [order, session] = [new CallOrder(), newSession()]
+    const sent = [across(keyOf(2), 'b'), across(keyOf(1), 'c'), across(keyOf(1), 'd')].map((call, i) =>
+      send(other!, { ...call, order, session: { ...session, sequence: i + 1 }, isSessionOwn: true }),
+    )
+    await pass(2_000)
+    assert.equal(await promptly(callOf('GET', keyOf(0))), 'a')
+    await finished(sent[2]!)
+    assert.equal(await promptly(callOf('GET', keyOf(0))), 'abcd')
+  })
+
+  it('does not keep its shard from aborting the transaction of a coordinator that has stopped', async () => {
+    const { leader, other, key, keyOf, promptly, runs } = slowShard(2)
+    const { coordinator } = other!.node!.router.transactions
+    const { onStage } = coordinator
+    coordinator.onStage = () => new Promise(() => {})
+    send(other!, callOf('MSET', keyOf(0), 'lost', keyOf(2), 'lost'))
+    await pass(100)
+    coordinator.onStage = onStage
+    const script = send(leader, evalOf(increment, key))
+    await pass(3_000)
+    assert.equal(await promptly(callOf('APPEND', keyOf(0), 'a')), '1')
+    assert.deepEqual([await finished(script), runs.count], ['1', 1])
+  })
+})
+
+describe('a long read', () => {
+  const readOf = (key: string) => callOf('EVAL_RO', long("return redis.call('get', KEYS[1])"), '1', key)
+  const load = (key: string) => callOf('SCRIPT', 'LOAD', new TextDecoder().decode(readOf(key).args[0]))
+
+  it('lets the writes of its shard continue, and does not time out', async () => {
+    const { other, key, run, promptly } = slowShard(0)
+    await run(callOf('SET', key, 'a'))
+    await run(load(key))
+    const read = send(other!, readOf(key))
+    await pass(100)
+    assert.equal(await promptly(callOf('APPEND', key, 'b')), '2')
+    assert.equal(await finished(read), 'a')
+  })
+
+  it('reports an expiry only once it is in the log', async () => {
+    const { replica, key, run, runs } = slowShard(0, 100)
+    await run(load(key))
+    await run(callOf('SET', key, 'a', 'PX', '200'))
+    const expiresAtMs = Number((await run(callOf('PEXPIRETIME', key))).text)
+    await pass(300)
+    assert.deepEqual([await run(readOf(key)).then(finished), runs.count], ['', 2])
+    assert.ok(replica.logClockMs >= expiresAtMs)
+  })
+})
+
+describe('a large transaction', () => {
+  it('makes only one shard at a time wait for its piece, and lets small transactions pass', async t => {
+    const usual = { ...transactionLimits }
+    t.after(() => Object.assign(transactionLimits, usual))
+    const limits = { inFlightArgumentsMax: 100, runningKeysMax: 100, largePieceBytes: 100, stepItemsMax: 1 }
+    Object.assign(transactionLimits, limits)
+    const { leader, keyOf, promptly } = slowShard(0)
+    const keys = Array.from({ length: 400 }, (_, i) => `large:${i}`)
+    const large = send(leader, callOf('MSET', ...keys.flatMap(key => [key, 'v'])))
+    const small = send(leader, callOf('MSET', keyOf(0), 'v', keyOf(1), 'v'))
+    const leaders = cluster.machines
+      .flatMap(({ node }) => [...node!.host.all()])
+      .filter(each => each.isLeader)
+    let partialMax = 0
+    let isSmallFirst = false
+    await world.run(world.nowMs + 500, () => {
+      partialMax = Math.max(partialMax, leaders.filter(each => each.isPartial).length)
+      isSmallFirst ||= small.outcome === 'done' && large.outcome === 'pending'
+      return false
+    })
+    assert.deepEqual([large.outcome, partialMax, isSmallFirst], ['done', 1, true])
+    assert.equal(await promptly(callOf('EXISTS', ...keys)), '400')
+  })
+})
