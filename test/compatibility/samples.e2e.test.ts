@@ -13,8 +13,15 @@ import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
 import { addJobScript, contentsOf, inDatabaseOne, jobsOf } from './contents.ts'
+import { assertClientsContinue, type KafkaSample, kafkaContentsOf } from './kafka.ts'
 
 const samples = join(import.meta.dirname, 'samples')
+
+/** Node.js options that set a process's wall clock. Otherwise the producers and groups of a sample would expire as it ages. */
+function clockAt(wallMs: number): string[] {
+  const source = `const { now } = Date; Date.now = () => now() + ${wallMs - Date.now()}`
+  return ['--import', `data:text/javascript,${encodeURIComponent(source)}`]
+}
 
 async function withClient(node: NodeProcess, use: (client: Client) => Promise<void>): Promise<void> {
   const options = { addresses: [node.address], timeout: 30_000 }
@@ -43,24 +50,35 @@ for (const file of readdirSync(samples))
     let expected: unknown
     /** Empty for a release without databases. */
     let jobs: string[] = []
+    /** Null for a release without the Kafka protocol. */
+    let kafka: KafkaSample | null = null
+    let writtenMs: number
     before(async () => {
       directory = temporaryDirectory()
       await extractArchive(join(samples, file), directory)
-      expected = JSON.parse(readFileSync(join(directory, 'contents.json'), 'utf8'))
-      if (existsSync(join(directory, 'jobs.json')))
-        jobs = JSON.parse(readFileSync(join(directory, 'jobs.json'), 'utf8'))
+      const read = (name: string) =>
+        existsSync(join(directory, name)) ? JSON.parse(readFileSync(join(directory, name), 'utf8')) : null
+      expected = read('contents.json')
+      jobs = read('jobs.json') ?? []
+      kafka = read('kafka.json')
+      writtenMs = Date.parse(read('backup/manifest.json').backup.started)
     })
     after(() => removeDirectory(directory))
 
     it('has a data directory that opens with all its contents, also after another kill -9', async () => {
       const flags = ['--bootstrap', '--shard-count', '4', ...fastFlags]
       const node = new NodeProcess('node1', await freePort(), join(directory, 'data'), flags)
+      node.runtime = clockAt(writtenMs + 60_000)
       try {
         await withClient(node.start(), async client => assert.deepEqual(await contentsOf(client), expected))
         await node.kill()
         await withClient(node.start(), async client => {
           assert.deepEqual(await contentsOf(client), expected)
           await assertWritable(client)
+          if (kafka !== null) {
+            assert.deepEqual(await kafkaContentsOf(node.address), kafka.contents)
+            await assertClientsContinue(node.address, kafka)
+          }
           if (jobs.length === 0) return
           assert.deepEqual(await jobsOf(node.port), jobs)
           const sha = sha1Hex(fromUtf8(addJobScript))
@@ -86,6 +104,7 @@ for (const file of readdirSync(samples))
           assert.deepEqual(await contentsOf(client), expected)
           await assertWritable(client)
           assert.deepEqual(await jobsOf(node.port), jobs)
+          if (kafka !== null) assert.deepEqual(await kafkaContentsOf(node.address), kafka.contents)
         })
       }))
   })

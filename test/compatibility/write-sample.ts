@@ -1,11 +1,12 @@
 /**
  * Writes the sample of a release: `npx tsx test/compatibility/write-sample.ts CHECKOUT NAME`, where CHECKOUT is a built
- * checkout of that release. Only the release's own server, client and CLI touch the data. samples/NAME.tgz contains:
+ * checkout of that release. Only the release's own server writes the data. samples/NAME.tgz contains:
  *
  *   data/           a node's directory after a clean stop, more writes and kill -9, so that both state and journal matter
  *   backup/         a backup of that data
  *   contents.json   what the release itself returned for that data (contents.ts)
  *   jobs.json       the same for database 1, which scripts have written
+ *   kafka.json      the IDs of a Kafka producer and of a group's member, and what the release returned to them (kafka.ts)
  *
  * The journal ends with two prepared transactions, of which only the first has committed.
  */
@@ -18,6 +19,7 @@ import type * as Entry from '../../src/client/entry.ts'
 import { eventually } from '../lib/cluster-harness.ts'
 import { freePort, temporaryDirectory } from '../lib/cluster-node.ts'
 import { addJobScript, contentsOf, inDatabaseOne, jobsOf } from './contents.ts'
+import { type KafkaClients, kafkaContentsOf, startClients, topic, writeRound } from './kafka.ts'
 
 const [checkout, name] = process.argv.slice(2)
 if (checkout === undefined || name === undefined) throw new Error('usage: write-sample.ts CHECKOUT NAME')
@@ -35,16 +37,21 @@ const centuryMs = 100 * 365 * 86_400_000
 /** Makes a node withhold every FINISH, and every COMMIT but the first. It prints a line when it withholds a COMMIT. */
 const stallTransactions = `
   import { Steps } from '${pathToFileURL(resolve(checkout, 'dist/node/transactions/steps.js'))}'
-  const { send } = Steps.prototype
+  const { call } = Steps.prototype
   let commits = 0
-  Steps.prototype.send = function (...args) {
+  Steps.prototype.call = function (...args) {
     const { name } = args[1]
     const isLateCommit = name === 'TXN.COMMIT' && commits++ > 0
     if (isLateCommit) console.log('withheld a COMMIT')
-    return isLateCommit || name === 'TXN.FINISH' ? new Promise(() => {}) : send.apply(this, args)
+    return isLateCommit || name === 'TXN.FINISH' ? new Promise(() => {}) : call.apply(this, args)
   }`
 
+/** It is too long for the main thread, and its effects are too large for one entry. */
+const longScript = `for i = 1, 6e6 do end
+  for _, key in ipairs(KEYS) do redis.call('SET', key, string.rep(key, 10000) .. math.random()) end`
+
 let output = ''
+let kafkaClients: KafkaClients
 
 async function withNode(
   { directory, isKilled }: { readonly directory: string; readonly isKilled: boolean },
@@ -64,7 +71,9 @@ async function withNode(
     output += chunk
   })
   try {
-    const client = await eventually('the node serves', 60_000, () => connect(address))
+    const client = await eventually('the node serves', 60_000, () =>
+      connect({ addresses: [address], timeout: 60_000 }),
+    )
     await use(client).finally(() => client.destroy())
   } finally {
     node.kill(isKilled ? 'SIGKILL' : 'SIGTERM')
@@ -94,6 +103,8 @@ async function writeEveryType(client: Entry.Client, round: number): Promise<void
   for (const id of ['1-1', '2-1']) await client.run('XADD', `events:${round}`, id, 'round', String(round))
   await client.run('XREADGROUP', 'GROUP', 'workers', 'ada', 'COUNT', '1', 'STREAMS', `events:${round}`, '>')
   await client.run('EVAL', "return redis.call('SET', KEYS[1], math.random())", '1', `scripted:${round}`)
+  await client.run('EVAL', longScript, '3', ...['a', 'b', 'c'].map(name => `{chunked}:${round}:${name}`))
+  await writeRound(address, kafkaClients, round)
   await inDatabaseOne(port, async redis => {
     const sha = (await redis.script('LOAD', addJobScript)) as string
     await redis.evalsha(sha, 1, 'jobs', '{"to":["ada",{"cc":[]}]}')
@@ -109,6 +120,8 @@ await withNode({ directory: 'data', isKilled: false }, async client => {
   await client.streams.create('prices', { compactAfterMs: 60_000 })
   const area = { circle: { latitude: 33.46, longitude: -112.26, meters: 6_000 } }
   await client.geo.createFence('fleet', 'depot', { area, stream: 'depot-events' })
+  await client.streams.create(topic, { partitions: 1 })
+  kafkaClients = await startClients(address)
   await writeEveryType(client, 1)
   await client.set('deleted', 'soon')
   await client.run('MSET', ...pairs('finished'))
@@ -132,12 +145,14 @@ cpSync(join(baseDir, 'data'), join(baseDir, 'copy'), {
 await withNode({ directory: 'copy', isKilled: false }, async client => {
   writeFileSync(join(baseDir, 'contents.json'), JSON.stringify(await contentsOf(client), null, 2))
   writeFileSync(join(baseDir, 'jobs.json'), JSON.stringify(await jobsOf(port)))
+  const kafka = { ...kafkaClients, contents: await kafkaContentsOf(address) }
+  writeFileSync(join(baseDir, 'kafka.json'), JSON.stringify(kafka, null, 2))
   execFileSync(process.execPath, [main, 'backup', 'backup', '--node', address], { cwd: baseDir })
 })
 const archive = join(import.meta.dirname, 'samples', `${name}.tgz`)
 execFileSync(
   'tar',
-  ['-czf', archive, '--owner=0', '--group=0', 'data', 'backup', 'contents.json', 'jobs.json'],
+  ['-czf', archive, '--owner=0', '--group=0', 'data', 'backup', 'contents.json', 'jobs.json', 'kafka.json'],
   {
     cwd: baseDir,
   },
