@@ -60,7 +60,7 @@ const bufferedBytesMax = 2 * 2 ** 20
 const readBytes = 1024 * 1024
 /** The delay after a transient error. */
 const retryMs = 500
-/** A plain log does not report its end, so this much silence counts as the end. */
+/** A plain log does not report its end, so after this much silence the mirror asks for the next record. */
 const quietMs = 1_000
 
 export const recreatedText =
@@ -238,10 +238,10 @@ export class PartitionMirror {
         if (this.signal.aborted) return true
         if (isEndless) quiet = setTimeout(end, quietMs)
       }
-      return once
+      return isQuiet ? await this.isAtEnd() : once
     } catch (error) {
-      if (isQuiet) return true
       if (this.signal.aborted) return true
+      if (isQuiet) return await this.isAtEnd()
       if (!('metadata' in (error as object))) throw error
       const failure = statusFailure(error as ServiceError, link.address)
       if (!failure.isFromNode) link.suspect()
@@ -250,6 +250,17 @@ export class PartitionMirror {
       clearTimeout(quiet)
       this.signal.removeEventListener('abort', cancel)
       cancel()
+    }
+  }
+
+  /** Silence may also mean that the source, the network or this process is slow. */
+  private async isAtEnd(): Promise<boolean> {
+    try {
+      await this.one(this.source, this.progress.next)
+      return false
+    } catch (error) {
+      if (isRange(error)) return true
+      throw error
     }
   }
 

@@ -36,7 +36,7 @@ describe('mirror', () => {
 
   const start = (line: string, from = existing.address) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: here.address })
-    const args = [...`mirror --from ${from} ${line}`.trim().split(' '), '--timeout', '5s']
+    const args = [...`mirror --from ${from} ${line}`.trim().split(' '), '--timeout', '30s']
     const ended = runCli(args, shell, [mirrorSubcommand]).then(exit => ({
       exit,
       out: shell.stdout.text(),
@@ -221,6 +221,17 @@ describe('mirror', () => {
     }
   })
 
+  it('does not take the silence of a slow legacy log for its end', async () => {
+    const plain = await plainLogServer(['one', 'two'])
+    plain.stallNextStream()
+    try {
+      const { exit, out, err } = await run('--once', plain.address)
+      assert.deepEqual([exit, out], [0, '2 records copied, 1 stream, 1 partition\n'], err)
+    } finally {
+      plain.close()
+    }
+  })
+
   it('stops with the reason if a legacy log no longer has the last copied record', async () => {
     for (const code of [status.OUT_OF_RANGE, 404 as status]) {
       const log: (string | undefined)[] = ['one', 'two']
@@ -251,6 +262,7 @@ async function plainLogServer(
       ? null
       : ConsumeResponse.fromPartial({ record: { value: Buffer.from(value), offset: BigInt(offset) } })
   }
+  let isStalled = false
   const handlers = {
     consume: (
       call: ServerUnaryCall<ConsumeRequest, ConsumeResponse>,
@@ -261,7 +273,8 @@ async function plainLogServer(
       else done(null, found)
     },
     consumeStream: (call: ServerWritableStream<ConsumeRequest, ConsumeResponse>) => {
-      let at = Number(call.request.offset)
+      let at = isStalled ? log.length : Number(call.request.offset)
+      isStalled = false
       const timer = setInterval(() => {
         for (let found = recordAt(at); found !== null; found = recordAt(at)) {
           call.write(found)
@@ -277,5 +290,11 @@ async function plainLogServer(
       error === null ? resolve(found) : reject(error),
     ),
   )
-  return { address: `127.0.0.1:${port}`, close: () => server.forceShutdown() }
+  return {
+    address: `127.0.0.1:${port}`,
+    close: () => server.forceShutdown(),
+    stallNextStream() {
+      isStalled = true
+    },
+  }
 }
