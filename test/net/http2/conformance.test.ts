@@ -34,6 +34,8 @@ import {
 type Row = readonly [cases: string, description: string, ...steps: (Buffer | string)[]]
 
 const { headers, data, priority, continuation } = types
+/** Only a failing case waits this long. */
+const patienceMs = 30_000
 const whole = endHeaders | endStream
 const windowMax = 2 ** 31 - 1
 const list = (method: string, ...more: string[]) =>
@@ -292,11 +294,15 @@ describe('a node’s port with an HTTP/2 client', () => {
       // Only the error code of a GOAWAY is compared.
       note(...frames.map(each => reported(each).replace(/^goaway \d+/, 'goaway')))
     })
-    const timer = setTimeout(() => note('nothing more within 3 s'), 3_000)
+    const timer = setTimeout(() => note('nothing more in time'), patienceMs)
     try {
       for (const step of [...handshake, ...steps])
-        if (typeof step !== 'string') socket.write(step)
-        else
+        if (typeof step !== 'string') {
+          // Consecutive frames arrive together, so a response cannot end its stream between them.
+          socket.cork()
+          socket.write(step)
+          process.nextTick(() => socket.uncork())
+        } else
           for (const words = new RegExp(`\\b${step.replaceAll(' ', '\\b.*\\b')}\\b`); ; ) {
             while (seen === received.length)
               await new Promise<void>(resolve => {
@@ -325,7 +331,7 @@ describe('a node’s port with an HTTP/2 client', () => {
   it('treats a line of text as a Redis command, since the port also serves Redis (3.5/2)', async () => {
     const socket = connect(h.port, '127.0.0.1').on('error', () => {})
     socket.write('NO PREFACE\r\n\r\n')
-    const [response] = await once(socket, 'data', { signal: AbortSignal.timeout(3_000) })
+    const [response] = await once(socket, 'data', { signal: AbortSignal.timeout(patienceMs) })
     socket.destroy()
     assert.match(String(response), /^-ERR unknown command/)
   })

@@ -1,7 +1,6 @@
 /** Tests a server connection without a network. conformance.test.ts covers the violations of RFC 9113 case by case. */
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
-import { until } from '../../wire/grpc/harness.ts'
+import { afterEach, beforeEach, describe, it, mock } from 'node:test'
 import {
   ack,
   block,
@@ -901,8 +900,10 @@ describe('settings that change', () => {
 describe('a draining connection', () => {
   const shutdownFrames = ['goaway 2147483647 0', 'ping farewell']
   const hasReceived = frame(types.ping, ack, 0, 'farewell')
+  beforeEach(() => mock.timers.enable({ apis: ['setTimeout'] }))
+  afterEach(() => mock.timers.reset())
   const lastWords = async (caller: Caller) => {
-    await new Promise(resolve => setTimeout(resolve, 60))
+    mock.timers.tick(60)
     return (await caller.received()).map(reported)
   }
 
@@ -942,7 +943,10 @@ describe('a draining connection', () => {
     prompt.socket.push(null)
     await turn()
     assert.deepEqual(prompt.closings, [null])
-    await until('the other one ends', () => mute.socket.isEnded)
+    assert.ok(!mute.socket.isEnded)
+    mock.timers.tick(500)
+    await mute.received()
+    assert.ok(mute.socket.isEnded)
   })
 
   it('sends nothing after it ends, so that its earlier output arrives', async () => {

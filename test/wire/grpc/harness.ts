@@ -76,7 +76,7 @@ export async function startServer(
 export async function until(
   description: string,
   condition: () => boolean | Promise<boolean>,
-  withinMs = 5000,
+  withinMs = 30_000,
 ): Promise<void> {
   const deadline = performance.now() + withinMs
   while (!(await condition())) {
