@@ -14,6 +14,11 @@ import { readSeeds, recordSeed, sample } from './seeds.ts'
 import { mutationsTable } from './table.ts'
 
 const defaultSeeds = 1_000
+/**
+ * A recorded seed may have caught its mutation by luck, and catches it no more once the simulated events change. So a sample runs
+ * few seeds per mutation, and may replace a few that need more.
+ */
+const sampleLimits = { runsMax: 30, sparesMax: 2 }
 const messageCharsMax = 140
 
 const help = `Usage: npm run mutate -- [options]
@@ -23,7 +28,8 @@ seed recorded in test/mutate/seeds.json.
 
   --list               list the mutations and what each one breaks
   --only NAME[,NAME]   run only these mutations
-  --sample N           run N of the mutations that are quick to catch, chosen by --key
+  --sample N           run N of the mutations that are quick to catch, chosen by --key. Up to ${sampleLimits.sparesMax} that
+                       are not caught by ${sampleLimits.runsMax} seeds are reported and replaced.
   --key TEXT           any text, such as a commit hash
   --seeds N            number of seeds after which a mutation has survived (${defaultSeeds})
   --from N             first seed (1)
@@ -60,6 +66,8 @@ if (values.list) {
 if (values.output !== 'table' && values.output !== 'json') usage('--output: expected table or json')
 const from = positiveInteger('from')
 const end = from + positiveInteger('seeds')
+const sampleSize = values.sample === undefined ? null : positiveInteger('sample')
+if (sampleSize !== null && values.record) usage('--record: a sample runs too few seeds to be recorded')
 const hints = readSeeds()
 const selected = select()
 // Fail now, not hours into the run, if a mutation no longer fits the source.
@@ -72,13 +80,15 @@ const controls = new Map<number, Failure | null>()
 
 const verdicts: Verdict[] = []
 if (values.output === 'table') console.log('| mutation | caught by | seed | s |\n|---|---|---:|---:|')
+let caught = 0
 for (const mutation of selected) {
+  if (caught === sampleSize) break
   const verdict = await verdictOf(mutation)
   verdicts.push(verdict)
+  if (verdict.seed !== null) caught++
   if (values.record) recordSeed(verdict.name, verdict.seed)
   if (values.output === 'table') console.log(row(verdict))
 }
-const caught = verdicts.filter(({ seed }) => seed !== null).length
 const failedControls = [...controls.values()].filter(failure => failure !== null)
 if (values.output === 'json') console.log(JSON.stringify({ mutations: verdicts, failedControls }, null, 2))
 else {
@@ -86,7 +96,9 @@ else {
   for (const { seed, message } of failedControls)
     console.log(`seed ${seed} fails without a mutation: ${message}`)
 }
-process.exit(caught === verdicts.length && failedControls.length === 0 ? 0 : 1)
+process.exit(
+  caught === Math.min(sampleSize ?? Infinity, selected.length) && failedControls.length === 0 ? 0 : 1,
+)
 
 function positiveInteger(name: 'seeds' | 'from' | 'sample'): number {
   const value = Number(values[name])
@@ -101,7 +113,7 @@ function select(): readonly Mutation[] {
   const wanted = mutations
     .filter(({ name }) => names?.includes(name) ?? true)
     .filter(({ name }) => !values.resume || hints[name] === undefined)
-  return values.sample === undefined ? wanted : sample(wanted, hints, positiveInteger('sample'), values.key)
+  return sampleSize === null ? wanted : sample(wanted, hints, sampleSize + sampleLimits.sparesMax, values.key)
 }
 
 /** Returns the first of the seeds that fails only with the mutation. */
@@ -121,6 +133,7 @@ async function verdictOf(mutation: Mutation): Promise<Verdict> {
   const step = mutation.needsTransactions ? seedsPerTransactionRun : 1
   for (let seed = mutation.needsTransactions ? nextTransactionSeed(from) : from; seed < end; seed += step)
     if (seed !== hint) seeds.push(seed)
+  if (sampleSize !== null) seeds.splice(sampleLimits.runsMax)
   const failure = await search(program, seeds)
   return {
     name: mutation.name,
@@ -131,7 +144,11 @@ async function verdictOf(mutation: Mutation): Promise<Verdict> {
 }
 
 function row({ name, caughtBy, seed, seconds }: Verdict): string {
-  const text = caughtBy ?? `**survived** seeds ${from} to ${end - 1}`
+  const text =
+    caughtBy ??
+    (sampleSize === null
+      ? `**survived** seeds ${from} to ${end - 1}`
+      : `**not caught** by ${sampleLimits.runsMax} seeds; search further with --only`)
   const short = text.length > messageCharsMax ? `${text.slice(0, messageCharsMax - 1)}…` : text
   return `| ${name} | ${short.replaceAll('|', '\\|')} | ${seed ?? ''} | ${seconds} |`
 }

@@ -9,7 +9,7 @@ import { seedsPerTransactionRun } from '../sim/swarm.ts'
 import type { Mutation } from './mutations.ts'
 
 const path = join(import.meta.dirname, 'seeds.json')
-/** A mutation that was caught this early is caught by many seeds, so it stays cheap when its hint is stale. */
+/** A mutation that was caught this early is usually caught by many seeds, so it stays cheap when its hint is stale. */
 const cheapSeedMax = 5
 
 export type Seeds = Readonly<Record<string, number>>
