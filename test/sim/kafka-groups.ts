@@ -307,7 +307,8 @@ export class KafkaGroup {
 
   /** Returns undefined if there is no result. */
   private async write<Result>(client: Client, name: string, request: object): Promise<Result | undefined> {
-    return this.resultOf(await client.write(`GROUP.KAFKA.${name}`, [group, JSON.stringify(request)]))
+    const text = JSON.stringify({ ...request, receivedMs: Math.floor(this.cluster.world.wallMs) })
+    return this.resultOf(await client.write(`GROUP.KAFKA.${name}`, [group, text]))
   }
 
   private async read<Result>(client: Client, name: string, request: object): Promise<Result | undefined> {

@@ -5,7 +5,7 @@ import { commands } from '../../../src/commands/table.ts'
 import type { ErrorCode } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
-import { type Argument, type Client, itemsOf, type Outcome } from '../client.ts'
+import { type Argument, type Client, inDatabase, itemsOf, type Outcome } from '../client.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import type { CoordinatorFaults } from './coordinators.ts'
 
@@ -22,18 +22,25 @@ const bytesOf = (arg: Argument) => (typeof arg === 'string' ? fromUtf8(arg) : ar
 export class Calls {
   readonly cluster: SimCluster
   readonly coordinators: CoordinatorFaults
+  readonly database: number
   readonly violated: (text: string) => void
 
-  constructor(cluster: SimCluster, coordinators: CoordinatorFaults, violated: (text: string) => void) {
+  constructor(
+    cluster: SimCluster,
+    coordinators: CoordinatorFaults,
+    database: number,
+    violated: (text: string) => void,
+  ) {
+    this.database = database
     this.cluster = cluster
     this.coordinators = coordinators
-    this.violated = violated
+    this.violated = database === 0 ? violated : text => violated(`database ${database}: ${text}`)
   }
 
   /** A rejection that is not `expected` is a violation. In particular, no client may see LOCKED or CONFLICT. */
   async one(client: Client, operation: Operation, ...expected: ErrorCode[]): Promise<Outcome> {
     const [command, ...args] = operation
-    const outcome = await (isRead(operation) ? client.read(command, args) : client.write(command, args))
+    const outcome = await this.send(client, command, args, isRead(operation))
     return this.checked(command, outcome, expected)
   }
 
@@ -47,9 +54,7 @@ export class Calls {
     const encoded = operations.map(([command, ...args]) => ({ command, args: args.map(bytesOf) }))
     const args = atomicArgs(encoded[0]!.args[0]!, encoded)
     // A session need not repeat the replies of a transaction that only reads.
-    const outcome = await (operations.every(isRead)
-      ? client.read(command, args)
-      : client.write(command, args))
+    const outcome = await this.send(client, command, args, operations.every(isRead))
     this.checked(`${command} ${operations.map(([name]) => name).join(' ')}`, outcome, expected)
     return { ...outcome, replies: outcome.kind === 'done' ? repliesOf(outcome.reply) : [] }
   }
@@ -66,6 +71,16 @@ export class Calls {
 
   pause(ms: number): Promise<void> {
     return new Promise(resolve => this.cluster.world.at(ms, resolve))
+  }
+
+  private send(
+    client: Client,
+    command: string,
+    args: readonly Argument[],
+    isRead: boolean,
+  ): Promise<Outcome> {
+    const name = inDatabase(this.database, command)
+    return isRead ? client.read(name, args) : client.write(name, args)
   }
 
   private checked(description: string, outcome: Outcome, expected: readonly string[]): Outcome {

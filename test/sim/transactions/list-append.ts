@@ -45,7 +45,10 @@ export class ListAppend {
 
   constructor(calls: Calls) {
     this.calls = calls
-    this.current = types.map(type => this.create(type))
+    // Streams belong to no database, and only a transaction in database 0 can append to one.
+    this.current = types
+      .filter(type => calls.database === 0 || type !== 'partition')
+      .map(type => this.create(type))
   }
 
   async act(client: Client): Promise<void> {

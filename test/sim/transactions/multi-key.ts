@@ -124,7 +124,8 @@ export class MultiKey {
     const ttlMs = 30 + client.random.below(70)
     if ((await this.calls.one(client, ['SET', key, 'old', 'PX', String(ttlMs)])).kind !== 'done') return
     await this.calls.pause(ttlMs * client.random.next())
-    if (client.random.next() < 0.4) this.calls.coordinators.stallNextFinish(client.random.next() * stallMsMax)
+    if (client.random.next() < 0.4 && this.calls.database === 0)
+      this.calls.coordinators.stallNextFinish(client.random.next() * stallMsMax)
     const { kind, replies } = await this.calls.together(
       client,
       [

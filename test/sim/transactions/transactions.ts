@@ -6,7 +6,7 @@ import type { Client } from '../client.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import { BankBackups } from './backups.ts'
 import { Bank } from './bank.ts'
-import { Calls } from './calls.ts'
+import { Calls, oneOf } from './calls.ts'
 import type { CoordinatorFaults } from './coordinators.ts'
 import { ListAppend } from './list-append.ts'
 import { MultiKey } from './multi-key.ts'
@@ -22,38 +22,48 @@ export const timeLimits = {
 const slackMs = 10_000
 const pollMs = 500
 
+/**
+ * This share of the calls goes to another database, which has a single shard. Its keys have the same names as those of database
+ * 0, so a lock, a guard or a write that ignores the database breaks the checks of both.
+ */
+const otherDatabaseShare = 0.15
+
+interface Workload {
+  act(client: Client): Promise<void>
+  finish(client: Client): Promise<void>
+}
+
 export class Transactions {
   private readonly calls: Calls
-  private readonly lists: ListAppend
-  private readonly bank: Bank
-  private readonly multiKey: MultiKey
   private readonly backups: BankBackups
+  private readonly inDatabase0: readonly Workload[]
+  private readonly inOtherDatabase: readonly Workload[]
   /** A run concentrates on some workloads, so that their transactions meet. */
-  private readonly mix: readonly { act(client: Client): Promise<void> }[]
+  private readonly mix: readonly Workload[]
 
   constructor(cluster: SimCluster, coordinators: CoordinatorFaults, violated: (text: string) => void) {
-    this.calls = new Calls(cluster, coordinators, violated)
-    this.lists = new ListAppend(this.calls)
-    this.bank = new Bank(this.calls)
-    this.multiKey = new MultiKey(this.calls)
-    this.backups = new BankBackups(this.calls, this.bank)
-    const all = [this.lists, this.lists, this.bank, this.multiKey, this.multiKey]
-    this.mix = [...all, ...Array(4).fill(all[cluster.world.random.below(all.length)])]
+    const { random } = cluster.world
+    this.calls = new Calls(cluster, coordinators, 0, violated)
+    const [lists, bank, multiKey] = workloadsOf(this.calls)
+    this.inDatabase0 = [lists, bank, multiKey]
+    // Other workloads use the databases below 3.
+    this.inOtherDatabase = workloadsOf(new Calls(cluster, coordinators, 3 + random.below(4), violated))
+    this.backups = new BankBackups(this.calls, bank)
+    const all = [lists, lists, bank, multiKey, multiKey]
+    this.mix = [...all, ...Array(4).fill(oneOf(random, all))]
   }
 
   act(client: Client): Promise<void> {
-    const { random } = client
-    return (random.next() < 0.02 ? this.backups : this.mix[random.below(this.mix.length)]!).act(client)
+    const draw = client.random.next()
+    if (draw < 0.02) return this.backups.act(client)
+    return oneOf(client.random, draw > 1 - otherDatabaseShare ? this.inOtherDatabase : this.mix).act(client)
   }
 
   /** Call it when all faults have healed and the clients have stopped. */
   async finish(client: Client): Promise<void> {
     const { abandonedMs, attemptMs, forgetMs } = transactionLimits
     await this.awaitNone('prepared piece', abandonedMs)
-    await this.backups.finish(client)
-    await this.lists.finish(client)
-    await this.bank.finish(client)
-    await this.multiKey.finish(client)
+    for (const each of [this.backups, ...this.inDatabase0, ...this.inOtherDatabase]) await each.finish(client)
     await this.awaitNone('outcome', attemptMs + 2 * forgetMs)
   }
 
@@ -84,3 +94,5 @@ export class Transactions {
     return null
   }
 }
+
+const workloadsOf = (calls: Calls) => [new ListAppend(calls), new Bank(calls), new MultiKey(calls)] as const
