@@ -11,12 +11,12 @@ import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { ShardCalls } from './shard-calls.ts'
 
 /** A write with fewer arguments is cheap to pass on, even if they are large. */
-export const packedArgumentsMin = limits.operationsMax
+export const hasManyArguments = (args: readonly unknown[]): boolean => args.length >= limits.operationsMax
 
 /** It must not depend on the node, or a retry through another one could get a stored reply of the other form. */
 export function needsPacking(parsed: ResolvedCall, { hops }: Call): boolean {
   const { command, args } = parsed
-  if (args.length < packedArgumentsMin || hops > 0) return false
+  if (!hasManyArguments(args) || hops > 0) return false
   const operations = command.operations?.(args) ?? [{ command: command.name, args }]
   return command.access === 'write' && isLargeWrite(operations) && mayBePacked(parsed)
 }

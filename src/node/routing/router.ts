@@ -25,7 +25,7 @@ import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
 import { type CallOutcome, failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
 import type { Part } from './located-call.ts'
-import { needsPacking, packedArgumentsMin, runPacked } from './packed-writes.ts'
+import { hasManyArguments, needsPacking, runPacked } from './packed-writes.ts'
 import { ShardCalls } from './shard-calls.ts'
 
 /**
@@ -111,7 +111,7 @@ export class Router {
     const shardCount = this.options.shardCount()
     if (command === undefined || !isOnOneKey(command) || shardCount === null) return false
     if ((call.shard ?? 0) >= shardCount || (call.database ?? 0) !== 0) return false
-    if (call.args.length >= packedArgumentsMin) return false
+    if (hasManyArguments(call.args)) return false
     const { keys } = this.parse(call)
     const admitted = this.admit(command, call, receiver)
     let { shard } = call
