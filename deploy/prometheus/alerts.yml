@@ -50,6 +50,26 @@ groups:
             Restart the node, or add one. Replicas are rebuilt after node_down_after if there are enough nodes.
             roundhouse rebalance shows what it is waiting for.
 
+      - alert: RoundhouseReplicasBehind
+        expr: max by (job, node_id) (roundhouse_cluster_voters_behind) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.node_id }} is not in sync in {{ $value }} shards'
+          action: >-
+            Do not stop another node. roundhouse status shows how much is missing and the time remaining. If the node makes
+            no progress, check its disk and its log.
+
+      - alert: RoundhouseWritesSlowed
+        expr: max by (job, node_id) (roundhouse_cluster_shards_slowed) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Writes to {{ $value }} shards are slowed so that {{ $labels.node_id }} can catch up'
+          action: >-
+            This ends when the node is in sync. If it happens again, check the node's disk and network, or raise
+            journal_budget.
+
       - alert: RoundhouseDiskNearlyFull
         expr: roundhouse_disk_nearly_full == 1
         labels: { severity: critical }

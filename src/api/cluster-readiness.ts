@@ -26,13 +26,15 @@ export function notReadyReason(
   return short === undefined ? null : describe(short)
 }
 
-/** Like `notReadyReason`, but also requires that no replica is being moved. */
+/** Like `notReadyReason`, but also requires that no replica is being moved or is catching up. */
 export function unsettledReason(status: StatusResponse, running: readonly string[]): string | null {
   const reason = notReadyReason(status, running)
   if (reason !== null) return reason
   const { replicas, voters } = expectedReplicas(status.nodes.length)
   const moving = status.shards.find(each => each.voters.length > voters || replicaCount(each) > replicas)
   if (moving !== undefined) return describe(moving)
+  const lag = status.lagging.find(({ nodeId }) => running.includes(nodeId))
+  if (lag !== undefined) return `${lag.nodeId} is not in sync in shard ${lag.shardId}`
   const { state = 'idle', blockedBy = '' } = status.rebalance ?? {}
   return state === 'idle' ? null : `rebalancing is ${state} ${blockedBy}`.trim()
 }

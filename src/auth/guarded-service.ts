@@ -164,6 +164,10 @@ export function guardedService(service: Service, guard: Guard): Service {
       guard.rights()
       return service.stats()
     },
+    async checkStop(node) {
+      guard.rights()
+      return service.checkStop(node)
+    },
     isHealthy: () => service.isHealthy(),
     isServing: () => service.isServing(),
     announceTermination: () => denyPeer('announce a termination'),

@@ -280,7 +280,7 @@ export const table = {
     'journal_budget',
     size('64MiB', '1024GiB'),
     512 * 2 ** 20,
-    'Amount of journal retained for lagging followers. A follower that is further behind receives a snapshot. Unapplied entries are always retained.',
+    'Amount of journal retained for absent followers. A follower that is further behind receives a snapshot. Unapplied entries, and those that a follower lacks while it is catching up, are always retained.',
   ),
   diskReserveBytes: setting(
     'disk_reserve',
@@ -331,7 +331,7 @@ export const table = {
     'rebalance_bandwidth',
     size('64KiB', '64GiB'),
     64 * 2 ** 20,
-    'Maximum rate, in bytes per second, at which this node receives replicas during rebalancing.',
+    'Maximum rate, in bytes per second, at which this node receives snapshots. It does not apply to a shard whose writes would outgrow the journal during the transfer.',
     { isSafeByDefault: true },
   ),
   tlsCertPath: path(

@@ -41,6 +41,21 @@ export interface OverdueLocks {
   readonly primary: number
 }
 
+/** What a replica that is behind is doing (shard/follower-lag.ts). Gossip carries the position in this list. */
+export const lagStates = ['absent', 'waiting', 'snapshot', 'log'] as const
+
+/** A replica that is not in sync, as its leader reports it (`Lag` in shard/catch-up.ts). */
+export interface ReplicaLag {
+  readonly shard: number
+  readonly node: string
+  readonly isVoter: boolean
+  readonly state: (typeof lagStates)[number]
+  readonly bytes: number
+  readonly secondsLeft: number | null
+  readonly isHurried: boolean
+  readonly isThrottled: boolean
+}
+
 /** The details that a node reports about itself. They may change while it runs. */
 export interface MemberDetails {
   /** The host:port for peers. `clientAddress` is the one advertised to clients. */
@@ -70,6 +85,8 @@ export interface MemberDetails {
   readonly divergedReplicas?: number
   /** One item for each shard that it leads and that has such locks. */
   readonly overdueLocks?: readonly OverdueLocks[]
+  /** The lagging replicas of the shards that it leads. Releases before 0.6 neither send nor relay them. */
+  readonly lags?: readonly ReplicaLag[]
 }
 
 export interface MemberRecord extends MemberDetails {
@@ -86,6 +103,7 @@ export const noLoad: Load = { replicas: 0, leaders: 0, storedBytes: 0, freeBytes
 /** Records that exceed these limits are ignored. */
 export const textCharsMax = 300
 export const leadsMax = 4096
+export const lagsMax = 4096
 export const rulesCharsMax = 64
 export const versionCharsMax = 64
 /** Leaves enough safe integers for any realistic number of refutations. */
@@ -112,7 +130,7 @@ export function isSuspected(state: MemberState): boolean {
 }
 
 export function isWellFormed(record: MemberRecord): boolean {
-  const { load, leads, overdueLocks = [] } = record
+  const { load, leads, overdueLocks = [], lags = [] } = record
   return (
     [record.nodeId, record.storeId].every(text => text.length > 0) &&
     [record.nodeId, record.storeId, record.peerAddress, record.clientAddress, record.zone].every(
@@ -135,8 +153,20 @@ export function isWellFormed(record: MemberRecord): boolean {
     (record.disk === undefined || diskStates.includes(record.disk)) &&
     overdueLocks.length <= leadsMax &&
     overdueLocks.every(({ shard, keys, primary }) => [shard, keys, primary].every(isUint32)) &&
+    lags.length <= lagsMax &&
+    lags.every(isWellFormedLag) &&
     leads.length <= leadsMax &&
     leads.every(({ shard, term }) => isCount(shard) && isCount(term))
+  )
+}
+
+export function isWellFormedLag({ shard, node, state, bytes, secondsLeft }: ReplicaLag): boolean {
+  return (
+    isUint32(shard) &&
+    node.length <= textCharsMax &&
+    lagStates.includes(state) &&
+    isCount(bytes) &&
+    isUint32(secondsLeft ?? 0)
   )
 }
 
@@ -171,6 +201,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.releaseLevel ?? 0) - (b.releaseLevel ?? 0) ||
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
     compareTexts(locksText(a), locksText(b)) ||
+    compareTexts(lagsText(a), lagsText(b)) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.rules ?? '', b.rules ?? '') ||
     compareTexts(a.version ?? '', b.version ?? '')
@@ -179,6 +210,14 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
 
 function locksText({ overdueLocks = [] }: MemberRecord): string {
   return overdueLocks.map(({ shard, keys, primary }) => `${shard} ${keys} ${primary}`).join()
+}
+
+/** Independent of their order, which the encoding changes. */
+function lagsText({ lags = [] }: MemberRecord): string {
+  const texts = lags.map(({ shard, node, isVoter, state, bytes, secondsLeft, isHurried, isThrottled }) =>
+    [shard, node, isVoter, state, bytes, secondsLeft, isHurried, isThrottled].join(' '),
+  )
+  return texts.sort().join()
 }
 
 export function compareLeads(a: readonly Leadership[], b: readonly Leadership[]): number {

@@ -22,6 +22,7 @@ import { NodeTable } from './cluster/node-table.ts'
 import { ProcessGuard } from './cluster/process-guard.ts'
 import { Replication } from './cluster/replication.ts'
 import { ClusterView } from './cluster/status.ts'
+import { StopCheck } from './cluster/stop-check.ts'
 import { Termination } from './cluster/termination.ts'
 import { dueCheckMs, Verifier } from './cluster/verifier.ts'
 import { Fences } from './geo/fences.ts'
@@ -40,6 +41,7 @@ import type {
   PeerService,
   RebalanceStatus,
   Service,
+  StopBlocker,
   Transfer,
   VerifyResult,
 } from './ports.ts'
@@ -95,6 +97,7 @@ export class Node implements Service, PeerService {
   readonly tracking: Tracking
   private readonly promptExpiry: PromptExpiry
   private readonly termination: Termination
+  private readonly stopCheck: StopCheck
   readonly copies: ShardCopies
   readonly metrics: MetricsSampler
   readonly replication: Replication
@@ -184,9 +187,11 @@ export class Node implements Service, PeerService {
       level: () => this.controller.metadata?.level ?? 1,
       fetch: (node, request) => this.fetch(node, request),
       fetchBytesPerSecond: options.rebalanceBytesPerSecond,
+      isHurried: group => this.view.isHurried(group),
       reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
       freeSpace: {
         isFull: () => options.disk?.state === 'full',
+        freeBytes: () => options.disk?.freeBytes ?? Number.POSITIVE_INFINITY,
         // This comes from gossip, so a leader learns it a few rounds late. That is safe: what it sends in the meantime
         // fits between "nearly full" and "full", and a full node drops it.
         isNearlyFull: node => nodes.isDiskFull(node),
@@ -307,6 +312,11 @@ export class Node implements Service, PeerService {
     const others = () =>
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
     this.termination = new Termination({ clock, peers, others })
+    this.stopCheck = new StopCheck({
+      ...context,
+      status: () => this.view.status(),
+      isStopping: () => this.detector.view.self.isStopping === true,
+    })
     this.channels = new Channels({ peers, others, log, backlogBytesMax: memory?.publishedBytes })
     const scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })
     this.scripts = new Scripts({
@@ -374,6 +384,7 @@ export class Node implements Service, PeerService {
       channels: this.channels,
       promptExpiry: this.promptExpiry,
       termination: this.termination,
+      stopCheck: this.stopCheck,
       isMetadataCurrent: () => this.isReady && !this.heartbeats.isMetadataStale(),
     })
     peers.onRefused(node => {
@@ -540,9 +551,10 @@ export class Node implements Service, PeerService {
   }
 
   /** Waits as long as a journal write takes now, so that receivers pull more slowly from a busy disk (shard/pull-pace.ts). */
-  async readChunk({ snapshot, part, position, length }: Transfer): Promise<Bytes> {
+  async readChunk({ shard, snapshot, part, position, length }: Transfer): Promise<Bytes> {
     const { syncMs } = this.host
-    if (syncMs > 0) await sleep(this.options.clock, Math.min(syncMs, chunkPauseMsMax))
+    if (syncMs > 0 && !this.host.catchUp.isHurried(shard))
+      await sleep(this.options.clock, Math.min(syncMs, chunkPauseMsMax))
     const copied = this.copies.held(snapshot, part, position, length)
     return copied ?? this.host.snapshotter.read(snapshot, part, position, length)
   }
@@ -586,7 +598,12 @@ export class Node implements Service, PeerService {
       snapshots_received: this.host.snapshotReceiver.counters.received,
       snapshot_bytes_sent: this.host.snapshotter.counters.bytesSent,
       snapshot_bytes_received: this.host.snapshotReceiver.counters.bytesReceived,
+      snapshot_bytes_reused: this.host.snapshotReceiver.counters.bytesReused,
     }
+  }
+
+  checkStop(node: string): Promise<readonly StopBlocker[]> {
+    return this.stopCheck.check(node)
   }
 
   leave(node: string, allowUnderReplicated: boolean): Promise<void> {

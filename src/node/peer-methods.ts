@@ -8,6 +8,7 @@
 import { RoundhouseError } from '../errors.ts'
 import type { JoinRequest } from '../metadata/commands.ts'
 import type { NodeRecord } from '../metadata/metadata.ts'
+import type { Lag } from '../shard/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import type { NodeMetrics, Peers, ShardBarrier, ShardCopy, VerifyResult } from './ports.ts'
 import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
@@ -85,6 +86,24 @@ export interface ShardProgress {
   readonly matches: readonly number[]
 }
 
+export interface ShardSync {
+  readonly shard: number
+  readonly term: number
+  /** The nodes of the voters. A joint configuration has two sets, and needs a majority of each. */
+  readonly quorums: readonly (readonly string[])[]
+  readonly inSync: readonly string[]
+}
+
+/** A node's contribution to the check whether a node can stop (cluster/stop-check.ts). */
+export interface SyncReport {
+  /** The shards that it leads. */
+  readonly led: readonly ShardSync[]
+  readonly lags: readonly Lag[]
+  /** The shards in which its own replica has not caught up since it was opened. */
+  readonly stale: readonly number[]
+  readonly isStopping: boolean
+}
+
 type Check = (value: unknown) => boolean
 type Empty = Record<never, never>
 
@@ -157,6 +176,7 @@ const peerMethods = {
   replication: method<{ shards: readonly number[] }, readonly ShardProgress[]>({
     shards: value => Array.isArray(value) && value.every(isCount),
   }),
+  sync: method<Empty, SyncReport>({}),
   /** Whether the callee leads the shard and is working on its calls. */
   busy: method<{ shard: number }, { readonly isBusy: boolean }>({ shard: isCount }),
 

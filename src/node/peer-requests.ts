@@ -9,6 +9,7 @@ import type { Membership } from './cluster/membership.ts'
 import type { MetricsSampler } from './cluster/metrics.ts'
 import type { ProcessGuard } from './cluster/process-guard.ts'
 import type { Replication } from './cluster/replication.ts'
+import type { StopCheck } from './cluster/stop-check.ts'
 import type { Termination } from './cluster/termination.ts'
 import type { Verifier } from './cluster/verifier.ts'
 import {
@@ -46,6 +47,7 @@ interface PeerRequestsOptions {
   readonly membership: Membership
   readonly processGuard: ProcessGuard
   readonly termination: Termination
+  readonly stopCheck: StopCheck
   readonly verifier: Verifier
   readonly metrics: MetricsSampler
   readonly replication: Replication
@@ -81,7 +83,7 @@ export class PeerRequests {
       figures: ({ after }) => options.metrics.own(after),
       termination: () => ({ isPending: options.termination.isPending }),
 
-      transfer: ({ group, to }) => controller.transfer(group, to),
+      transfer: ({ group, to }) => controller.balanceLeader(group, to),
       'snapshot-failed': ({ group, receiver }) => {
         const replica = host.group(group)
         if (replica?.isLeader) host.snapshotter.failed(replica, receiver)
@@ -90,6 +92,7 @@ export class PeerRequests {
       digest: request => verifier.digestAt(request),
       odd: request => verifier.halt(request),
       replication: ({ shards }) => options.replication.report(shards),
+      sync: () => options.stopCheck.report(),
       busy: ({ shard }) => ({ isBusy: host.group(shard)?.isBusyLeader === true }),
 
       'renew-leases': ({ ids }) => options.resolver.renew(ids),

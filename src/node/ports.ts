@@ -1,7 +1,7 @@
 import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { Reply } from '../commands/command.ts'
 import type { Operation } from '../commands/machine/envelope.ts'
-import type { DiskState, MemberRecord } from '../gossip/member.ts'
+import type { DiskState, MemberRecord, ReplicaLag } from '../gossip/member.ts'
 import type { BatchSequence } from '../keyspace/streams/producers.ts'
 import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -134,6 +134,8 @@ export interface Service {
   readChunk(transfer: Transfer): Promise<Bytes>
   status(): ClusterStatus
   stats(): Readonly<Record<string, number>>
+  /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */
+  checkStop(node: string): Promise<readonly StopBlocker[]>
   /** Starts draining the node. The status shows the progress. */
   leave(node: string, allowUnderReplicated: boolean): Promise<void>
   replace(dead: string, replacement: string): Promise<void>
@@ -263,6 +265,8 @@ export interface ClusterStatus {
   readonly nodes: readonly NodeStatus[]
   readonly shards: readonly ShardStatus[]
   readonly meta: ShardStatus
+  /** The replicas that are not in sync, by shard. */
+  readonly lagging: readonly ReplicaLag[]
   readonly rebalance: RebalanceStatus
   /** Client calls are rejected until the restore completes. */
   readonly isRestoring: boolean
@@ -332,10 +336,20 @@ export interface ShardStatus {
   readonly applied: number
 }
 
+/** A shard that needs a node to keep running. Only `only_voter` does not end by itself. */
+export interface StopBlocker {
+  readonly shard: number
+  readonly reason: 'not_in_sync' | 'no_leader' | 'changing_voters' | 'only_voter'
+  /** The other voters that are not in sync. */
+  readonly lagging: readonly ReplicaLag[]
+}
+
 export interface RebalanceStatus {
   readonly state: 'idle' | 'running' | 'paused' | 'blocked'
   readonly movesDone: number
   readonly movesTotal: number
+  /** The remaining moves to nodes that are down or full. Absent: 0. */
+  readonly movesBlocked?: number
   readonly bytesDone: number
   readonly bytesTotal: number
   readonly bytesPerSecond: number

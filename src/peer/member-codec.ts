@@ -5,7 +5,8 @@
  *    "disk":"full" (omitted if ok), "stops":true (if the node is shutting down),
  *    "redis":port (if it serves Redis Cluster), "rules":digest (if it has access rules),
  *    "expires":earliest expiry of its TLS certificates, in ms since 1970,
- *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas}
+ *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
+ *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
  *
  * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
  * the predecessors' heartbeats) is dropped. Gossip validates the remaining records and checks their membership.
@@ -14,13 +15,17 @@ import type { Node } from '../gen/clusterpb/cluster.ts'
 import {
   diskStates,
   isUint32,
+  isWellFormedLag,
   type Leadership,
+  lagStates,
+  lagsMax,
   leadsMax,
   type MemberDetails,
   type MemberRecord,
   memberStates,
   noLoad,
   type OverdueLocks,
+  type ReplicaLag,
   rulesCharsMax,
   textCharsMax,
   versionCharsMax,
@@ -68,8 +73,45 @@ function nodeOf(record: MemberRecord): Node {
       locks: record.overdueLocks?.length
         ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
         : undefined,
+      lags: record.lags?.length ? writeLags(record.lags) : undefined,
     }),
   }
+}
+
+const lagCells = 5
+
+function writeLags(lags: readonly ReplicaLag[]): [node: string, cells: number[]][] {
+  const byNode = new Map<string, number[]>()
+  for (const { shard, node, isVoter, state, bytes, secondsLeft, isHurried, isThrottled } of lags) {
+    const cells = byNode.get(node) ?? []
+    const flags = Number(isVoter) + 2 * Number(isHurried) + 4 * Number(isThrottled)
+    cells.push(shard, lagStates.indexOf(state), flags, bytes, (secondsLeft ?? -1) + 1)
+    byNode.set(node, cells)
+  }
+  return [...byNode]
+}
+
+function readLags(value: unknown): Pick<MemberDetails, 'lags'> {
+  const lags: ReplicaLag[] = []
+  for (const item of Array.isArray(value) ? (value as unknown[]) : []) {
+    const [node, flat] = Array.isArray(item) ? (item as unknown[]) : []
+    const cells = numbers(flat, lagCells, lagCells * lagsMax)
+    if (typeof node !== 'string' || cells === null) return {}
+    for (let i = 0; i + lagCells <= cells.length; i += lagCells) {
+      const flags = cells[i + 2]!
+      lags.push({
+        shard: cells[i]!,
+        node,
+        isVoter: (flags & 1) !== 0,
+        state: lagStates[cells[i + 1]!]!,
+        bytes: cells[i + 3]!,
+        secondsLeft: cells[i + 4] === 0 ? null : cells[i + 4]! - 1,
+        isHurried: (flags & 2) !== 0,
+        isThrottled: (flags & 4) !== 0,
+      })
+    }
+  }
+  return lags.length > 0 && lags.length <= lagsMax && lags.every(isWellFormedLag) ? { lags } : {}
 }
 
 export function readMember(node: Node): MemberRecord | null {
@@ -141,6 +183,7 @@ function readHints(text: string): Hints {
     ...(isAddress(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
     ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
     ...readLocks(hints?.locks),
+    ...readLags(hints?.lags),
   }
 }
 

@@ -36,6 +36,7 @@ import {
   type MessageKind,
   none,
   payloadBytes,
+  type Retention,
   type Role,
   type Snapshot,
 } from './types.ts'
@@ -76,6 +77,8 @@ export interface Config {
   readonly marksIdleHeartbeats?: boolean
   /** Probes and granted votes carry what the receiver needs to detect that committed entries were lost. */
   readonly comparesHistory?: boolean
+  /** Heartbeat responses say how many committed entries the follower has yet to apply. */
+  readonly reportsUnapplied?: boolean
 }
 
 const mib = 1 << 20
@@ -96,6 +99,7 @@ export const productionConfig: Omit<Config, 'id' | 'random' | 'applied'> = {
   commitMessages: true,
   marksIdleHeartbeats: true,
   comparesHistory: true,
+  reportsUnapplied: true,
 }
 
 /** Why a proposal was dropped. Every reason is definite: the proposal was not appended and never will be. */
@@ -161,6 +165,8 @@ export class Raft {
   acceptsLateCommits = false
   /** On a leader: a follower has not been told the commit index. The host must call `announceCommits` soon. */
   hasUnannouncedCommit = false
+  /** The host of a leader sets it, and a follower learns it from heartbeats. A wrong value costs space or a snapshot, not safety. */
+  retention: Retention = { neededAfter: 0, pinnedAfter: 0 }
 
   messages: Message[] = []
   messagesAfterAppend: Message[] = []
@@ -740,7 +746,12 @@ export class Raft {
   private handleHeartbeat(message: Message): StepResult {
     const result = this.handleCommit(message)
     if (result !== 'ok') return result
+    const { logTerm: neededAfter, rejectHint: pinnedAfter } = message
+    if (neededAfter !== this.retention.neededAfter || pinnedAfter !== this.retention.pinnedAfter)
+      this.retention = { neededAfter, pinnedAfter }
     const response = this.draft('MsgHeartbeatResp', message.from)
+    if (this.config.reportsUnapplied && this.log.unstable.snapshot === null)
+      response.rejectHint = this.log.committed - this.log.applied
     response.context = message.context
     response.index = message.index
     this.messages.push(response)
@@ -870,6 +881,7 @@ export class Raft {
 
   private handleHeartbeatResponse(message: Message, progress: Progress): void {
     progress.isRecentlyActive = true
+    progress.unapplied = message.rejectHint
     // The follower is responding. Earlier appends may have been lost, so allow one more, which is empty if the window
     // is full. Its response shows where the follower's log ends.
     progress.isPausedByFlow = false
@@ -1061,7 +1073,7 @@ export class Raft {
     let entries: readonly Entry[] | null = []
     // If the window is full, send an empty append, so that a follower whose responses were lost still makes progress.
     if (progress.state !== 'replicate' || !progress.inflights.isFull()) {
-      entries = this.log.entriesFrom(progress.next, this.config.maxSizePerMsg)
+      entries = this.log.entriesFrom(progress.next, progress.inflights.fit(this.config.maxSizePerMsg))
       if (entries === null) return this.sendSnapshot(to, progress)
     }
     if (entries.length === 0 && !sendIfEmpty) return false
@@ -1102,6 +1114,8 @@ export class Raft {
       message.commit = Math.min(this.tracker.progress.get(id)!.match, this.log.committed)
       if (context.length === 0 && this.isIdle(id)) message.index = this.log.lastIndex()
       message.leaderCommit = leaderCommit
+      message.logTerm = this.retention.neededAfter
+      message.rejectHint = this.retention.pinnedAfter
       message.context = context
       this.messages.push(message)
     }

@@ -20,6 +20,8 @@ export class Inflights {
   /** The window's limits. A `bytesMax` of 0 means no byte limit. */
   readonly messagesMax: number
   readonly bytesMax: number
+  /** A lower limit on the bytes, or 0. */
+  private narrowBytes = 0
   private first = 0
   private used = 0
   private usedBytes = 0
@@ -39,7 +41,18 @@ export class Inflights {
     return this.usedBytes
   }
 
+  /** Lowers the byte limit of the window and of each append in it. 0 restores it. */
+  narrowTo(bytes: number): void {
+    this.narrowBytes = bytes
+  }
+
+  /** The size limit of one append. */
+  fit(bytesMax: number): number {
+    return this.narrowBytes === 0 ? bytesMax : Math.min(bytesMax, this.narrowBytes)
+  }
+
   isFull(): boolean {
+    if (this.narrowBytes !== 0 && this.usedBytes >= this.narrowBytes) return true
     return this.used === this.messagesMax || (this.bytesMax !== 0 && this.usedBytes >= this.bytesMax)
   }
 
@@ -95,6 +108,8 @@ export class Progress {
   next: number
   /** The highest commit index sent, so that each one is announced only once. */
   commitSent = 0
+  /** The number of committed entries that the replica had yet to apply at its last heartbeat response. */
+  unapplied = 0
   /** The index of the snapshot in flight. Used only in the `snapshot` state. */
   pendingSnapshot = 0
   /** True if the replica has responded since the last CheckQuorum. */
@@ -120,6 +135,7 @@ export class Progress {
     copy.state = this.state
     copy.match = this.match
     copy.commitSent = this.commitSent
+    copy.unapplied = this.unapplied
     copy.pendingSnapshot = this.pendingSnapshot
     copy.isRecentlyActive = this.isRecentlyActive
     copy.wasActiveBefore = this.wasActiveBefore

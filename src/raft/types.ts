@@ -84,6 +84,14 @@ export interface Snapshot {
   readonly data: Uint8Array
 }
 
+/** The entries that a group's members still lack. Raft only passes this from the leader's host to the followers' hosts. */
+export interface Retention {
+  /** Some member lacks the entries after this index. 0 if that is unknown, for example under a leader of release 0.5. */
+  readonly neededAfter: number
+  /** A member that is catching up lacks the entries after this index. 0 if there is none. */
+  readonly pinnedAfter: number
+}
+
 export type MessageKind =
   // Between replicas.
   | 'MsgProp'
@@ -118,6 +126,8 @@ export type MessageKind =
  *   Msg(Pre)VoteResp          context = the candidate's last entry, or if reject, the commit position (position.ts)
  *   MsgHeartbeat(Resp)        context = the read to confirm, or empty; commit ≤ the follower's match; leaderCommit
  *                             index = the last index if the response may wait for a heartbeat interval, or 0
+ *                             request: (logTerm, rejectHint) = the group's Retention
+ *                             response: rejectHint = the number of committed entries that are not applied yet
  *   MsgCommit                 commit ≤ the follower's match; leaderCommit
  *   MsgSnap                   snapshot
  *   MsgReadIndex(Resp)        context = the reader's context; index = the read index

@@ -2,6 +2,7 @@ import { isError } from '../errors.ts'
 import { assert } from '../lib/assert.ts'
 import { sleep } from '../lib/clock.ts'
 import { Durations } from '../lib/durations.ts'
+import type { Compactor } from './compactor.ts'
 import { type HostLimits, type HostOptions, type Loop, noSpaceRetryMs } from './host-options.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
@@ -11,7 +12,7 @@ import type { Snapshotter } from './snapshotter.ts'
 const copiedMemtables = 4
 
 /**
- * Chooses the next replica to checkpoint, and compacts the journal up to each checkpoint. One checkpoint runs at a
+ * Chooses the next replica to checkpoint, and has the journal compacted after each checkpoint. One checkpoint runs at a
  * time. Waiting is safe: the entries are in the journal and the rows are in memory.
  */
 export class Checkpointer {
@@ -20,6 +21,7 @@ export class Checkpointer {
   private readonly loop: Loop
   private readonly replicas: Replicas
   private readonly snapshotter: Snapshotter
+  private readonly compactor: Compactor
   private readonly memtablesBytesMax: number
   /** Per replica, the highest applied entry that is unreadable in the journal. A checkpoint must cover it. */
   private readonly broken = new Map<number, number>()
@@ -45,12 +47,14 @@ export class Checkpointer {
     loop: Loop,
     replicas: Replicas,
     snapshotter: Snapshotter,
+    compactor: Compactor,
   ) {
     this.options = options
     this.limits = limits
     this.loop = loop
     this.replicas = replicas
     this.snapshotter = snapshotter
+    this.compactor = compactor
     this.memtablesBytesMax = options.memtablesBytesMax ?? Number.POSITIVE_INFINITY
   }
 
@@ -133,13 +137,8 @@ export class Checkpointer {
       if (replica.markedAt !== null && replica.rules.checkpoint === 'go') return replica
     const broken = this.withBrokenEntries()
     if (broken !== null) return broken
-    for (const id of this.options.journal.pinnedBy()) {
-      const replica = this.replicas.get(id)
-      if (replica === undefined || replica.halted !== null) continue
-      // Compact first. Under steady writes a replica is always ahead of its checkpoint, and would never free entries.
-      this.compact(replica, 0)
-      if (this.isBehind(replica) && this.snapshotter.pinnedIndex(replica) === null) return replica
-    }
+    const holding = this.compactor.relieve().find(replica => this.isBehind(replica))
+    if (holding !== undefined) return holding
     // Pick the oldest checkpoint. Otherwise, on a slow disk, the first replicas would starve the rest.
     let oldest: Replica | null = null
     const nowMs = this.options.clock.now()
@@ -204,25 +203,12 @@ export class Checkpointer {
       else if (checkpointed < index) {
         if (this.isBehind(replica)) return replica
       } else {
-        // An outgoing snapshot may pin the entries a while longer.
-        this.compact(replica, 0)
+        // A member that needs the entry gets a snapshot instead. Reading the entry for it would halt this replica.
+        this.compactor.compactThrough(replica, checkpointed)
         if (this.options.journal.firstIndex(id) > index) this.broken.delete(id)
       }
     }
     return null
-  }
-
-  /** Compacts the journal up to the checkpoint, retaining `retained` entries for followers that were briefly down. */
-  compact(replica: Replica, retained = this.limits.entriesRetained): void {
-    const { journal } = this.options
-    const checkpoint = replica.state.checkpointed?.index ?? 0
-    const index = Math.min(
-      checkpoint - retained,
-      this.snapshotter.pinnedIndex(replica) ?? Number.MAX_SAFE_INTEGER,
-    )
-    if (index < journal.firstIndex(replica.id)) return
-    const term = journal.term(replica.id, index)
-    if (term !== undefined) journal.compact(replica.id, index, term)
   }
 
   private isBehind(replica: Replica): boolean {
@@ -280,7 +266,7 @@ export class Checkpointer {
         index: meta.index,
         ms: Math.round(ms),
       })
-      if (this.replicas.get(replica.id) === replica) this.compact(replica)
+      if (this.replicas.get(replica.id) === replica) this.compactor.compact(replica)
       this.snapshotter.checkpointed(replica)
       this.loop.touch(replica)
     })

@@ -34,6 +34,8 @@ export interface HostOptions {
   readonly fetch: SnapshotFetch
   /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
+  /** Whether the group's leader has reported that this node's snapshot must not be paced (write-throttle.ts). */
+  readonly isHurried: (group: number) => boolean
   /** Notifies the node that offered a snapshot that the download failed. */
   readonly reportFailure: (node: string, group: number, receiver: number) => void
   /** If absent, long writes run on the main thread too. */
@@ -70,6 +72,10 @@ export interface HostLimits {
   readonly nodeSharesMax: number
   /** The number of checkpointed entries that the journal retains while it has space. */
   readonly entriesRetained: number
+  /** The most checkpointed entries that a replica retains for an absent member. Each costs 24 bytes of memory. */
+  readonly neededEntriesMax: number
+  /** The bytes in flight to all followers that are not in sync, together. */
+  readonly catchUpWindowBytes: number
   /** The most messages that may wait for a turn. Further ones are dropped, and Raft resends them. */
   readonly inboxMax: number
   /** The most read rounds since the oldest undecided one. Beyond this, reads use Raft's heartbeats or are forwarded. */
@@ -83,6 +89,8 @@ export const hostLimits: HostLimits = {
   busySharesMax: 8,
   nodeSharesMax: 32,
   entriesRetained: 4_000,
+  neededEntriesMax: 16_000_000,
+  catchUpWindowBytes: 4 * 1024 * 1024,
   inboxMax: 100_000,
   readRoundsMax: 4_096,
 }

@@ -4,7 +4,9 @@ import { shortList } from '../lib/short-list.ts'
 import { isIdleHeartbeat, type Message } from '../raft/types.ts'
 import { Applier } from './applier.ts'
 import { BackgroundBudget } from './background.ts'
+import { CatchUp } from './catch-up.ts'
 import { Checkpointer } from './checkpointer.ts'
+import { Compactor } from './compactor.ts'
 import type { Member } from './configuration.ts'
 import { DirtyReplicas } from './dirty-replicas.ts'
 import { Elections } from './elections.ts'
@@ -44,6 +46,7 @@ const lateCommitMs = 20
 export class Host implements Loop {
   readonly snapshotter: Snapshotter
   readonly snapshotReceiver: SnapshotReceiver
+  readonly catchUp: CatchUp
   readonly checkpointer: Checkpointer
   readonly applier: Applier
   readonly background: BackgroundBudget
@@ -53,6 +56,7 @@ export class Host implements Loop {
   private readonly limits: HostLimits
   private readonly journal: JournalWriter
   private readonly replicas: Replicas
+  private readonly compactor: Compactor
   private readonly recovery: Recovery
   private readonly elections: Elections
   private readonly sweeps: SweepScheduler
@@ -89,10 +93,7 @@ export class Host implements Loop {
     const complete = (work: () => void) => this.complete(work)
     const touch = (replica: Replica) => this.touch(replica)
     const durations = this.snapshotDurations
-    this.snapshotter = new Snapshotter(
-      { ...options, touch, durations, find: id => this.replicas.get(id) },
-      complete,
-    )
+    this.snapshotter = new Snapshotter({ ...options, touch, durations }, complete)
     this.snapshotReceiver = new SnapshotReceiver(
       { ...options, touch, durations, syncMs: () => this.syncMs },
       complete,
@@ -117,7 +118,9 @@ export class Host implements Loop {
     this.applier = new Applier(options, this, this.background, onProgress)
     this.elections = new Elections(options, this, replicas, journal)
     this.rounds = new ReadRounds(options, this.limits, this, replicas)
-    this.checkpointer = new Checkpointer(options, this.limits, this, replicas, snapshotter)
+    this.catchUp = new CatchUp(options, this.limits, replicas, snapshotter, this.uncommitted)
+    this.compactor = new Compactor(options, this.limits, replicas, this.catchUp)
+    this.checkpointer = new Checkpointer(options, this.limits, this, replicas, snapshotter, this.compactor)
     this.ready = new ReadyHandler({
       host: options,
       loop: this,
@@ -131,7 +134,8 @@ export class Host implements Loop {
       const { voters, votersOutgoing } = replica.configuration.confState
       if (votersOutgoing.length === 0 && voters.length === 1 && voters[0] === replica.id)
         this.elections.campaign(replica)
-      this.checkpointer.compact(replica)
+      this.compactor.compact(replica)
+      this.snapshotReceiver.recovered(replica)
     })
   }
 
@@ -401,7 +405,7 @@ export class Host implements Loop {
       this.noticeLeadership(replica)
       if (isHeld && replica.hasQueued && freeSpace?.isOfUsers(replica.group) !== false) this.held.add(replica)
       else {
-        replica.proposeQueued(this.uncommitted)
+        replica.proposeQueued(this.catchUp.budgetOf(replica))
         this.rounds.add(replica)
       }
     }
@@ -418,6 +422,7 @@ export class Host implements Loop {
     this.applier.run(dirty, replica => isTick && this.isTickOf(replica), this.checkpointer.holdsUpApply)
     this.sweeps.collect()
     for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
+    if (isHeartbeat && this.catchUp.review()) this.reviewed()
     this.checkpointer.startNext(isHeartbeat, dirty)
     if (this.progressed.size > 0) {
       const progressed = this.progressed
@@ -426,6 +431,14 @@ export class Host implements Loop {
     }
     if (dirty.length > 0 || this.journal.isWriting) ticker?.resume()
     else if (isTick) ticker?.rest(this.quietTicks())
+  }
+
+  /** Follows each review of the followers' lag. */
+  private reviewed(): void {
+    this.compactor.retry()
+    this.snapshotReceiver.discardLeftovers()
+    const isSending = this.catchUp.lags.some(({ state, isHurried }) => state === 'snapshot' && isHurried)
+    this.options.state.hurry(isSending || this.snapshotReceiver.isHurried)
   }
 
   /** The number of following ticks that would only advance timers, if no replica gets any work meanwhile. */
@@ -452,8 +465,8 @@ export class Host implements Loop {
   private runBatches(due: Replica[]): void {
     const { clock } = this.options
     const untilMs = clock.now() + leaderRunLimits.turnMs
-    for (const { writes } of due.sort((a, b) => a.writes.batchStartedMs - b.writes.batchStartedMs)) {
-      writes.runBatch(untilMs, this.uncommitted)
+    for (const replica of due.sort((a, b) => a.writes.batchStartedMs - b.writes.batchStartedMs)) {
+      replica.writes.runBatch(untilMs, this.catchUp.budgetOf(replica))
       if (clock.now() >= untilMs) return
     }
   }

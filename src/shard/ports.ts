@@ -41,12 +41,20 @@ export interface Journal {
   entries(replica: number, from: number, to: number, bytesMax: number): Entry[]
   /** Evicts entries up to `index` from memory. They must be durable, and are unlikely to be read again. */
   release(replica: number, index: number): void
-  /** The size of the replica's entries after `index`. Takes linear time. */
+  /** The size of the replica's entries after `index`. */
   bytesAfter(replica: number, index: number): number
   /** Allows entries up to `index` to be deleted. A durable checkpoint covers them, and no follower needs them. */
   compact(replica: number, index: number, term: number): void
-  /** If the journal is over its budget, the replicas whose uncompacted entries pin the oldest segment. */
+  /** From half of the budget on, the replicas that have uncompacted entries in the oldest segment. */
   pinnedBy(): readonly number[]
+  /**
+   * At the budget, the replicas that must be compacted so that the oldest segment can be freed, and through which index. The
+   * journal moves the entries of the others to a newer segment, preferably those for which `isPinned` is true.
+   */
+  overflow(
+    isPinned: (replica: number) => boolean,
+  ): readonly { readonly replica: number; readonly index: number }[]
+  readonly budgetBytes: number
 }
 
 export interface ReplicaRecovery {
@@ -87,6 +95,8 @@ export interface StateStore {
   open(replica: number): ReplicaState
   /** Durable when it resolves. */
   destroy(replica: number): Promise<void>
+  /** While true, snapshots are made and installed without the pauses that favor clients. */
+  hurry(isHurried: boolean): void
   close(): Promise<void>
 }
 
@@ -113,8 +123,13 @@ export interface ReplicaState extends RowStore {
   checkpoint(meta: CheckpointMeta): Promise<void>
   /** Copies the last checkpoint into named parts, off the main thread. The copy exists until `release`. */
   takeSnapshot(): Promise<Snapshot>
-  /** Starts receiving a snapshot, or resumes from the synced data of an earlier attempt with the same id. */
+  /**
+   * Starts receiving a snapshot, or resumes from the synced data of an earlier attempt with the same id. An attempt at another
+   * snapshot ends, and its records remain available to `reuse`.
+   */
   stage(manifest: SnapshotManifest): StagedSnapshot
+  /** Deletes whatever unfinished attempts have left, also before a restart. */
+  discardStaged(): void
 }
 
 export interface SnapshotManifest {
@@ -141,10 +156,15 @@ export interface Snapshot {
 export interface StagedSnapshot {
   readonly manifest: SnapshotManifest
   readonly bytesStaged: number
+  /**
+   * Extends the first incomplete part with the records that this node already has, and returns the bytes that need not be
+   * fetched. Call it before each `next`. It never rejects, and `verify` checks the result like any other.
+   */
+  reuse(): Promise<number>
   /** The next bytes to fetch; null when all parts are complete. */
   next(): { readonly part: string; readonly position: number; readonly length: number } | null
   write(part: string, position: number, bytes: Bytes): void
-  /** Verifies and syncs every part. On a CRC mismatch, discards the parts and rejects with CORRUPT. */
+  /** Verifies and syncs every part. Discards those whose CRC differs and rejects with CORRUPT. They are then fetched whole. */
   verify(): Promise<void>
   /**
    * Atomically and durably replaces the replica's rows and `checkpointed` with the snapshot's. Must follow `verify`. A
@@ -160,6 +180,8 @@ export interface StagedSnapshot {
 export interface FreeSpace {
   /** True if the local disk accepts no more user entries. The reserve is for votes, elections and compaction. */
   isFull(): boolean
+  /** The free space of the local disk. */
+  freeBytes(): number
   /** True if the node reports its disk as nearly full or full. */
   isNearlyFull(node: string): boolean
   /** False for system groups. They keep running on a full disk: they write little, and may be needed to recover. */

@@ -12,6 +12,9 @@ import type { Replica } from './replica.ts'
  * Receives snapshots. On MsgSnap, the receiver downloads, verifies and syncs all chunks. Only then does it step the
  * message, so Raft never acknowledges a snapshot that is not stored locally. The install follows when a Ready requests
  * it.
+ *
+ * Records that this node already has are not downloaded: those of the replica's own logs, and those that an unfinished attempt
+ * has left. Such leftovers are deleted once the replica has caught up.
  */
 export type SnapshotFetch = (
   node: string,
@@ -31,6 +34,8 @@ interface SnapshotReceiverOptions {
   readonly fetch: SnapshotFetch
   /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
+  /** Whether the group's download is exempt from that limit, and from all pauses. */
+  readonly isHurried: (group: number) => boolean
   /** Returns the current journal write latency. */
   readonly syncMs: () => number
   /** Notifies the node that offered a snapshot that the download failed. */
@@ -45,6 +50,7 @@ export interface Offer {
 }
 
 interface Incoming {
+  readonly group: number
   readonly staged: StagedSnapshot
   readonly message: Message
   isCanceled: boolean
@@ -56,6 +62,8 @@ interface Incoming {
 export const incomingMax = 16
 const fetchAttemptsMax = 5
 const fetchPauseMs = 200
+/** A part that fails its checksum is fetched once more, whole. */
+const verifyAttemptsMax = 2
 
 export class SnapshotReceiver {
   private readonly options: SnapshotReceiverOptions
@@ -63,7 +71,9 @@ export class SnapshotReceiver {
   private readonly complete: (work: () => void) => void
   private readonly incoming = new Map<number, Incoming>()
   private readonly pace: PullPace
-  readonly counters = { received: 0, bytesReceived: 0 }
+  /** Replicas that may have leftovers, and the index from which they no longer need them. */
+  private readonly leftovers = new Map<Replica, number>()
+  readonly counters = { received: 0, bytesReceived: 0, bytesReused: 0 }
 
   constructor(options: SnapshotReceiverOptions, complete: (work: () => void) => void) {
     this.options = options
@@ -71,11 +81,27 @@ export class SnapshotReceiver {
     this.pace = new PullPace(options.clock, options.fetchBytesPerSecond)
   }
 
-  forget({ id }: Replica): void {
-    const incoming = this.incoming.get(id)
-    if (incoming === undefined) return
-    incoming.isCanceled = true
-    this.incoming.delete(id)
+  get isHurried(): boolean {
+    return [...this.incoming.values()].some(({ group }) => this.options.isHurried(group))
+  }
+
+  /** The previous process may have been receiving a snapshot for the replica. */
+  recovered(replica: Replica): void {
+    this.leftovers.set(replica, 0)
+  }
+
+  discardLeftovers(): void {
+    for (const [replica, index] of this.leftovers) {
+      if (this.incoming.has(replica.id) || !replica.isFresh || replica.appliedIndex < index) continue
+      this.leftovers.delete(replica)
+      replica.state.discardStaged()
+    }
+  }
+
+  forget(replica: Replica): void {
+    const incoming = this.incoming.get(replica.id)
+    if (incoming !== undefined) this.cancel(replica, incoming)
+    this.leftovers.delete(replica)
   }
 
   /** Handles MsgSnap, which is stepped once its data is synced. Further offers from the same term are dropped. */
@@ -87,7 +113,7 @@ export class SnapshotReceiver {
       if (running.isTaken) return
       // A later term's offer replaces the first, which Raft would now ignore and whose sender may be gone.
       if (message.term <= running.message.term) return
-      this.drop(replica, running)
+      this.cancel(replica, running)
     }
     if (this.incoming.size >= incomingMax || snapshot.meta.index <= replica.appliedIndex) {
       // At the download limit, the sender will offer again. For a stale snapshot, Raft responds with its position.
@@ -102,7 +128,7 @@ export class SnapshotReceiver {
     const manifest = { ...offer.manifest, configuration: fromUtf8(offer.manifest.configuration) }
     const staged = this.stage(replica, manifest)
     if (staged === null) return
-    const incoming: Incoming = { staged, message, isCanceled: false, isTaken: false }
+    const incoming: Incoming = { group: replica.group, staged, message, isCanceled: false, isTaken: false }
     this.incoming.set(replica.id, incoming)
     this.options.log.debug('snapshot pull', {
       group: replica.group,
@@ -131,9 +157,7 @@ export class SnapshotReceiver {
     const { clock, durations } = this.options
     const startedMs = clock.now()
     try {
-      await this.pullParts(replica, node, incoming)
-      if (incoming.isCanceled) return
-      await incoming.staged.verify()
+      await this.pullVerified(replica, node, incoming)
       this.complete(() => {
         if (incoming.isCanceled) return
         this.counters.received++
@@ -142,7 +166,7 @@ export class SnapshotReceiver {
         this.options.touch(replica)
         // Raft ignores the snapshot if there is a newer leader or the log already covers it. No install follows then.
         incoming.isTaken = replica.raft.hasPendingSnapshot
-        if (!incoming.isTaken) this.drop(replica, incoming)
+        if (!incoming.isTaken) this.cancel(replica, incoming)
       })
     } catch (error) {
       this.complete(() => {
@@ -154,18 +178,39 @@ export class SnapshotReceiver {
           error: message,
         })
         if (incoming.isCanceled) return
-        this.incoming.delete(replica.id)
+        this.cancel(replica, incoming)
         this.options.reportFailure(node, replica.group, replica.id)
       })
+    }
+  }
+
+  private async pullVerified(replica: Replica, node: string, incoming: Incoming): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      await this.pullParts(replica, node, incoming)
+      if (incoming.isCanceled) return
+      try {
+        return await incoming.staged.verify()
+      } catch (error) {
+        if (!hasCode(error, 'CORRUPT') || attempt === verifyAttemptsMax || incoming.isCanceled) throw error
+        this.options.log.warn('a snapshot part is fetched again', {
+          group: replica.group,
+          error: error.message,
+        })
+      }
     }
   }
 
   private async pullParts(replica: Replica, node: string, incoming: Incoming): Promise<void> {
     const { staged } = incoming
     let failures = 0
-    for (let next = staged.next(); next !== null && !incoming.isCanceled; next = staged.next()) {
+    while (!incoming.isCanceled) {
+      const reusedBytes = await staged.reuse()
+      this.counters.bytesReused += reusedBytes
+      if (reusedBytes > 0) continue
+      const next = staged.next()
+      if (next === null) return
       try {
-        await this.pace.turn(next.length)
+        if (!this.options.isHurried(replica.group)) await this.pace.turn(next.length)
         if (incoming.isCanceled) return
         const sentMs = this.options.clock.now()
         const bytes = await this.options.fetch(node, {
@@ -210,10 +255,11 @@ export class SnapshotReceiver {
     )
   }
 
-  private drop(replica: Replica, incoming: Incoming): void {
+  /** The staged data stays, for the next offer. */
+  private cancel(replica: Replica, incoming: Incoming): void {
     incoming.isCanceled = true
     this.incoming.delete(replica.id)
-    incoming.staged.discard()
+    this.leftovers.set(replica, incoming.staged.manifest.index)
   }
 }
 

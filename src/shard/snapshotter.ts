@@ -5,7 +5,7 @@ import type { Durations } from '../lib/durations.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Snapshot as RaftSnapshot } from '../raft/types.ts'
 import { decodeConfiguration } from './configuration.ts'
-import type { FreeSpace, Journal, Snapshot } from './ports.ts'
+import type { FreeSpace, Snapshot } from './ports.ts'
 import type { Replica } from './replica.ts'
 import type { Offer } from './snapshot-receiver.ts'
 
@@ -13,63 +13,61 @@ import type { Offer } from './snapshot-receiver.ts'
  * Sends snapshots. Raft carries only the metadata (MsgSnap), and the receiver pulls the rows (snapshot-receiver.ts).
  *
  * Raft requests a snapshot for a follower whose next entries are compacted. The snapshotter waits for a checkpoint
- * whose configuration includes that follower, copies it to files, and offers the manifest in MsgSnap. The copy and the
- * journal entries after it are retained until the follower has caught up or stopped requesting chunks.
+ * whose configuration includes that follower, copies it to files, and offers the manifest in MsgSnap. The copy is retained
+ * until its receivers no longer need it, or until the log no longer continues from its end. catch-up.ts retains that log.
  */
 interface SnapshotterOptions {
   readonly nodeId: string
   readonly clock: Clock
   readonly log: Logger
   readonly touch: (replica: Replica) => void
-  readonly find: (replica: number) => Replica | undefined
-  readonly journal: Pick<Journal, 'bytesAfter'>
   readonly durations: Durations
   readonly freeSpace?: FreeSpace
 }
 
-/**
- * Retains the journal entries after a copy, beyond the journal's budget, from the start of copying until the receiver
- * has caught up. The pin is lifted if it gets too old or too large, or if the disk fills up. The copy remains usable
- * while the log still continues from its end; after that, a new copy is made.
- */
-interface Pin {
+/** The state of one follower's snapshot, from Raft's request until the follower has acknowledged it. */
+export interface TransferProgress {
+  /** The follower will need the entries after this index. */
   readonly index: number
-  readonly sinceMs: number
-  /** The time of the last read of the copy, or of the start of copying. */
-  usedAtMs: number
-  isLifted: boolean
+  readonly bytesLeft: number
+  /** The copy is being made, or the follower is downloading or installing it. */
+  readonly isActive: boolean
 }
 
-interface Outgoing {
+/** A copy as one receiver gets it. Several transfers may share a copy. */
+interface Transfer {
+  /** Each receiver reads under an ID of its own, which shows whose download is progressing. */
+  readonly id: string
   readonly snapshot: Snapshot
-  readonly pin: Pin
+  bytesLeft: number
   /** When the copy was last offered or read, on the monotonic clock. */
   usedAtMs: number
-  readonly createdAtMs: number
-  readonly receivers: Set<number>
+  /** Until then, silence means that the receiver is still working. */
+  activeUntilMs: number
 }
 
-/** After this long without use, a copy is offered again to waiting followers, or discarded. */
+interface Sender {
+  /** By receiver. */
+  readonly transfers: Map<number, Transfer>
+  /** The receivers that wait for a copy. */
+  readonly waiting: Set<number>
+  /** The index of the checkpoint that is being copied, or null. */
+  copyingIndex: number | null
+}
+
+/** After this long without use, a copy is offered again to a waiting follower, or released by a replica that no longer leads. */
 const idleMsMax = 5_000
-/** The longest that an unread copy pins the journal, and the age after which an idle copy is not offered again. */
-const ageMsMax = 600_000
-/** The most journal bytes that a replica may pin. */
-export const pinnedBytesMax = 1024 * 1024 * 1024
-/** Interval between checks of pinned copies. */
-const pinCheckMs = 1_000
+/** A leader keeps a copy for this long, so that a receiver that restarts can resume. */
+const unusedMsMax = 300_000
+/** A receiver reads nothing while it reuses, verifies or installs data. It gets this long, plus a second per MiB. */
+const silentMsMin = 30_000
+const silentMsPerByte = 1_000 / 2 ** 20
+
 export class Snapshotter {
   private readonly options: SnapshotterOptions
   /** Hands work back to the loop. */
   private readonly complete: (work: () => void) => void
-  /** Copies by replica, oldest first. An older copy is retained while a receiver downloads it. */
-  private readonly outgoing = new Map<number, readonly Outgoing[]>()
-  /** Replicas that need a copy, with its receivers. The host checkpoints them. */
-  private readonly wanted = new Map<Replica, Set<number>>()
-  /** Replicas that were destroyed on this node. */
-  private readonly gone = new WeakSet<Replica>()
-  /** Copies being made, by replica. */
-  private readonly taking = new Map<number, Pin>()
-  private nextPinCheckMs = 0
+  private readonly senders = new Map<Replica, Sender>()
   readonly counters = { sent: 0, bytesSent: 0 }
 
   constructor(options: SnapshotterOptions, complete: (work: () => void) => void) {
@@ -77,155 +75,139 @@ export class Snapshotter {
     this.complete = complete
   }
 
-  /**
-   * Returns a snapshot for follower `to`. Returns null while one is prepared, and calls Raft's `retry` when it is
-   * ready.
-   */
+  /** Returns a snapshot for follower `to`. Returns null while one is prepared, and calls Raft's `retry` when it is ready. */
   offer(replica: Replica, to: number): RaftSnapshot | null {
-    const ready = this.newestGoodFor(replica, to)
-    if (ready !== null) {
-      ready.receivers.add(to)
-      ready.usedAtMs = this.options.clock.now()
-      const { manifest } = ready.snapshot
-      const configuration = toUtf8(manifest.configuration)
-      const offer: Offer = { node: this.options.nodeId, manifest: { ...manifest, configuration } }
-      const { confState } = decodeConfiguration(manifest.configuration)
-      const meta = { index: manifest.index, term: manifest.term, confState }
-      return { meta, data: fromUtf8(JSON.stringify(offer)) }
+    const sender = this.senders.get(replica) ?? {
+      transfers: new Map(),
+      waiting: new Set(),
+      copyingIndex: null,
     }
-    const waiting = this.wanted.get(replica)
-    if (waiting === undefined) this.wanted.set(replica, new Set([to]))
-    else waiting.add(to)
-    this.takeIfCheckpointed(replica)
-    return null
+    this.senders.set(replica, sender)
+    const transfer = this.transferFor(replica, sender, to)
+    if (transfer === null) {
+      sender.waiting.add(to)
+      this.copyIfCheckpointed(replica, sender)
+      return null
+    }
+    transfer.usedAtMs = this.options.clock.now()
+    const { manifest } = transfer.snapshot
+    const configuration = toUtf8(manifest.configuration)
+    const offer: Offer = {
+      node: this.options.nodeId,
+      manifest: { ...manifest, id: transfer.id, configuration },
+    }
+    const { confState } = decodeConfiguration(manifest.configuration)
+    const meta = { index: manifest.index, term: manifest.term, confState }
+    return { meta, data: fromUtf8(JSON.stringify(offer)) }
   }
 
-  /** A copy must include the receiver in its configuration, or Raft ignores it. The log must continue from its end. */
-  private newestGoodFor(replica: Replica, to: number): Outgoing | null {
-    for (const outgoing of [...this.outgoingOf(replica.id)].reverse()) {
-      const { configuration, index } = outgoing.snapshot.manifest
-      if (namesReplica(configuration, to) && replica.raft.firstIndex <= index + 1) return outgoing
-    }
-    return null
+  /** Prefers the copy that the receiver has already been offered, because it may have downloaded a part of it. */
+  private transferFor(replica: Replica, sender: Sender, to: number): Transfer | null {
+    const own = sender.transfers.get(to)
+    if (own !== undefined && isContinued(replica, own.snapshot)) return own
+    this.end(sender, to)
+    const shared = [...sender.transfers.values()].find(({ snapshot }) => suits(replica, snapshot, to))
+    return shared === undefined ? null : this.start(sender, to, shared.snapshot)
   }
 
-  private outgoingOf(replica: number): readonly Outgoing[] {
-    return this.outgoing.get(replica) ?? []
+  private start(sender: Sender, to: number, snapshot: Snapshot): Transfer {
+    const nowMs = this.options.clock.now()
+    const transfer: Transfer = {
+      id: `${snapshot.manifest.id.slice(0, -8)}${(to >>> 0).toString(16).padStart(8, '0')}`,
+      snapshot,
+      bytesLeft: bytesFrom(snapshot, 0),
+      usedAtMs: nowMs,
+      activeUntilMs: nowMs + idleMsMax,
+    }
+    sender.waiting.delete(to)
+    sender.transfers.set(to, transfer)
+    return transfer
+  }
+
+  private end({ transfers }: Sender, to: number): void {
+    const snapshot = transfers.get(to)?.snapshot
+    transfers.delete(to)
+    if (![...transfers.values()].some(each => each.snapshot === snapshot)) snapshot?.release()
+  }
+
+  /** Null if the follower needs no snapshot, or has not been responding since it needs one. */
+  transferTo(replica: Replica, to: number): TransferProgress | null {
+    const sender = this.senders.size === 0 ? undefined : this.senders.get(replica)
+    if (sender === undefined || !needsSnapshot(replica, to)) return null
+    const transfer = sender.transfers.get(to)
+    if (transfer !== undefined) {
+      const { snapshot, bytesLeft, activeUntilMs } = transfer
+      return { index: snapshot.manifest.index, bytesLeft, isActive: this.options.clock.now() < activeUntilMs }
+    }
+    if (!sender.waiting.has(to)) return null
+    // The copy will be of this checkpoint or a later one.
+    const index = sender.copyingIndex ?? replica.state.checkpointed?.index ?? 0
+    return { index, bytesLeft: replica.state.storedBytes, isActive: true }
   }
 
   /** Whether the replica needs a checkpoint soon, regardless of its memtable size. */
   wantsCheckpoint(replica: Replica): boolean {
-    return this.wanted.size > 0 && this.wanted.has(replica) && !this.taking.has(replica.id)
+    const sender = this.senders.size === 0 ? undefined : this.senders.get(replica)
+    return sender !== undefined && sender.waiting.size > 0 && sender.copyingIndex === null
   }
 
   /** The host finished a checkpoint. */
   checkpointed(replica: Replica): void {
-    const receivers = this.wanted.get(replica)
-    if (receivers === undefined) return
-    // A replica that has left the configuration needs no snapshot.
-    for (const to of receivers)
-      if (!replica.configuration.members.some(each => each.replica === to)) receivers.delete(to)
-    if (receivers.size === 0) this.wanted.delete(replica)
-    else this.takeIfCheckpointed(replica)
+    const sender = this.senders.get(replica)
+    if (sender !== undefined) this.copyIfCheckpointed(replica, sender)
   }
 
-  private takeIfCheckpointed(replica: Replica): void {
+  private copyIfCheckpointed(replica: Replica, sender: Sender): void {
+    const { clock, log, durations, touch } = this.options
     const meta = replica.state.checkpointed
-    const receivers = this.wanted.get(replica)
-    if (meta === null || receivers === undefined || this.taking.has(replica.id)) return
-    if (![...receivers].some(to => namesReplica(meta.configuration, to))) return
-    if (replica.raft.firstIndex > meta.index + 1) return
-    this.wanted.delete(replica)
-    const startedMs = this.options.clock.now()
-    const pin: Pin = { index: meta.index, sinceMs: startedMs, usedAtMs: startedMs, isLifted: false }
-    this.taking.set(replica.id, pin)
+    if (meta === null || sender.copyingIndex !== null || replica.raft.firstIndex > meta.index + 1) return
+    if (![...sender.waiting].some(to => namesReplica(meta.configuration, to))) return
+    const startedMs = clock.now()
+    sender.copyingIndex = meta.index
+    const copied = (snapshot: Snapshot) => {
+      sender.copyingIndex = null
+      const isKnown = this.senders.get(replica) === sender
+      const receivers = isKnown ? [...sender.waiting].filter(to => suits(replica, snapshot, to)) : []
+      if (receivers.length === 0) {
+        // Any receiver that still waits gets another copy when Raft asks again, at the next heartbeat.
+        snapshot.release()
+        return
+      }
+      this.counters.sent++
+      durations.observe('make', clock.now() - startedMs)
+      for (const to of receivers) this.start(sender, to, snapshot)
+      for (const to of receivers) replica.raft.retry(to)
+      touch(replica)
+    }
+    const failed = ({ message }: Error) => {
+      sender.copyingIndex = null
+      sender.waiting.clear()
+      log.warn('snapshot failed', { group: replica.group, replica: replica.id, error: message })
+    }
     replica.state.takeSnapshot().then(
-      snapshot =>
-        this.complete(() => {
-          this.taking.delete(replica.id)
-          if (this.isGone(replica)) {
-            snapshot.release()
-            return
-          }
-          if (replica.raft.firstIndex > snapshot.manifest.index + 1) {
-            // The log was compacted past this copy. Start another, so that the receivers do not wait forever.
-            snapshot.release()
-            for (const to of receivers) this.offer(replica, to)
-            this.options.touch(replica)
-            return
-          }
-          const now = this.options.clock.now()
-          const outgoing = { snapshot, pin, usedAtMs: now, createdAtMs: now, receivers: new Set<number>() }
-          this.outgoing.set(replica.id, [...this.outgoingOf(replica.id), outgoing])
-          this.counters.sent++
-          this.options.durations.observe('make', now - startedMs)
-          for (const to of receivers) replica.raft.retry(to)
-          this.options.touch(replica)
-        }),
-      (error: Error) =>
-        this.complete(() => {
-          this.taking.delete(replica.id)
-          this.options.log.warn('snapshot failed', {
-            group: replica.group,
-            replica: replica.id,
-            error: error.message,
-          })
-        }),
+      snapshot => this.complete(() => copied(snapshot)),
+      (error: Error) => this.complete(() => failed(error)),
     )
-  }
-
-  private isGone(replica: Replica): boolean {
-    return this.gone.has(replica)
   }
 
   /** Reads a chunk of a local copy. */
   read(id: string, part: string, position: number, length: number): Bytes {
-    for (const each of this.outgoing.values()) {
-      const outgoing = each.find(({ snapshot }) => snapshot.manifest.id === id)
-      if (outgoing === undefined) continue
-      outgoing.usedAtMs = this.options.clock.now()
-      // Keep the pin while the download makes any progress, up to `pinnedBytesMax`.
-      outgoing.pin.usedAtMs = outgoing.usedAtMs
-      const bytes = outgoing.snapshot.read(part, position, length)
-      this.counters.bytesSent += bytes.length
-      return bytes
-    }
+    const transfer = this.find(id)
+    const { snapshot } = transfer
+    const bytes = snapshot.read(part, position, length)
+    // A receiver reads in the order of the manifest, and skips only what it has.
+    const partIndex = snapshot.manifest.parts.findIndex(({ name }) => name === part)
+    transfer.bytesLeft = Math.max(0, bytesFrom(snapshot, partIndex) - position - bytes.length)
+    transfer.usedAtMs = this.options.clock.now()
+    transfer.activeUntilMs = transfer.usedAtMs + silentMsMin + silentMsPerByte * bytesFrom(snapshot, 0)
+    this.counters.bytesSent += bytes.length
+    return bytes
+  }
+
+  private find(id: string): Transfer {
+    for (const { transfers } of this.senders.values())
+      for (const transfer of transfers.values()) if (transfer.id === id) return transfer
     throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
-  }
-
-  /** The index after which the journal must retain the replica's entries, or null if nothing is pinned. */
-  pinnedIndex(replica: Replica): number | null {
-    const indexes = this.pinsOf(replica.id)
-      .filter(({ isLifted }) => !isLifted)
-      .map(({ index }) => index)
-    return indexes.length === 0 ? null : Math.min(...indexes)
-  }
-
-  private pinsOf(replica: number): Pin[] {
-    const taking = this.taking.get(replica)
-    return [...this.outgoingOf(replica).map(({ pin }) => pin), ...(taking === undefined ? [] : [taking])]
-  }
-
-  private liftPins(): void {
-    const { clock, journal, log, nodeId, freeSpace } = this.options
-    const now = clock.now()
-    if (now < this.nextPinCheckMs) return
-    this.nextPinCheckMs = now + pinCheckMs
-    for (const replica of new Set([...this.taking.keys(), ...this.outgoing.keys()])) {
-      for (const pin of this.pinsOf(replica)) {
-        if (pin.isLifted) continue
-        const bytes = journal.bytesAfter(replica, pin.index)
-        const isTooMuch = bytes > pinnedBytesMax || now - pin.usedAtMs > ageMsMax
-        if (!isTooMuch && freeSpace?.isNearlyFull(nodeId) !== true) continue
-        pin.isLifted = true
-        log.warn('the journal no longer retains the entries after a snapshot', {
-          replica,
-          index: pin.index,
-          bytes,
-          ms: Math.round(now - pin.sinceMs),
-        })
-      }
-    }
   }
 
   /** Handles a failed download: the leader probes the receiver and offers again. */
@@ -236,39 +218,56 @@ export class Snapshotter {
   }
 
   tick(): void {
-    this.liftPins()
-    const now = this.options.clock.now()
-    for (const [id, each] of this.outgoing) {
-      const idle = each.filter(({ usedAtMs }) => now - usedAtMs >= idleMsMax)
-      if (idle.length === 0) continue
-      const replica = this.options.find(id)
-      for (const outgoing of idle) {
-        const { createdAtMs, receivers, snapshot } = outgoing
-        // Raft is still waiting for a receiver: the offer or its response was lost, or the install is slow. Keep the
-        // copy and offer it again. A receiver that already has it ignores the offer.
-        const waiting = [...receivers].filter(to => replica?.raft.progressOf(to)?.state === 'snapshot')
-        if (replica !== undefined && waiting.length > 0 && now - createdAtMs < ageMsMax) {
-          outgoing.usedAtMs = now
-          for (const to of waiting) this.failed(replica, to)
-          continue
-        }
-        snapshot.release()
-        const left = this.outgoingOf(id).filter(other => other !== outgoing)
-        if (left.length === 0) this.outgoing.delete(id)
-        else this.outgoing.set(id, left)
+    for (const [replica, sender] of this.senders) {
+      const { waiting, transfers } = sender
+      for (const to of waiting) if (!replica.isLeader || !needsSnapshot(replica, to)) waiting.delete(to)
+      for (const [to, transfer] of [...transfers]) {
+        const isOver = this.isOver(replica, to, transfer)
+        if (isOver) this.end(sender, to)
+        // Raft would wait forever if the offer or its response was lost. A receiver that has the offer ignores another.
+        const isIdle = this.options.clock.now() - transfer.usedAtMs >= idleMsMax
+        if ((isOver || isIdle) && replica.raft.progressOf(to)?.state === 'snapshot') this.failed(replica, to)
       }
+      if (waiting.size + transfers.size === 0 && sender.copyingIndex === null) this.senders.delete(replica)
     }
   }
 
-  forget(replica: Replica): void {
-    const { id } = replica
-    this.gone.add(replica)
-    for (const { snapshot } of this.outgoingOf(id)) snapshot.release()
-    this.outgoing.delete(id)
-    this.wanted.delete(replica)
+  private isOver(replica: Replica, to: number, { snapshot, usedAtMs, activeUntilMs }: Transfer): boolean {
+    const { clock, freeSpace, nodeId } = this.options
+    const nowMs = clock.now()
+    if (!replica.isLeader) return nowMs - usedAtMs >= idleMsMax
+    if (!needsSnapshot(replica, to) || !isContinued(replica, snapshot)) return true
+    const keptMs = freeSpace?.isNearlyFull(nodeId) === true ? 2 * idleMsMax : unusedMsMax
+    return nowMs >= activeUntilMs && nowMs - usedAtMs >= keptMs
   }
+
+  forget(replica: Replica): void {
+    const sender = this.senders.get(replica)
+    this.senders.delete(replica)
+    if (sender !== undefined) for (const to of [...sender.transfers.keys()]) this.end(sender, to)
+  }
+}
+
+/** False for a replica that has left the group, or whose log is known to reach the leader's. */
+function needsSnapshot({ raft }: Replica, to: number): boolean {
+  const progress = raft.progressOf(to)
+  return progress !== undefined && progress.match + 1 < raft.firstIndex
+}
+
+function isContinued(replica: Replica, { manifest }: Snapshot): boolean {
+  return replica.raft.firstIndex <= manifest.index + 1
+}
+
+/** A copy must include the receiver in its configuration, or Raft ignores it. */
+function suits(replica: Replica, snapshot: Snapshot, to: number): boolean {
+  return isContinued(replica, snapshot) && namesReplica(snapshot.manifest.configuration, to)
 }
 
 function namesReplica(configuration: Bytes, replica: number): boolean {
   return decodeConfiguration(configuration).members.some(member => member.replica === replica)
+}
+
+/** The size of the parts from the one at `first` on. */
+function bytesFrom({ manifest }: Snapshot, first: number): number {
+  return manifest.parts.reduce((sum, { bytes }, i) => (i < first ? sum : sum + bytes), 0)
 }

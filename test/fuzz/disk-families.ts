@@ -327,6 +327,7 @@ const snapshotOffers: Family = {
             durations: new Durations(),
             fetchBytesPerSecond: 1e9,
             syncMs: () => 0,
+            isHurried: () => false,
             reportFailure: () => {},
             touch: () => {},
           },

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { MemberRecord } from '../../src/gossip/member.ts'
+import type { MemberRecord, ReplicaLag } from '../../src/gossip/member.ts'
 import { readMember, writeMember } from '../../src/peer/member-codec.ts'
 
 const plain: MemberRecord = {
@@ -19,6 +19,17 @@ const plain: MemberRecord = {
   ],
 }
 
+const lag: ReplicaLag = {
+  shard: 0,
+  node: 'node2',
+  isVoter: true,
+  state: 'snapshot',
+  bytes: 5e12,
+  secondsLeft: null,
+  isHurried: true,
+  isThrottled: false,
+}
+
 describe('an encoded member', () => {
   it('round-trips', () => {
     for (const record of [
@@ -33,6 +44,10 @@ describe('an encoded member', () => {
         ],
       },
       { ...plain, leads: [] },
+      {
+        ...plain,
+        lags: [lag, { ...lag, shard: 9, secondsLeft: 0 }, { ...lag, node: '__proto__', isThrottled: true }],
+      },
     ])
       assert.deepEqual(readMember(writeMember(record)), record)
   })
@@ -40,7 +55,8 @@ describe('an encoded member', () => {
   it('loses only its malformed hints', () => {
     const written = {
       ...writeMember(plain),
-      hints: '{"load":[1],"leads":7,"disk":"gone","stops":1,"expires":9e15,"version":"\\n"}',
+      hints:
+        '{"load":[1],"leads":7,"disk":"gone","stops":1,"lags":[["n",[0,9,0,1,0]]],"expires":9e15,"version":"\\n"}',
     }
     assert.deepEqual(readMember(written), {
       ...plain,

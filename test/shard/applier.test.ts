@@ -13,7 +13,12 @@ const heartbeatMs = 250
 async function follower(group = 3, raft: Partial<SingleHost['raft']> = {}) {
   const host = new SingleHost()
   host.raft = { ...host.raft, ...raft }
-  host.freeSpace = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
+  host.freeSpace = {
+    freeBytes: () => Number.POSITIVE_INFINITY,
+    isFull: () => false,
+    isNearlyFull: () => false,
+    isOfUsers: each => each === 3,
+  }
   host.open()
   const configuration = encodeConfiguration({
     group,

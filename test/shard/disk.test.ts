@@ -157,6 +157,7 @@ describe('writes on full disks', () => {
     const host = new SingleHost()
     const reports = { nearlyFull: new Set<string>(), isFull: false }
     host.freeSpace = {
+      freeBytes: () => Number.POSITIVE_INFINITY,
       isFull: () => reports.isFull,
       isNearlyFull: node => reports.nearlyFull.has(node),
       isOfUsers: group => group === 3,

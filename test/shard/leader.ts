@@ -48,7 +48,12 @@ export async function leader(prepare: (host: SingleHost) => void = () => {}) {
   }
   host.table = new Map([...commands, ['INCRBY', { ...incrby, run }]])
   host.raft = { ...host.raft, limits: { maxSizePerMsg: 128, maxUncommittedEntriesSize: 512 } }
-  host.freeSpace = { isFull: () => false, isNearlyFull: () => disk.isNearlyFull, isOfUsers: () => true }
+  host.freeSpace = {
+    freeBytes: () => Number.POSITIVE_INFINITY,
+    isFull: () => false,
+    isNearlyFull: () => disk.isNearlyFull,
+    isOfUsers: () => true,
+  }
   host.level = supportedLevel
   prepare(host)
   host.start()

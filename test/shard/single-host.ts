@@ -111,6 +111,7 @@ export class SingleHost {
       longRunner: this.longRunner,
       fetch: () => Promise.reject(new Error('there is nobody to fetch from')),
       fetchBytesPerSecond: 1e9,
+      isHurried: () => false,
       reportFailure: () => {},
       ...(this.freeSpace === null ? {} : { freeSpace: this.freeSpace }),
       onFatal: error => void fatal.push(error),

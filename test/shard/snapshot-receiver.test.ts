@@ -11,12 +11,13 @@ import { SnapshotReceiver } from '../../src/shard/snapshot-receiver.ts'
 /** A replica that accepts every snapshot, and whose parts arrive at once. */
 class Bench {
   readonly staged: number[] = []
-  readonly discarded: number[] = []
+  discards = 0
   readonly raft = { hasPendingSnapshot: false }
   readonly replica = {
     id: 8,
     group: 0,
     appliedIndex: 1,
+    isFresh: true,
     raft: this.raft,
     step: () => {
       this.raft.hasPendingSnapshot = true
@@ -24,9 +25,15 @@ class Bench {
     state: {
       stage: (manifest: { index: number }) => {
         this.staged.push(manifest.index)
-        const discard = () => void this.discarded.push(manifest.index)
-        return { manifest, next: () => null, verify: async () => {}, install: async () => {}, discard }
+        return {
+          manifest,
+          reuse: async () => 0,
+          next: () => null,
+          verify: async () => {},
+          install: async () => {},
+        }
       },
+      discardStaged: () => this.discards++,
     },
   } as unknown as Replica
   readonly receiver = new SnapshotReceiver(
@@ -36,6 +43,7 @@ class Bench {
       durations: new Durations(),
       fetchBytesPerSecond: 1e9,
       syncMs: () => 0,
+      isHurried: () => false,
       fetch: () => Promise.reject(new Error('nothing is to be fetched')),
       reportFailure: () => {},
       touch: () => {},
@@ -63,7 +71,19 @@ describe('an incoming snapshot', () => {
     const bench = new Bench()
     bench.offer(1, 10)
     bench.offer(2, 12)
-    assert.deepEqual([bench.staged, bench.discarded], [[10, 12], [10]])
+    assert.deepEqual([bench.staged, bench.discards], [[10, 12], 0])
+  })
+
+  it('that Raft ignores is kept for the next offer, until the replica has caught up otherwise', async () => {
+    const bench = new Bench()
+    bench.replica.step = () => {}
+    bench.offer(1, 10)
+    await settled()
+    bench.receiver.discardLeftovers()
+    assert.equal(bench.discards, 0)
+    bench.replica.appliedIndex = 10
+    bench.receiver.discardLeftovers()
+    assert.equal(bench.discards, 1)
   })
 
   it('is installed once Raft has accepted it, even if another one is offered', async () => {
@@ -72,7 +92,7 @@ describe('an incoming snapshot', () => {
     await settled()
     assert.equal(bench.raft.hasPendingSnapshot, true)
     bench.offer(2, 12)
-    assert.deepEqual([bench.staged, bench.discarded], [[10], []])
+    assert.deepEqual([bench.staged, bench.discards], [[10], 0])
     assert.equal(await bench.install(10), null)
     bench.raft.hasPendingSnapshot = false
     bench.offer(2, 12)

@@ -1,31 +1,44 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { toUtf8 } from '../../src/lib/bytes.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { Durations } from '../../src/lib/durations.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
 import type { FreeSpace, Snapshot } from '../../src/shard/ports.ts'
 import type { Replica } from '../../src/shard/replica.ts'
-import { pinnedBytesMax, Snapshotter } from '../../src/shard/snapshotter.ts'
+import type { Offer } from '../../src/shard/snapshot-receiver.ts'
+import { Snapshotter } from '../../src/shard/snapshotter.ts'
 
-const receiver = 8
+const [receiver, second] = [8, 9]
 const minutes = 60_000
+const parts = ['rows.0', 'log.1.0-1.0'].map(name => ({ name, bytes: 100, crc: 0 }))
+const soon = () => new Promise(resolve => setImmediate(resolve))
 
-/** A replica that must provide a snapshot, with a copy that takes as long as the test chooses. */
+/** A leader that must provide a snapshot, with a copy that takes as long as the test chooses. */
 class Bench {
   nowMs = 0
-  bytesAfter = 0
   isNearlyFull = false
   retried: number[] = []
   copies: { readonly index: number; finish(): void; isReleased: boolean }[] = []
-  checkpointed = { index: 10, term: 1, configuration: configuration() }
-  raft = { firstIndex: 5, retry: (to: number) => void this.retried.push(to), progressOf: () => undefined }
+  progress = { match: 0, state: 'probe' }
+  raft = {
+    firstIndex: 5,
+    retry: (to: number) => void this.retried.push(to),
+    progressOf: () => this.progress,
+    reportSnapshot: () => Object.assign(this.progress, { state: 'probe' }),
+  }
+  state = {
+    checkpointed: { index: 10, term: 1, configuration: configuration() },
+    storedBytes: 300,
+    takeSnapshot: () => this.copy(),
+  }
   readonly replica = {
     id: 7,
     group: 0,
+    isLeader: true,
     raft: this.raft,
-    configuration: { members: [{ replica: receiver, node: 'n2' }] },
-    state: this.state(),
+    state: this.state,
   } as unknown as Replica
   readonly snapshotter = new Snapshotter(
     {
@@ -33,35 +46,22 @@ class Bench {
       clock: { now: () => this.nowMs, wall: () => 0, after: () => () => {} },
       log: silentLogger,
       touch: () => {},
-      find: () => this.replica,
-      journal: { bytesAfter: () => this.bytesAfter },
       durations: new Durations(),
       freeSpace: { isNearlyFull: () => this.isNearlyFull } as unknown as FreeSpace,
     },
     work => work(),
   )
 
-  private state() {
-    const bench = this
-    return {
-      get checkpointed() {
-        return bench.checkpointed
-      },
-      takeSnapshot: () => bench.copy(),
-    }
-  }
-
   private copy(): Promise<Snapshot> {
     const created = deferred<Snapshot>()
-    const { index, term, configuration } = this.checkpointed
-    const manifest = { id: `${this.copies.length}`, index, term, configuration, parts: [] }
+    const manifest = { ...this.state.checkpointed, id: `${this.copies.length}`.repeat(32), parts }
     const copy = {
-      index,
+      index: manifest.index,
       isReleased: false,
       finish: () =>
         created.resolve({
           manifest,
-          read: () => new Uint8Array(0),
+          read: (_part, _position, length) => new Uint8Array(length),
           release: () => {
             copy.isReleased = true
           },
@@ -71,89 +71,111 @@ class Bench {
     return created.promise
   }
 
-  call(): boolean {
-    return this.snapshotter.offer(this.replica, receiver) !== null
+  /** Returns the ID that the receiver is offered, or null. */
+  offer(to = receiver): string | null {
+    const offered = this.snapshotter.offer(this.replica, to)
+    return offered && (JSON.parse(toUtf8(offered.data)) as Offer).manifest.id
   }
 
-  get pinned(): number | null {
-    return this.snapshotter.pinnedIndex(this.replica)
+  async offered(): Promise<string> {
+    assert.equal(this.offer(), null)
+    this.copies.at(-1)!.finish()
+    await soon()
+    return this.offer()!
   }
 
-  /** Advances the time, by default one second, and runs what is due. */
-  tick(ms = 1_000): void {
+  transfer(to = receiver) {
+    return this.snapshotter.transferTo(this.replica, to)
+  }
+
+  tick(ms: number): void {
     this.nowMs += ms
     this.snapshotter.tick()
   }
 }
 
 function configuration() {
-  const members = [
-    { replica: 7, node: 'n1' },
-    { replica: receiver, node: 'n2' },
-  ]
+  const members = [7, receiver, second].map(replica => ({ replica, node: `n${replica}` }))
   return encodeConfiguration({ group: 0, index: 1, operation: 0, confState: noConfState, members })
 }
 
-const soon = () => new Promise(resolve => setImmediate(resolve))
-
-describe('the journal after a snapshot that is being created', () => {
-  it('is retained, also while the receiver pulls the snapshot', async () => {
+describe('an outgoing snapshot', () => {
+  it('is active from the start of copying, and offered as soon as it is ready', async () => {
     const bench = new Bench()
-    assert.equal(bench.call(), false)
-    bench.tick()
-    assert.equal(bench.pinned, 10)
+    assert.equal(bench.offer(), null)
+    bench.state.checkpointed = { ...bench.state.checkpointed, index: 20 }
+    bench.tick(20 * minutes)
+    assert.deepEqual(bench.transfer(), { index: 10, bytesLeft: 300, isActive: true })
     bench.copies[0]!.finish()
     await soon()
-    assert.deepEqual([bench.retried, bench.call(), bench.pinned], [[receiver], true, 10])
+    assert.deepEqual(
+      [bench.retried, bench.transfer()],
+      [[receiver], { index: 10, bytesLeft: 200, isActive: true }],
+    )
   })
 
-  const bounds: [string, (bench: Bench) => void][] = [
-    ['for ten minutes', bench => bench.tick(11 * minutes)],
+  it('is shared by receivers, whose progress is tracked separately', async () => {
+    const bench = new Bench()
+    const id = await bench.offered()
+    assert.notEqual(bench.offer(second), id)
+    bench.snapshotter.read(id, 'log.1.0-1.0', 20, 30)
+    bench.tick(10_000)
+    assert.deepEqual(bench.transfer(), { index: 10, bytesLeft: 50, isActive: true })
+    assert.deepEqual(bench.transfer(second), { index: 10, bytesLeft: 200, isActive: false })
+    assert.equal(bench.copies.length, 1)
+  })
+
+  it('stays active as long as a slow download makes progress', async () => {
+    const bench = new Bench()
+    const id = await bench.offered()
+    for (let ms = 0; ms < 30 * minutes; ms += 20_000) {
+      bench.snapshotter.read(id, 'rows.0', 0, 1)
+      bench.tick(20_000)
+      assert.equal(bench.transfer()?.isActive, true)
+    }
+  })
+
+  it('is offered again under the same ID to a receiver that has restarted', async () => {
+    const bench = new Bench()
+    const id = await bench.offered()
+    bench.progress.state = 'snapshot'
+    bench.tick(4 * minutes)
+    assert.deepEqual([bench.progress.state, bench.offer(), bench.copies.length], ['probe', id, 1])
+  })
+
+  const ends: [string, (bench: Bench) => unknown, number][] = [
+    ['the receiver has it', bench => Object.assign(bench.progress, { match: 10 }), 0],
+    ['the log no longer continues it', bench => Object.assign(bench.raft, { firstIndex: 12 }), 0],
+    ['it is unused for five minutes', () => {}, 5 * minutes],
+    ['it is unused on a nearly full disk', bench => Object.assign(bench, { isNearlyFull: true }), 10_000],
     [
-      'for a gibibyte',
-      bench => {
-        bench.bytesAfter = pinnedBytesMax + 1
-      },
-    ],
-    [
-      'while there is room on the disk',
-      bench => {
-        bench.isNearlyFull = true
-      },
+      'it is unused after a change of leader',
+      bench => Object.assign(bench.replica, { isLeader: false }),
+      5_000,
     ],
   ]
-  for (const [description, pass] of bounds)
-    it(`is retained ${description} and no longer`, () => {
+  for (const [description, change, ms] of ends)
+    it(`is released when ${description}`, async () => {
       const bench = new Bench()
-      bench.call()
-      pass(bench)
-      bench.tick()
-      assert.equal(bench.pinned, null)
+      const id = await bench.offered()
+      bench.progress.state = 'snapshot'
+      change(bench)
+      bench.tick(ms)
+      assert.deepEqual(
+        [bench.copies[0]!.isReleased, bench.transfer(), bench.progress.state],
+        [true, null, 'probe'],
+      )
+      assert.throws(() => bench.snapshotter.read(id, 'rows.0', 0, 1), { code: 'NO_SUCH_TRANSFER' })
     })
 
-  it('is retained as long as a slow pull makes progress', async () => {
+  it('is replaced if the log was compacted past it while it was being made', async () => {
     const bench = new Bench()
-    bench.call()
-    bench.copies[0]!.finish()
-    await soon()
-    assert.equal(bench.call(), true)
-    for (let ms = 0; ms < 30 * minutes; ms += 3_000) {
-      bench.tick(3_000)
-      bench.snapshotter.read('0', 'rows', 0, 1)
-    }
-    assert.equal(bench.pinned, 10)
-    bench.tick(6_000)
-    assert.deepEqual([bench.pinned, bench.copies[0]!.isReleased], [null, true])
-  })
-
-  it('may be gone when the snapshot is ready, in which case a new snapshot replaces it', async () => {
-    const bench = new Bench()
-    bench.call()
-    bench.tick(11 * minutes)
+    bench.offer()
     bench.raft.firstIndex = 500
-    bench.checkpointed = { ...bench.checkpointed, index: 600 }
+    bench.state.checkpointed = { ...bench.state.checkpointed, index: 600 }
     bench.copies[0]!.finish()
     await soon()
+    assert.notEqual(await bench.offered(), null)
     assert.deepEqual(
       bench.copies.map(({ index, isReleased }) => [index, isReleased]),
       [
@@ -161,18 +183,5 @@ describe('the journal after a snapshot that is being created', () => {
         [600, false],
       ],
     )
-    assert.equal(bench.pinned, 600)
-    bench.copies[1]!.finish()
-    await soon()
-    assert.equal(bench.call(), true)
-  })
-
-  it('is still used after its retention has ended, as long as it exists', async () => {
-    const bench = new Bench()
-    bench.call()
-    bench.tick(11 * minutes)
-    bench.copies[0]!.finish()
-    await soon()
-    assert.deepEqual([bench.call(), bench.pinned], [true, null])
   })
 })

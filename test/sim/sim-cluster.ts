@@ -2,6 +2,7 @@ import xxhash from 'xxhash-wasm'
 import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
 import { systemRows } from '../../src/keyspace/rows/rows.ts'
 import { assert } from '../../src/lib/assert.ts'
+import { sleep } from '../../src/lib/clock.ts'
 import type { Logger } from '../../src/lib/logger.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
@@ -137,6 +138,8 @@ export class SimMachine {
   readonly clockFaults: ClockFaults = { ...goodClock }
   /** The sync latency of the disk: a minimum, and the mean of the extra delay. */
   readonly diskDelay = { minMs: 0.1, meanMs: 0.5 }
+  /** How fast it verifies and installs snapshots. */
+  diskBytesPerSecond = Number.POSITIVE_INFINITY
 
   /** The row keys of the diverged replicas that its processes have saved. */
   readonly savedReplicas: { readonly group: number; readonly keys: readonly string[] }[] = []
@@ -208,6 +211,10 @@ export class SimMachine {
       stateDisk: this.stateDisk.stateDisk,
       schedule: run => clock.soon(0.5 + 4 * this.diskDelay.meanMs * world.random.next(), run),
       random: random.fork(),
+      transfer: bytes =>
+        Number.isFinite(this.diskBytesPerSecond)
+          ? sleep(clock, (1_000 * bytes) / this.diskBytesPerSecond)
+          : null,
       snapshotPartBytes: settings.snapshotPartBytes,
       // In every other process, the key indexes soon run out of memory.
       keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,
@@ -585,11 +592,11 @@ export class SimCluster {
     }
   }
 
-  /** Entries that a snapshot's receiver will need are retained outside the journal's budget. */
+  /** Entries that a replica lacks while it is catching up are retained outside the journal's budget. */
   private notePins(machine: SimMachine, { host }: Node): void {
     // After a full disk, checkpoints pause, and the journal is the only copy meanwhile.
     const isPaused = (host.checkpointer as unknown as { readonly nextMs: number }).nextMs > 0
-    if (isPaused || [...host.all()].some(each => host.snapshotter.pinnedIndex(each) !== null))
+    if (isPaused || [...host.all()].some(each => each.raft.raft.retention.pinnedAfter > 0))
       machine.pinnedAtMs = this.world.nowMs
     if (!machine.isJournalPinned) machine.unpinnedAtMs = this.world.nowMs
   }

@@ -4,6 +4,7 @@
  * testing, Groce et al. 2012). Limits are shrunk so far that a run of seconds hits what production hits in months.
  */
 import type { Prng } from '../../src/lib/prng.ts'
+import type { HostLimits } from '../../src/shard/host-options.ts'
 import type { SimSettings } from './sim-cluster.ts'
 
 /** Faults that start and end at scheduled times. */
@@ -174,7 +175,7 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
     },
     hostLimits: {
       ...(few(0.6) ? { entriesBetweenCheckpointsMax: oneOf(3, 3, 20, 100) } : {}),
-      ...(few(0.6) ? { entriesRetained: oneOf(0, 3, 50) } : {}),
+      ...(few(0.6) ? retaining(oneOf(0, 3, 50)) : {}),
       ...(few(0.3) ? { memtableBytesMax: oneOf(500, 5_000) } : {}),
       ...(few(0.3) ? { checkpointAgeMsMax: oneOf(300, 3_000) } : {}),
       ...(few(0.3) ? { busySharesMax: 2, nodeSharesMax: 4 } : { busySharesMax: 1 }),
@@ -305,4 +306,9 @@ function drawFaults(random: Prng, chaosMs: number, only: readonly FaultKind[] | 
       if (random.next() < (rates[i]! * stepMs) / 1000) add(kind, atMs, kinds[kind][1])
   }
   return faults
+}
+
+/** Most of these runs retain no more for an absent member, or their short logs would rarely need a snapshot. */
+function retaining(entriesRetained: number): Partial<HostLimits> {
+  return entriesRetained === 50 ? { entriesRetained } : { entriesRetained, neededEntriesMax: entriesRetained }
 }

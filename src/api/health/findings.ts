@@ -8,6 +8,7 @@ import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhou
 import { amount, listText } from '../../lib/plural.ts'
 import { shardCountMax } from '../slot.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, shardState } from './availability.ts'
+import { lagByNode } from './lag.ts'
 
 /**
  * `unavailable`: some requests fail. `degraded`: requests succeed, but a part of the cluster has failed. `warning`: the
@@ -36,6 +37,8 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   unavailableShards,
   restore,
   nodesDown,
+  laggingVoters,
+  slowedWrites,
   lockedKeys,
   metaShard,
   disks,
@@ -139,6 +142,38 @@ export function actionsForDownNode(nodeId: string): Action[] {
     { text: `Restart ${nodeId} with its data directory; it catches up automatically.` },
     { text: 'Only if its data is lost, run:', command: ['replace', nodeId, nodeId] },
   ]
+}
+
+/** A learner that is still receiving its shard is a normal part of rebalancing. */
+function laggingVoters(status: StatusResponse): Finding[] {
+  const down = downNodes(status)
+  const lagging = status.lagging.filter(({ voter, nodeId }) => voter && !down.has(nodeId))
+  return lagByNode(lagging).map(({ nodeId, shards, state }) => ({
+    code: 'replicas_behind',
+    severity: 'degraded',
+    message: `${nodeId} is not in sync in ${amount(shards, 'shard')}`,
+    actions: [
+      {
+        text:
+          state === 'waiting'
+            ? `Check the disk and the log of ${nodeId}. Do not stop another node until it has caught up.`
+            : `Do not stop another node until ${nodeId} has caught up.`,
+      },
+    ],
+  }))
+}
+
+function slowedWrites({ lagging }: StatusResponse): Finding[] {
+  return lagByNode(lagging.filter(({ writesSlowed }) => writesSlowed)).map(({ nodeId, shards }) => ({
+    code: 'writes_slowed',
+    severity: 'degraded',
+    message: `writes to ${amount(shards, 'shard')} are slowed so that ${nodeId} can catch up`,
+    actions: [
+      {
+        text: 'They return to full speed when it is in sync. A larger --journal-budget delays or avoids this.',
+      },
+    ],
+  }))
 }
 
 function metaShard(status: StatusResponse): Finding[] {

@@ -3,6 +3,7 @@
  * `src/wire/http/web-ui` writes them and `src/web` reads them.
  */
 import type { ShardState } from '../health/availability.ts'
+import type { NodeLag } from '../health/lag.ts'
 import type { Verdict } from '../health/verdict.ts'
 
 export interface Overview {
@@ -40,6 +41,8 @@ export interface ClusterPart {
     readonly etaSeconds: number | null
     readonly blockedBy: string | null
   }
+  /** The nodes with replicas that are not in sync. */
+  readonly lagging: readonly NodeLag[]
   /** Consumer group lags, largest first. */
   readonly lags: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
   /** Scheduled backups: when the latest complete one finished, and the error of the latest one. Null if none has run. */
@@ -81,6 +84,8 @@ export type ShardRow = readonly [
   learners: readonly number[],
   term: number,
   state: ShardState,
+  /** Present if a replica is not in sync. */
+  lagging?: readonly NodeLag[],
 ]
 
 /** Latencies are in ms, and null for a second without requests. */

@@ -3,6 +3,7 @@ import type {
   Backup,
   NodeStatus,
   RebalanceStatus,
+  ReplicaLag,
   ShardStatus,
   StatusResponse,
 } from '../../gen/roundhouse/v1/admin.ts'
@@ -18,6 +19,7 @@ export function statusJson(status: StatusResponse): Record<string, unknown> {
     nodes: status.nodes.map(nodeJson),
     shards: status.shards.map(shardJson),
     meta: status.meta === undefined ? null : shardJson(status.meta),
+    lagging: status.lagging.map(lagJson),
     rebalance: status.rebalance === undefined ? null : rebalanceJson(status.rebalance),
     restoring: status.restoring,
     backups: status.backups.map(backupJson),
@@ -63,6 +65,15 @@ export function shardJson(shard: ShardStatus): Record<string, unknown> {
   }
 }
 
+export function lagJson(lag: ReplicaLag): Record<string, unknown> {
+  return { ...snakeJson(lag), eta_s: lag.etaS ?? null }
+}
+
 export function rebalanceJson(rebalance: RebalanceStatus): Record<string, unknown> {
-  return { ...snakeJson(rebalance), eta_s: rebalance.etaS ?? null, blocked_by: rebalance.blockedBy || null }
+  return {
+    ...snakeJson(rebalance),
+    moves_blocked: rebalance.movesBlocked ?? 0,
+    eta_s: rebalance.etaS ?? null,
+    blocked_by: rebalance.blockedBy || null,
+  }
 }

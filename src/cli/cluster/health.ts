@@ -1,5 +1,8 @@
+import { lagByNode, lagText } from '../../api/health/lag.ts'
+import { lagJson } from '../../api/json/status.ts'
 import { hasCode, isTransient } from '../../errors.ts'
 import { HealthCheckResponse_ServingStatus, HealthClient } from '../../gen/grpc/health/v1/health.ts'
+import type { MapResponse, ReplicaLag } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
 import { pause } from '../../lib/clock.ts'
 import { amount } from '../../lib/plural.ts'
@@ -15,7 +18,7 @@ import {
   type Subcommand,
   UsageError,
 } from '../core/shell.ts'
-import { nodeCountOf, pollMs } from './waiting.ts'
+import { nodeCountOf, pollMs, WaitingNotes } from './waiting.ts'
 
 const waitMsDefault = 120_000
 const attemptMsMax = 5_000
@@ -28,13 +31,18 @@ interface Result {
   readonly node: string | null
   readonly status: string
   readonly why?: string
+  /** The voters on live nodes that are not in sync. */
+  readonly lagging?: readonly ReplicaLag[]
 }
 
 export const healthSubcommand: Subcommand = {
   path: ['health'],
   summary: 'Check that a node is serving (exit status 0 or 1), or wait for the cluster',
   options: {
-    wait: { kind: 'boolean', describe: 'Wait until the node serves and every shard has a leader' },
+    wait: {
+      kind: 'boolean',
+      describe: 'Wait until the node serves, every shard has a leader, and no voter is catching up',
+    },
     nodes: { kind: 'text', describe: 'With --wait: also wait until this many nodes are up' },
     ...outputOption,
     ...connectionOptions,
@@ -49,12 +57,17 @@ export const healthSubcommand: Subcommand = {
       input.options.wait === true
         ? await waitForCluster(input, shell, nodeCount)
         : await check(input, shell, null)
-    const { node, status, why } = result
-    if (isJson(input)) printJson(shell.stdout, result)
-    else
+    const { lagging = [], ...plain } = result
+    const { node, status, why } = plain
+    if (isJson(input))
+      printJson(shell.stdout, lagging.length === 0 ? plain : { ...plain, lagging: lagging.map(lagJson) })
+    else {
       shell.stdout.write(
         `${status}${node === null ? '' : ` ${node}`}${why === undefined ? '' : `: ${why}`}\n`,
       )
+      if (why === undefined)
+        for (const lag of lagByNode(lagging)) shell.stderr.write(`not in sync: ${lagText(lag)}\n`)
+    }
     return status === 'SERVING' ? exitCodes.done : exitCodes.failed
   },
 }
@@ -63,7 +76,7 @@ async function waitForCluster(input: Input, shell: Shell, nodeCount: number): Pr
   const nodes = Nodes.from(input, shell, waitMsDefault)
   nodes.close()
   const deadline = performance.now() + nodes.timeoutMs
-  let reported = ''
+  const notes = new WaitingNotes(shell)
   for (;;) {
     // Each attempt uses new connections, so that a node that has just started is not skipped by the reconnect backoff.
     const timeout = `${Math.min(attemptMsMax, nodes.timeoutMs)}ms`
@@ -73,9 +86,7 @@ async function waitForCluster(input: Input, shell: Shell, nodeCount: number): Pr
     const cause = result.why ?? 'the node is not serving yet'
     if (performance.now() >= deadline)
       return { ...result, why: `timed out after ${formatDuration(nodes.timeoutMs)}: ${cause}` }
-    const reason = result.status === 'UNREACHABLE' ? 'no node responds yet' : cause
-    if (reason !== reported) shell.stderr.write(`waiting: ${reason}\n`)
-    reported = reason
+    notes.show(result.status === 'UNREACHABLE' ? 'no node responds yet' : cause)
     await pause(pollMs, shell.signal)
   }
 }
@@ -86,10 +97,15 @@ async function check(input: Input, shell: Shell, nodeCount: number | null): Prom
   try {
     const response = await nodes.call('read', HealthClient, health => health.check, { service: '' })
     const status = servingNames.get(response.status) ?? 'UNKNOWN'
-    const why = status === 'SERVING' && nodeCount !== null ? await describeMissing(nodes, nodeCount) : null
-    return why === null
-      ? { node: nodes.address, status }
-      : { node: nodes.address, status: 'NOT_SERVING', why }
+    const { address: node } = nodes
+    if (status !== 'SERVING') return { node, status }
+    // The shard map needs no admin rights. A caller without any rights can still check the node itself.
+    const request = nodes.call('read', ShardsClient, shards => shards.map, {})
+    const map = await (nodeCount === null ? request.catch(() => null) : request)
+    if (map === null) return { node, status }
+    const lagging = map.lagging.filter(({ voter, nodeId }) => voter && upNodes(map).includes(nodeId))
+    const why = nodeCount === null ? null : describeMissing(map, lagging, nodeCount)
+    return why === null ? { node, status, lagging } : { node, status: 'NOT_SERVING', why, lagging }
   } catch (error) {
     if (error instanceof UsageError) throw error
     // Waiting does not fix wrong credentials.
@@ -100,10 +116,16 @@ async function check(input: Input, shell: Shell, nodeCount: number | null): Prom
   }
 }
 
-/** Returns null if the cluster serves. Uses the shard map, which needs no admin rights. */
-async function describeMissing(nodes: Nodes, nodeCount: number): Promise<string | null> {
-  const map = await nodes.call('read', ShardsClient, shards => shards.map, {})
-  const up = map.nodes.filter(node => node.state === 'alive' && node.unreachable !== true).length
+/** Returns null if the cluster serves. */
+function describeMissing(map: MapResponse, lagging: readonly ReplicaLag[], nodeCount: number): string | null {
+  const up = upNodes(map).length
   if (up < nodeCount) return `${up} of ${amount(nodeCount, 'node')} up`
-  return map.leaders.length === 0 || map.leaders.includes('') ? 'some shards have no leader' : null
+  if (map.leaders.length === 0 || map.leaders.includes('')) return 'some shards have no leader'
+  // Waiting does not help a node that makes no progress.
+  const catchingUp = lagByNode(lagging).filter(({ state }) => state !== 'waiting')
+  return catchingUp.length === 0 ? null : `not in sync: ${catchingUp.map(lagText).join('; ')}`
+}
+
+function upNodes({ nodes }: MapResponse): string[] {
+  return nodes.filter(node => node.state === 'alive' && node.unreachable !== true).map(node => node.nodeId)
 }

@@ -1,3 +1,4 @@
+import { lagByNode, lagText } from '../../api/health/lag.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { fetchStatus } from '../core/calls.ts'
@@ -5,7 +6,7 @@ import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/
 import { printJson } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
 import { exitCodes, type Shell, type Subcommand } from '../core/shell.ts'
-import { pollMs } from './waiting.ts'
+import { pollMs, WaitingNotes } from './waiting.ts'
 
 export const leaveSubcommand: Subcommand = {
   path: ['leave'],
@@ -20,7 +21,8 @@ export const leaveSubcommand: Subcommand = {
     ...connectionOptions,
   },
   examples: [['leave node4', 'shows progress until node4 has left; its process then exits with status 0']],
-  notes: 'Ctrl-C stops the progress display; the node continues to leave.',
+  notes:
+    'The node keeps its vote in a shard until a majority of the remaining voters is in sync. Ctrl-C stops the progress display; the node continues to leave.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const node = input.positionals[0]!
@@ -46,6 +48,7 @@ export async function watchLeaving(
   shell: Shell,
 ): Promise<number> {
   const progress = new ProgressBar(shell.stdout, `${node} leaves`)
+  const notes = new WaitingNotes(shell)
   let total = replicas
   let last = ''
   try {
@@ -66,6 +69,9 @@ export async function watchLeaving(
       if (!isJson) {
         const detail = isOut || status.rebalance === undefined ? '' : detailOf(status.rebalance)
         progress.show({ done: total - left, total, detail })
+        const held = (shard: number) => status.shards[shard]?.voters.includes(node) === true
+        const lagging = status.lagging.filter(lag => lag.voter && lag.nodeId !== node && held(lag.shardId))
+        if (lagging.length > 0) notes.show(`not in sync: ${lagByNode(lagging).map(lagText).join('; ')}`)
       }
       if (isOut) {
         progress.stop()

@@ -55,18 +55,24 @@ export const rebalanceSubcommand: Subcommand = {
     }),
 }
 
-/** Shows progress until there is nothing to move and `isReady` holds. */
+/** Shows progress until there is nothing to move and `isReady` holds, or until `isEnough` holds. */
 export async function watchRebalance(
   nodes: Nodes,
   isJson: boolean,
   shell: Shell,
   isReady: (status: StatusResponse) => boolean = () => true,
+  isEnough: (status: StatusResponse) => boolean = () => false,
 ): Promise<number> {
-  const status = await follow(() => fetchStatus(nodes), isJson, shell, isReady)
+  const status = await follow(() => fetchStatus(nodes), isJson, shell, isReady, isEnough)
   if (status === null || isJson) return exitCodes.done
   const verdict = verdictOf(status)
   const paused = status.rebalance?.state === 'paused' ? ' (and moves are paused)' : ''
-  shell.stdout.write(`balanced: nothing to move${paused}\n`)
+  const blockedBy = status.rebalance?.state === 'blocked' ? status.rebalance.blockedBy : null
+  shell.stdout.write(
+    blockedBy === null
+      ? `balanced: nothing to move${paused}\n`
+      : `done; the remaining moves wait for another node: ${blockedBy}\n`,
+  )
   if (verdict.state !== 'healthy')
     shell.stdout.write(`${verdictText(colorsFor(shell.stdout, shell.env), verdict)}\n`)
   return exitCodes.done
@@ -121,6 +127,7 @@ async function follow(
   isJson: boolean,
   shell: Shell,
   isReady: (status: StatusResponse) => boolean,
+  isEnough: (status: StatusResponse) => boolean = () => false,
 ): Promise<StatusResponse | null> {
   const progress = new ProgressBar(shell.stdout, 'rebalance')
   let idleSince: number | null = null
@@ -134,6 +141,7 @@ async function follow(
       const line = JSON.stringify(rebalanceJson(state))
       if (isJson && line !== last) shell.stdout.write(`${line}\n`)
       last = line
+      if (isEnough(status)) return status
       const hasNothing = state.state === 'idle' || (state.state === 'paused' && state.movesTotal === 0)
       const isIdle = isReady(status) && hasNothing && isMembershipStable(status)
       idleSince = isIdle ? (idleSince ?? performance.now()) : null

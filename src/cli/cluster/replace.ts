@@ -1,4 +1,4 @@
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
+import { AdminClient, type StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { isJson } from '../core/print.ts'
@@ -45,9 +45,24 @@ export const replaceSubcommand: Subcommand = {
           `the old data of ${dead} is discarded; start ${dead} with an empty data directory now\n`,
         )
       }
-      const isBack = (state: string | undefined) => state === 'alive'
-      return await watchRebalance(nodes, isJson(input), shell, status =>
-        isBack(status.nodes.find(each => each.nodeId === dead)?.state),
+      // Another node may be lost too. The moves that wait for it are not part of this replacement.
+      const isBack = ({ nodes }: StatusResponse) =>
+        nodes.find(each => each.nodeId === dead)?.state === 'alive'
+      return await watchRebalance(
+        nodes,
+        isJson(input),
+        shell,
+        isBack,
+        status => isBack(status) && waitsOnlyForOthers(status, dead),
       )
     }),
+}
+
+function waitsOnlyForOthers({ rebalance, nodes }: StatusResponse, node: string): boolean {
+  const canReceive = nodes.some(({ nodeId, disk }) => nodeId === node && disk === 'ok')
+  return (
+    canReceive &&
+    rebalance?.state === 'blocked' &&
+    rebalance.movesBlocked === rebalance.movesTotal - rebalance.movesDone
+  )
 }

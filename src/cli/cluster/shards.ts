@@ -26,7 +26,7 @@ export const shardsSubcommand: Subcommand = {
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const { key, leaderless } = input.options
-      const { shards } = await fetchStatus(nodes)
+      const { shards, lagging } = await fetchStatus(nodes)
       const slot = key === undefined ? null : slotOf(Buffer.from(String(key)))
       const shown = shards.filter(
         shard =>
@@ -37,7 +37,7 @@ export const shardsSubcommand: Subcommand = {
       else {
         if (slot !== null) shell.stdout.write(`slot ${slot}\n`)
         if (shown.length > 0)
-          shell.stdout.write(`${shardsTable(colorsFor(shell.stdout, shell.env), shown)}\n`)
+          shell.stdout.write(`${shardsTable(colorsFor(shell.stdout, shell.env), shown, lagging)}\n`)
         else if (leaderless === true) shell.stdout.write('every shard has a leader\n')
       }
       return leaderless === true && shown.length > 0 ? exitCodes.failed : exitCodes.done

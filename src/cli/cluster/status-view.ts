@@ -1,10 +1,12 @@
 /** Formats the cluster status as text. */
 import { downNodes, isAvailable, isDown, shardState, stateWord } from '../../api/health/availability.ts'
+import { lagByNode, lagText, progressText } from '../../api/health/lag.ts'
 import { type Verdict, verdictOf } from '../../api/health/verdict.ts'
 import type {
   Backup,
   NodeStatus,
   RebalanceStatus,
+  ReplicaLag,
   ShardStatus,
   StatusResponse,
 } from '../../gen/roundhouse/v1/admin.ts'
@@ -27,6 +29,7 @@ export function statusText(colors: Colors, status: StatusResponse, showShards: b
     `meta       ${status.meta === undefined ? colors.red('unknown') : metaText(colors, status.meta)}`,
     `rebalance  ${status.rebalance === undefined ? colors.red('unknown') : rebalanceText(colors, status.rebalance)}`,
   ]
+  for (const lag of lagByNode(status.lagging)) lines.push(`lag        ${colors.yellow(lagText(lag))}`)
   const [latest] = status.backups
   const complete = status.backups.find(({ error }) => error === '')
   if (latest !== undefined) lines.push(`backup     ${backupText(colors, latest)}`)
@@ -34,7 +37,7 @@ export function statusText(colors: Colors, status: StatusResponse, showShards: b
     lines.push(`           latest complete backup: ${backupText(colors, complete)}`)
   const expiry = certificateText(status)
   if (expiry !== null) lines.push(`tls        ${expiry}`)
-  if (showShards) lines.push('', shardsTable(colors, status.shards))
+  if (showShards) lines.push('', shardsTable(colors, status.shards, status.lagging))
   return lines.join('\n')
 }
 
@@ -165,7 +168,11 @@ export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): strin
   return `${state === 'running' ? state : colors.yellow(state)}: ${moved}, ${detailOf(rebalance)}`
 }
 
-export function shardsTable(colors: Colors, shards: readonly ShardStatus[]): string {
+export function shardsTable(
+  colors: Colors,
+  shards: readonly ShardStatus[],
+  lagging: readonly ReplicaLag[],
+): string {
   const hasLocks = shards.some(({ lockedKeys }) => lockedKeys !== undefined)
   return table(
     colors,
@@ -178,6 +185,7 @@ export function shardsTable(colors: Colors, shards: readonly ShardStatus[]): str
       'VOTERS',
       'LEARNERS',
       ...(hasLocks ? ['LOCKED KEYS'] : []),
+      ...(lagging.length > 0 ? ['LAG'] : []),
     ],
     shards.map(shard => [
       shard.shardId,
@@ -188,8 +196,16 @@ export function shardsTable(colors: Colors, shards: readonly ShardStatus[]): str
       shard.voters.join(' '),
       shard.learners.length === 0 ? '-' : shard.learners.join(' '),
       ...(hasLocks ? [locksText(colors, shard)] : []),
+      ...(lagging.length > 0 ? [shardLagText(colors, shard, lagging)] : []),
     ]),
   )
+}
+
+function shardLagText(colors: Colors, { shardId }: ShardStatus, lagging: readonly ReplicaLag[]): string {
+  const lags = lagByNode(lagging.filter(lag => lag.shardId === shardId))
+  return lags.length === 0
+    ? '-'
+    : colors.yellow(lags.map(lag => `${lag.nodeId}: ${progressText(lag)}`).join('; '))
 }
 
 function locksText(colors: Colors, { lockedKeys, lockPrimaryShard }: ShardStatus): string {

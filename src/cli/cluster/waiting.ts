@@ -1,5 +1,5 @@
 /** Shared by the subcommands that wait for the cluster. */
-import { type Input, UsageError } from '../core/shell.ts'
+import { type Input, type Shell, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 
 export const pollMs = 500
@@ -13,4 +13,27 @@ export function nodeCountOf({ options }: Input, flag: string): number {
       `--nodes is the number of nodes to wait for and needs --${flag}; --node takes addresses`,
     ])
   return integerOf(options.nodes, '--nodes', 1, nodesMax)
+}
+
+/** Text that differs only in its numbers is repeated at most this often. */
+const repeatMs = 5_000
+
+/** Tells the user on standard error what a subcommand is waiting for, without a line for every poll. */
+export class WaitingNotes {
+  private readonly shell: Shell
+  private last = ''
+  private shownAtMs = 0
+
+  constructor(shell: Shell) {
+    this.shell = shell
+  }
+
+  show(reason: string): void {
+    const wordsOf = (text: string) => text.replaceAll(/[\d.]+/g, '')
+    const isRecent = wordsOf(reason) === wordsOf(this.last) && performance.now() - this.shownAtMs < repeatMs
+    if (isRecent || reason === this.last) return
+    this.shell.stderr.write(`waiting: ${reason}\n`)
+    this.last = reason
+    this.shownAtMs = performance.now()
+  }
 }

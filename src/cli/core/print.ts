@@ -5,6 +5,7 @@ import { keyOf } from '../../api/json/reply.ts'
 import { jsonText } from '../../api/json/text.ts'
 import { convertNested, type NestedForm } from '../../api/nested.ts'
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
+import { bytesText, secondsText } from '../../lib/units.ts'
 import type { Input, Output, Shell } from './shell.ts'
 
 /**
@@ -146,21 +147,4 @@ export function countText(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
-/** Formats a size with about three digits, such as `1.5 MiB`. */
-export function bytesText(bytes: number): string {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
-  let value = bytes
-  let unit = 0
-  while (value >= 1024 && unit < units.length - 1) {
-    value /= 1024
-    unit += 1
-  }
-  return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`
-}
-
-export function secondsText(seconds: number): string {
-  if (seconds < 60) return `${Math.ceil(seconds)}s`
-  if (seconds < 3_600)
-    return `${Math.floor(seconds / 60)}m${String(Math.floor(seconds % 60)).padStart(2, '0')}s`
-  return `${Math.floor(seconds / 3_600)}h${String(Math.floor((seconds % 3_600) / 60)).padStart(2, '0')}m`
-}
+export { bytesText, secondsText }

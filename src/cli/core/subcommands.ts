@@ -45,6 +45,7 @@ const loaders: Readonly<Record<string, Loader>> = {
   nodes: async () => [(await import('../cluster/nodes.ts')).nodesSubcommand],
   shards: async () => [(await import('../cluster/shards.ts')).shardsSubcommand],
   rebalance: async () => [(await import('../cluster/rebalance.ts')).rebalanceSubcommand],
+  'can-stop': async () => [(await import('../cluster/can-stop.ts')).canStopSubcommand],
   leave: async () => [(await import('../cluster/leave.ts')).leaveSubcommand],
   replace: async () => [(await import('../cluster/replace.ts')).replaceSubcommand],
   recover: async ({ openSurvivors }) => [

@@ -52,7 +52,7 @@ export interface ControllerOptions extends NodeContext {
   readonly onMetadata: (metadata: ClusterMetadata) => void
 }
 
-/** A follower that lags by at most this many entries counts as caught up. */
+/** A follower that is not behind and lags by at most this many entries can become a voter or the leader. */
 const lagEntriesMax = 128
 const metaTimeoutMs = 5_000
 const planningMsMax = 2 * metaTimeoutMs
@@ -265,7 +265,7 @@ export class Controller {
     }
     // The group has already taken a step of a newer operation, so the local metadata is stale.
     if (operation.id < replica.configuration.operation) return
-    const isCaughtUp = (id: number) => id === replica.id || replica.isCaughtUp(id, lagEntriesMax)
+    const isCaughtUp = (id: number) => id === replica.id || this.isCaughtUp(replica, id)
     const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, this.options.isDown)
     switch (step.kind) {
       case 'wait':
@@ -296,6 +296,14 @@ export class Controller {
       }
     }
     this.options.host.touch(replica)
+  }
+
+  /** Raft knows only what a follower has stored. A leader must also have applied it before it can serve. */
+  private isCaughtUp(leader: Replica, member: number): boolean {
+    return (
+      leader.isCaughtUp(member, lagEntriesMax) &&
+      this.options.host.catchUp.syncOf(leader, member) !== 'behind'
+    )
   }
 
   private reportForced(record: ShardRecord, replica: Replica): void {
@@ -396,7 +404,7 @@ export class Controller {
         continue
       if (isDown(to) || !this.mayLead(to) || !record.voters.some(member => member.node === to)) continue
       requested++
-      if (from === nodeId) this.transfer(shard, to)
+      if (from === nodeId) this.balanceLeader(shard, to)
       else {
         const address = addressOf(from)
         if (address === null) continue
@@ -411,14 +419,20 @@ export class Controller {
     }
   }
 
+  /** Like `transfer`, but an even load can wait until the group's followers have caught up. */
+  balanceLeader(group: number, to: string): void {
+    const { host } = this.options
+    const replica = host.group(group)
+    if (replica !== undefined && !host.catchUp.isHelping(replica)) this.transfer(group, to)
+  }
+
   /** Transfers the leadership of a group to the replica on node `to`, if that replica is a voter and has caught up. */
   transfer(group: number, to: string): void {
     const replica = this.options.host.group(group)
     if (replica === undefined || !replica.isLeader) return
     const { confState, members } = replica.configuration
     const successor = members.find(member => member.node === to && confState.voters.includes(member.replica))
-    if (successor === undefined || !replica.isCaughtUp(successor.replica, lagEntriesMax) || !this.mayLead(to))
-      return
+    if (successor === undefined || !this.isCaughtUp(replica, successor.replica) || !this.mayLead(to)) return
     replica.raft.transferLeader(successor.replica)
     this.options.host.touch(replica)
   }
@@ -439,7 +453,9 @@ export class Controller {
         return this.mayLead(node) && !isDown(node)
       })
       if (usable.length > 0 || replica.hasPendingRequests) left++
-      const successor = usable.find(id => replica.isCaughtUp(id, lagEntriesMax))
+      const successor =
+        usable.find(id => this.isCaughtUp(replica, id)) ??
+        usable.find(id => replica.isCaughtUp(id, lagEntriesMax))
       if (successor === undefined) continue
       replica.raft.transferLeader(successor)
       this.options.host.touch(replica)

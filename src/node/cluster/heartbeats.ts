@@ -3,6 +3,7 @@ import {
   isSuspected,
   type Leadership,
   type Load,
+  lagsMax,
   type MemberDetails,
   type OverdueLocks,
 } from '../../gossip/member.ts'
@@ -61,6 +62,7 @@ export class Heartbeats {
         disk,
         rules,
         overdueLocks: this.options.overdueLocks(),
+        lags: this.options.host.catchUp.lags.slice(0, lagsMax),
         ...tls,
         ...this.accidents(),
       }),

@@ -10,7 +10,8 @@ import { type Configuration, isJoint, type Member } from '../../shard/configurat
  *   → one joint change (promote new voters, demote old ones) → remove unwanted learners → close
  *
  * Only a replica that has caught up is promoted. A joint change with an empty voter could leave the group without a
- * quorum that has the log.
+ * quorum that has the log. For the same reason, voters are demoted only while a majority of the remaining ones has caught up.
+ * This is what makes `leave` safe.
  */
 export type Step =
   | {
@@ -45,6 +46,9 @@ export function nextStep(
   const targetVoters = new Set(operation.voters.map(({ replica }) => replica))
   const demoted = confState.voters.filter(replica => !targetVoters.has(replica))
   if (promoted.length > 0 || demoted.length > 0) {
+    const behind = operation.voters.filter(({ replica }) => !isCaughtUp(replica))
+    if (2 * behind.length >= operation.voters.length)
+      return { kind: 'wait', for: `${behind[0]!.node} to catch up` }
     if (demoted.includes(leader)) {
       const successors = operation.voters.map(({ replica }) => replica).filter(replica => voters.has(replica))
       // No current voter remains to take over, so the leader keeps its vote until the new voters are promoted.

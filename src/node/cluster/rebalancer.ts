@@ -28,6 +28,8 @@ export interface RebalancePlan {
   readonly operations: readonly OpenRequest[]
   /** The number of replicas that remain to be created, including those in progress. */
   readonly movesLeft: number
+  /** How many of those wait for a node that is down or full. */
+  readonly movesBlocked: number
   /** Why the remaining work cannot proceed, or null if it can. */
   readonly blockedBy: string | null
 }
@@ -108,23 +110,27 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     const record = metadata.shards.get(shard)
     const wanted = target.shards[shard]
     if (record === undefined || wanted === undefined) continue
-    const request = difference(shard, record, wanted, voterCount, zones)
-    if (request === null) continue
-    const added = [...request.voters, ...request.learners].filter(member => member.replica === null)
+    const complete = difference(shard, record, wanted.replicas, voterCount, zones)
     const current = record.operation
+    if (current === null && complete !== null) {
+      movesLeft += addedBy(complete).length
+      for (const { node } of addedBy(complete)) {
+        const blocker = blockerOf(node)
+        if (blocker !== null) blocked.push(`shard ${shard} must move to ${node}, ${blocker}`)
+      }
+    }
+    const interim = interimNodes(record, wanted.replicas, node => blockerOf(node) === null)
+    const request =
+      interim === null
+        ? complete
+        : difference(shard, record, interim, votersFor(replicationFactor, interim.length), zones)
+    if (request === null) continue
+    const added = addedBy(request)
+    if (added.some(member => blockerOf(member.node) !== null)) continue
     // A shard has one open operation at a time. A new target waits for it to close, unless it is stuck on a dead node
     // or an unfit replica.
-    if (current !== null) {
-      const stuck = [...current.voters, ...current.learners].some(
-        member => isDown(member.node) || record.unfit.includes(member.replica),
-      )
-      if (!stuck || added.some(member => blockerOf(member.node) !== null)) continue
-    } else movesLeft += added.length
-    const blocker = added.find(member => blockerOf(member.node) !== null)
-    if (blocker !== undefined) {
-      blocked.push(`shard ${shard} must move to ${blocker.node}, ${blockerOf(blocker.node)}`)
-      continue
-    }
+    const isStuck = (member: Member) => isDown(member.node) || record.unfit.includes(member.replica)
+    if (current !== null && ![...current.voters, ...current.learners].some(isStuck)) continue
     // Replacing an operation does not increase the number of open ones.
     if (metadata.isPaused || (current === null && open >= movesMax)) continue
     if (added.some(member => (receiving.get(member.node) ?? 0) >= receivingMax)) continue
@@ -136,15 +142,37 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     target,
     operations,
     movesLeft,
+    movesBlocked: blocked.length,
     blockedBy: movesLeft > 0 && blocked.length > 0 ? blocked[0]! : null,
   }
+}
+
+function addedBy({ voters, learners }: OpenRequest): OpenRequest['voters'] {
+  return [...voters, ...learners].filter(member => member.replica === null)
+}
+
+/**
+ * A shard that lacks replicas must not wait for all of its new nodes before it gets another copy. Returns its present nodes and
+ * the new ones that can receive, or null if the shard can simply move to `wanted` or gains nothing.
+ */
+function interimNodes(
+  record: ShardRecord,
+  wanted: readonly string[],
+  canReceive: (node: string) => boolean,
+): string[] | null {
+  const fit = membersOf(record).filter(({ replica }) => !record.unfit.includes(replica))
+  const present = [...new Set(fit.map(({ node }) => node))]
+  const missing = wanted.filter(node => !present.includes(node))
+  const usable = missing.filter(canReceive)
+  if (present.length >= wanted.length || usable.length === 0 || usable.length === missing.length) return null
+  return [...present, ...usable]
 }
 
 /** The operation that moves a shard to its target, or null if none is needed. */
 function difference(
   shard: number,
   record: ShardRecord,
-  wanted: ShardPlacement,
+  wanted: readonly string[],
   voterCount: number,
   zones: ReadonlyMap<string, string>,
 ): OpenRequest | null {
@@ -155,7 +183,7 @@ function difference(
   }
   const votes = new Set(record.voters.map(member => member.node))
   // Existing voters are preferred, because a promotion costs a joint change.
-  const nodes = [...wanted.replicas].sort((a, b) => Number(votes.has(b)) - Number(votes.has(a)))
+  const nodes = [...wanted].sort((a, b) => Number(votes.has(b)) - Number(votes.has(a)))
   const named = (node: string) => ({ node, replica: byNode.get(node)?.replica ?? null })
   const chosen =
     votersAcrossZones(nodes, node => zones.get(node) ?? '', voterCount) ?? nodes.slice(0, voterCount)

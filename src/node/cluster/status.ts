@@ -1,6 +1,6 @@
 import { slotsOfShard } from '../../api/slot.ts'
 import type { Detector } from '../../gossip/detector.ts'
-import type { MemberRecord } from '../../gossip/member.ts'
+import type { MemberRecord, ReplicaLag } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
 import { type ClusterMetadata, membersOf, metaGroup, storeExpected } from '../../metadata/metadata.ts'
@@ -124,6 +124,7 @@ export class ClusterView {
     const { metadata } = this.controller
     const shardCount = metadata?.settings.shardCount ?? 0
     const shards = Array.from({ length: shardCount }, (_, shard) => this.shardStatus(shard, metadata))
+    const meta = this.shardStatus(metaGroup, metadata)
     return {
       clusterId: metadata?.clusterId ?? '',
       epoch: metadata?.epoch ?? 0,
@@ -132,11 +133,33 @@ export class ClusterView {
       replicationFactor: metadata?.settings.replicationFactor ?? 0,
       nodes: this.nodes(metadata, shards),
       shards,
-      meta: this.shardStatus(metaGroup, metadata),
+      meta,
+      lagging: this.lagging(shard => (shard === metaGroup ? meta : shards[shard])),
       rebalance: this.rebalance(),
       isRestoring: metadata?.restore?.holdsClients === true,
       backups: metadata?.backups ?? [],
     }
+  }
+
+  /** Reports by former leaders and on former members are outdated, and a node that is down cannot withdraw its own. */
+  private lagging(statusOf: (shard: number) => ShardStatus | undefined): ReplicaLag[] {
+    const { view } = this.detector
+    const lagging = view.records().flatMap(({ nodeId, lags = [] }) =>
+      (nodeId === view.self.nodeId ? this.host.catchUp.lags : lags).filter(({ shard, node }) => {
+        const { leader = null, voters = [], learners = [] } = statusOf(shard) ?? {}
+        return leader === nodeId && (voters.includes(node) || learners.includes(node))
+      }),
+    )
+    return lagging.sort((a, b) => a.shard - b.shard)
+  }
+
+  /** Whether the group's leader has reported that this node's snapshot must not be paced. */
+  isHurried(group: number): boolean {
+    const { view } = this.detector
+    const { lags = [] } = view.member(this.leaderOf(group)?.nodeId ?? '') ?? {}
+    return lags.some(
+      ({ shard, node, isHurried }) => isHurried && shard === group && node === view.self.nodeId,
+    )
   }
 
   /** The local replica's configuration, or null if there is none or the cluster metadata is newer. */
@@ -244,6 +267,7 @@ export class ClusterView {
       state: metadata.isPaused ? 'paused' : plan.blockedBy !== null ? 'blocked' : 'running',
       movesDone,
       movesTotal,
+      movesBlocked: plan.movesBlocked,
       bytesDone,
       bytesTotal: Math.round(movesTotal * bytesPerReplica),
       bytesPerSecond: seconds > 0 ? bytesDone / seconds : 0,

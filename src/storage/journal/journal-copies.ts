@@ -1,6 +1,6 @@
 /**
  * Relocates the entries that pin the oldest segment. If the journal is at its budget and their replicas cannot be
- * checkpointed in time, the few remaining entries are rewritten as `copy` records and the segment is freed. Copies only
+ * compacted yet, the few remaining entries are rewritten as `copy` records and the segment is freed. Copies only
  * restate existing entries, so they never truncate the log on replay.
  */
 import type { Entry } from '../../raft/types.ts'
@@ -74,6 +74,39 @@ export class Copier {
     }
     return { records, relocations }
   }
+}
+
+/** A replica that must be compacted through `index`. */
+export interface Overflow {
+  readonly replica: number
+  readonly index: number
+}
+
+/**
+ * Chooses the replicas whose entries in `segment` are not worth relocating. The smallest ones stay, up to a quarter of the
+ * segment, so that one busy shard does not cost the quiet ones the entries that an absent member needs.
+ */
+export function overflowOf(
+  { number: segment, bytes: segmentBytes }: Segment,
+  logs: Iterable<ReplicaLog>,
+  mayRelocate: boolean,
+  isPinned: (replica: number) => boolean,
+): Overflow[] {
+  const key = segmentKey(segment)
+  const pinning = [...logs]
+    .filter(log => log.index.pins.count(key) > 0)
+    .map(log => ({ log, bytes: bytesIn(log, key), isPinned: isPinned(log.replica) }))
+    .sort((a, b) => Number(b.isPinned) - Number(a.isPinned) || a.bytes - b.bytes)
+  const overflow: Overflow[] = []
+  let stayingBytes = 0
+  for (const { log, bytes } of pinning) {
+    stayingBytes += bytes
+    if (mayRelocate && stayingBytes <= segmentBytes / 4) continue
+    let index = 0
+    for (const { to } of runsIn(log, key)) index = to - 1
+    overflow.push({ replica: log.replica, index })
+  }
+  return overflow
 }
 
 function bytesIn(log: ReplicaLog, key: number): number {

@@ -12,6 +12,10 @@ const keyLimit = 2 ** 24
 /** An entry's 32-bit words. The first two hold its term, and `location` is its segment key × 256 + its kind. */
 const word = { position: 2, length: 3, crc: 4, location: 5 } as const
 const entryWords = 6
+/** `bytesAfter` remembers the size of each aligned block of this many entries. */
+const blockEntries = 1024
+/** An array of up to this many entries is never shrunk. */
+const retainedCapacity = 32 * 1024
 
 /** Reduces a segment number to 24 bits, avoiding the hole key. Far fewer segments exist at any time. */
 export function segmentKey(segment: number): number {
@@ -52,6 +56,8 @@ export class JournalIndex {
   private head = 0
   private capacity = 0
   private words = new Uint32Array(0)
+  /** By block number. Only complete blocks are here, so appending does not change them. */
+  private readonly blockBytes = new Map<number, number>()
 
   constructor(first: number, allPins: SegmentReferences) {
     this.first = first
@@ -95,6 +101,27 @@ export class JournalIndex {
 
   crcAt(index: number): number {
     return this.words[this.at(index) + word.crc]!
+  }
+
+  /** The total size of the entries after `index`. */
+  bytesAfter(index: number): number {
+    let bytes = 0
+    for (let from = Math.max(index + 1, this.first); from <= this.last; ) {
+      const block = Math.floor(from / blockEntries)
+      const to = Math.min((block + 1) * blockEntries, this.last + 1)
+      const isComplete = to - from === blockEntries
+      const sum = (isComplete ? this.blockBytes.get(block) : undefined) ?? this.bytesWithin(from, to)
+      if (isComplete) this.blockBytes.set(block, sum)
+      bytes += sum
+      from = to
+    }
+    return bytes
+  }
+
+  private bytesWithin(from: number, to: number): number {
+    let bytes = 0
+    for (let index = from; index < to; index++) bytes += this.lengthAt(index)
+    return bytes
   }
 
   push(segment: number, kind: number, term: number, position: number, length: number, crc: number): void {
@@ -144,14 +171,15 @@ export class JournalIndex {
       this.first = index + 1
       this.length = 0
       this.head = 0
-      return
+    } else if (index >= this.first) {
+      this.release(this.first, index + 1)
+      this.length -= index + 1 - this.first
+      this.head += index + 1 - this.first
+      this.first = index + 1
     }
-    if (index < this.first) return
-    this.release(this.first, index + 1)
-    this.length -= index + 1 - this.first
-    this.head += index + 1 - this.first
-    this.first = index + 1
-    if (this.head > this.capacity / 2) this.moveToFront()
+    // A log that was retained for an absent member may have had millions of entries.
+    if (this.capacity > retainedCapacity && this.length < this.capacity / 16) this.resize(4 * this.length)
+    else if (this.head > this.capacity / 2) this.moveToFront()
   }
 
   /** The position of the entry's first word. */
@@ -181,7 +209,11 @@ export class JournalIndex {
     this.count(key, 1)
   }
 
+  /** Precedes every change to existing entries. */
   private release(from: number, to: number): void {
+    if (this.blockBytes.size > 0)
+      for (let block = Math.floor(from / blockEntries); block * blockEntries < to; block++)
+        this.blockBytes.delete(block)
     for (let index = from; index < to; ) {
       const key = this.keyAt(index)
       const start = index
@@ -203,12 +235,13 @@ export class JournalIndex {
 
   private grow(): void {
     if (this.head + this.length < this.capacity) return
-    if (this.head > this.capacity / 4) {
-      this.moveToFront()
-      return
-    }
-    const retained = this.words.subarray(this.head * entryWords)
-    this.capacity = Math.max(16, this.capacity * 2)
+    if (this.head > this.capacity / 4) this.moveToFront()
+    else this.resize(2 * this.capacity)
+  }
+
+  private resize(capacity: number): void {
+    const retained = this.words.subarray(this.head * entryWords, (this.head + this.length) * entryWords)
+    this.capacity = Math.max(16, capacity)
     this.words = new Uint32Array(this.capacity * entryWords)
     this.words.set(retained)
     this.head = 0

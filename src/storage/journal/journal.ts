@@ -34,7 +34,7 @@ import {
   sealFlag,
 } from './frame.ts'
 import { JournalCache } from './journal-cache.ts'
-import { Copier, type Relocation } from './journal-copies.ts'
+import { Copier, type Overflow, overflowOf, type Relocation } from './journal-copies.ts'
 import { SegmentReferences, segmentKey } from './journal-index.ts'
 import { isStoredAt, type ReplicaLog, ReplicaLogs } from './journal-log.ts'
 import { type Damage, type Recovered, recoverJournal } from './journal-recovery.ts'
@@ -118,7 +118,7 @@ export class Journal {
   private readonly random: Random
   private readonly journalId: number
   private readonly files: SegmentFiles
-  private readonly budgetBytes: number
+  readonly budgetBytes: number
   /** A lower budget that applies while the journal shrinks. */
   private shrinkBytes = Number.POSITIVE_INFINITY
   private readonly onNoSpace: (error: Error) => void
@@ -135,6 +135,10 @@ export class Journal {
   private readonly queue: Frame[] = []
   private isWriting = false
   private isCopying = false
+  private lastOverflow: { readonly facts: string; readonly found: readonly Overflow[] } = {
+    facts: '',
+    found: [],
+  }
   private isClosing = false
   private cancelSeal: (() => void) | null = null
   /** Logs compacted since the last frame. The next frame records their new bounds. */
@@ -288,12 +292,7 @@ export class Journal {
 
   /** The total size of the entries after `index`. */
   bytesAfter(replica: number, index: number): number {
-    const log = this.logs.get(replica)
-    if (log === undefined) return 0
-    let bytes = 0
-    for (let at = Math.max(index + 1, this.firstIndex(replica)); at <= log.index.last; at++)
-      bytes += log.index.lengthAt(at)
-    return bytes
+    return this.logs.get(replica)?.index.bytesAfter(index) ?? 0
   }
 
   /** Allows entries up to (`index`, `term`) to be deleted. A checkpoint covers them, and no follower needs them. */
@@ -311,6 +310,26 @@ export class Journal {
     if (this.files.usedBytes * 2 < budgetBytes || oldest === this.files.current) return []
     const key = segmentKey(oldest.number)
     return [...this.logs.values()].filter(log => log.index.pins.count(key) > 0).map(log => log.replica)
+  }
+
+  /** At the budget, the compactions without which the oldest segment cannot be freed. */
+  overflow(isPinned: (replica: number) => boolean): readonly Overflow[] {
+    const { inUse, usedBytes, segmentBytes } = this.files
+    const isShrinking = this.shrinkBytes < this.budgetBytes && this.pinnedBy().length > 0
+    if (!isShrinking && !this.isSpent) return []
+    // Relocation gains nothing for a journal that should shrink, and may be too slow for the writes.
+    const mayRelocate = !isShrinking && usedBytes < this.budgetBytes + segmentBytes
+    // The search visits every entry of the segment, and an idle journal may stay at its budget for days.
+    const oldest = inUse[0]!
+    const facts = [oldest.number, this.pins.count(segmentKey(oldest.number)), mayRelocate].join()
+    if (this.lastOverflow.facts !== facts)
+      this.lastOverflow = { facts, found: overflowOf(oldest, this.logs.values(), mayRelocate, isPinned) }
+    return this.lastOverflow.found
+  }
+
+  private get isSpent(): boolean {
+    const { inUse, usedBytes, segmentBytes } = this.files
+    return usedBytes + segmentBytes >= this.budgetBytes && inUse.length > 2
   }
 
   /**
@@ -569,11 +588,9 @@ export class Journal {
   }
 
   private copies(): { records: FrameRecord<Entry>[]; relocations: Relocation[] } {
-    const { inUse, segmentBytes } = this.files
-    const isSpent = this.files.usedBytes + segmentBytes >= this.budgetBytes && inUse.length > 2
-    if (!isSpent || this.isCopying) return { records: [], relocations: [] }
+    if (!this.isSpent || this.isCopying) return { records: [], relocations: [] }
     const read = (log: ReplicaLog, from: number, to: number) => this.read(log, from, to)
-    return this.copier.next(inUse[0]!, this.logs.values(), read)
+    return this.copier.next(this.files.inUse[0]!, this.logs.values(), read)
   }
 
   private pump(): void {

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
-import { mkdirSync, readdirSync } from 'node:fs'
+import { mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { Arena } from '../../lib/arena.ts'
@@ -20,6 +20,7 @@ import {
   type RecordFile,
   recordPartName,
 } from '../records/record-logs.ts'
+import { filesOfLog } from '../records/record-reuse.ts'
 import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
 import {
   checkedValue,
@@ -44,7 +45,7 @@ import { keyBytesMax, packedBytes, packRow } from './row-codec.ts'
 import { type Handle, inChunks, readChunk } from './row-ranges.ts'
 import { FileSnapshot } from './snapshot-files.ts'
 import { partBytesDefault } from './snapshot-format.ts'
-import { StagedFiles } from './staged-files.ts'
+import { type LocalRecords, StagedFiles } from './staged-files.ts'
 import { type BaseStaged, firstGeneration, LayeredStateStore, type StateBase } from './state.ts'
 import type { RepackJob } from './state-repack.ts'
 import type { PunchResult, StateUsage } from './state-space.ts'
@@ -84,6 +85,9 @@ export interface LmdbStateOptions {
 const sliceBytes = 1024 * 1024
 /** Tiny rows, such as tombstones, would otherwise fill a turn. */
 const sliceRowsMax = 4_096
+
+/** Starts the name of a directory in `staging` that is being deleted. */
+const gonePrefix = 'gone-'
 
 /** The delay before retrying on a full disk. */
 const noSpaceRetryMs = 500
@@ -132,6 +136,8 @@ class LmdbBase implements StateBase {
   /** File deletions that `close` waits for. */
   private readonly tasks = new Set<Promise<unknown>>()
   private readonly stages = new Set<StagedFiles>()
+  /** The replicas that may have files in `staging`. */
+  private readonly staged: Set<number>
   /** Resolves when leftover generations are dropped and their names can be reused. */
   private readonly swept: Promise<unknown>
 
@@ -139,10 +145,13 @@ class LmdbBase implements StateBase {
     const { replicasMax = 4096, isTemporary = false } = options
     const path = join(options.directory, 'state')
     this.snapshots = join(options.directory, 'snapshots')
-    this.staging = join(options.directory, 'staging')
+    this.staging = resolve(options.directory, 'staging')
     this.partBytes = options.snapshotPartBytes ?? partBytesDefault
     mkdirSync(this.snapshots, { recursive: true })
     mkdirSync(this.staging, { recursive: true })
+    this.staged = new Set(readdirSync(this.staging).map(Number))
+    for (const name of readdirSync(this.staging))
+      if (name.startsWith(gonePrefix)) this.removeLater(join(this.staging, name))
     const disk = new FileDisk(options.directory)
     this.baseDir = options.directory
     this.recordContext = {
@@ -476,6 +485,7 @@ class LmdbBase implements StateBase {
       get bytesStaged() {
         return files.bytesStaged
       },
+      reuse: () => files.reuse(),
       next: () => files.next(),
       write: (part, position, bytes) => files.write(part, position, bytes),
       verify: async () => {
@@ -483,16 +493,17 @@ class LmdbBase implements StateBase {
         const parts = await files.finished()
         const broken = await this.during(
           replica,
-          this.bulk.request<string | null>({ kind: 'verify', files: parts }),
+          this.bulk.request<readonly string[]>({ kind: 'verify', files: parts }),
         )
-        if (broken !== null) {
-          await files.forget()
+        if (broken.length > 0) {
+          await files.restart(broken)
           throw new RoundhouseError('CORRUPT', {
-            where: `snapshot part ${broken}`,
+            where: `snapshot part ${broken[0]}`,
             what: 'checksum mismatch',
           })
         }
         verified = true
+        this.track(files.removeEarlier())
       },
       install: async flipped => {
         assert(verified, `snapshot ${manifest.id} is installed before it was verified`)
@@ -503,16 +514,56 @@ class LmdbBase implements StateBase {
     }
   }
 
-  /** Resumes an earlier attempt at the same snapshot, and discards attempts at others. */
+  /** Resumes an earlier attempt at the same snapshot, and ends attempts at others. */
   private stagedFiles(replica: number, manifest: SnapshotManifest): StagedFiles {
-    for (const earlier of this.stages) {
-      if (earlier.replica !== replica) continue
-      if (earlier.manifest.id === manifest.id) return earlier
-      this.track(this.leave(earlier))
-    }
-    const files = new StagedFiles(this.staging, replica, manifest, this.isTemporary)
+    for (const earlier of this.stages)
+      if (earlier.replica === replica && earlier.manifest.id === manifest.id) return earlier
+    this.closeStages(replica)
+    this.staged.add(replica)
+    const files = new StagedFiles(
+      this.staging,
+      replica,
+      manifest,
+      this.localRecords(replica),
+      this.isTemporary,
+    )
     this.stages.add(files)
     return files
+  }
+
+  private localRecords(replica: number): LocalRecords {
+    const generation = this.handles.get(replica)?.generation ?? firstGeneration
+    const logs = resolve(this.baseDir, generationDirectory(replica, generation))
+    return {
+      filesOf: log => filesOfLog(new FileDisk('/'), `${logs}/${log}`),
+      copy: (path, bytesMax, sources) =>
+        this.during(replica, this.bulk.request<number>({ kind: 'reuse', path, bytesMax, sources })),
+    }
+  }
+
+  private closeStages(replica: number): void {
+    for (const files of this.stages) {
+      if (files.replica !== replica) continue
+      this.stages.delete(files)
+      this.track(files.close())
+    }
+  }
+
+  discardStaged(replica: number): void {
+    if (!this.staged.delete(replica)) return
+    this.closeStages(replica)
+    // The next snapshot can use the name at once.
+    const gone = join(this.staging, `${gonePrefix}${randomBytes(8).toString('hex')}`)
+    try {
+      renameSync(join(this.staging, String(replica)), gone)
+      this.removeLater(gone)
+    } catch {
+      // Files that remain cost only space. The replica's next snapshot or removal deletes them.
+    }
+  }
+
+  hurry(isHurried: boolean): void {
+    this.bulk.hurry(isHurried)
   }
 
   private async install(

@@ -4,7 +4,6 @@ import {
   fdatasync,
   mkdirSync,
   openSync,
-  readdirSync,
   readFileSync,
   rmSync,
   truncateSync,
@@ -17,6 +16,9 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
 import { deferred } from '../../lib/deferred.ts'
 import type { SnapshotManifest, SnapshotPart } from '../../shard/ports.ts'
+import { parseRecordPartName } from '../records/record-logs.ts'
+import type { SourceFiles } from '../records/record-reuse.ts'
+import { EarlierAttempts } from './earlier-attempts.ts'
 import { StagingProgress } from './staging.ts'
 import type { StagedFile } from './state-worker-port.ts'
 
@@ -40,12 +42,24 @@ const heldFilesMax = 32
 const safePart = /^[a-z0-9][a-z0-9._-]{0,63}$/i
 const safeId = /^[0-9a-f]{32}$/
 
+/** The replica's own records, and the thread that copies them. All paths are absolute. */
+export interface LocalRecords {
+  filesOf(log: string): SourceFiles
+  /** See `reuseRecords`. */
+  copy(path: string, bytesMax: number, sources: readonly SourceFiles[]): Promise<number>
+}
+
 export class StagedFiles {
   readonly replica: number
   readonly manifest: SnapshotManifest
   private readonly directory: string
   private readonly isTemporary: boolean
-  private progress: StagingProgress
+  private readonly progress: StagingProgress
+  private readonly earlier: EarlierAttempts
+  private reusing: Promise<number> | null = null
+  /** True once the snapshot is superseded or removed. A download that has not noticed yet must not create files. */
+  private isClosed = false
+  private readonly local: LocalRecords | null
   private readonly files = new Map<number, number>()
   private log: number | null = null
   private syncing: Promise<void> | null = null
@@ -53,8 +67,14 @@ export class StagedFiles {
   private readonly unsynced = new Map<number, number>()
   private failed: Error | null = null
 
-  /** Deletes other snapshots staged for this replica. With `isTemporary`, nothing is synced or resumed. */
-  constructor(staging: string, replica: number, manifest: SnapshotManifest, isTemporary = false) {
+  /** Of other snapshots staged for this replica, only records remain. With `isTemporary`, nothing is synced or resumed. */
+  constructor(
+    staging: string,
+    replica: number,
+    manifest: SnapshotManifest,
+    local: LocalRecords | null = null,
+    isTemporary = false,
+  ) {
     const named = new Set(manifest.parts.map(part => part.name))
     const bad = manifest.parts.find(part => !safePart.test(part.name) || part.name === progressName)
     if (!safeId.test(manifest.id) || bad !== undefined || named.size < manifest.parts.length)
@@ -68,9 +88,11 @@ export class StagedFiles {
     this.isTemporary = isTemporary
     this.directory = join(parent, manifest.id)
     mkdirSync(this.directory, { recursive: true })
-    for (const other of readdirSync(parent))
-      if (other !== manifest.id) rmSync(join(parent, other), { recursive: true, force: true })
-    this.progress = new StagingProgress(manifest, this.recover())
+    this.local = local
+    this.earlier = new EarlierAttempts(parent, manifest.id)
+    const sourcesOf = (log: string) =>
+      local === null ? [] : [local.filesOf(log), ...this.earlier.filesOf(log)]
+    this.progress = new StagingProgress(manifest, this.recover(), sourcesOf)
   }
 
   get bytesStaged(): number {
@@ -79,6 +101,39 @@ export class StagedFiles {
 
   next(): { readonly part: string; readonly position: number; readonly length: number } | null {
     return this.progress.next()
+  }
+
+  /** See `StagedSnapshot.reuse`. A download that is resumed shares the work that the interrupted one has started. */
+  reuse(): Promise<number> {
+    this.reusing ??= this.copyLocalRecords()
+      .catch(() => 0)
+      .finally(() => {
+        this.reusing = null
+      })
+    return this.reusing
+  }
+
+  private async copyLocalRecords(): Promise<number> {
+    const reusable = this.isClosed ? null : this.progress.takeReusable()
+    if (reusable === null) return 0
+    const { part, sources } = reusable
+    const { name, bytes } = this.manifest.parts[part]!
+    const length = await this.local!.copy(join(this.directory, name), bytes, sources).catch(() => null)
+    if (length === null) {
+      // A failed write or sync may also have affected the bytes that were already there.
+      await this.restart([name])
+      return 0
+    }
+    if (this.isClosed) return 0
+    const gainedBytes = this.progress.reused(part, length)
+    this.syncSoon(part)
+    const { log } = parseRecordPartName(name)!
+    const following = parseRecordPartName(this.manifest.parts[part + 1]?.name ?? '')
+    await this.earlier.releaseBefore(
+      log,
+      following?.log === log ? following.baseOffset : Number.POSITIVE_INFINITY,
+    )
+    return gainedBytes
   }
 
   /** Throws STORAGE_FAILED on a disk error. The snapshot can then be discarded or resumed. */
@@ -93,9 +148,14 @@ export class StagedFiles {
       throw new RoundhouseError('STORAGE_FAILED', { what: `staging ${name}`, why: (error as Error).message })
     }
     this.progress.lengths[part] = position + bytes.length
+    this.syncSoon(part)
+  }
+
+  private syncSoon(part: number): void {
     if (this.isTemporary) return
-    this.unsynced.set(part, position + bytes.length)
-    this.syncing ??= this.sync()
+    this.unsynced.set(part, this.progress.lengths[part]!)
+    // `sync` must not end before its promise is stored.
+    this.syncing ??= Promise.resolve().then(() => this.sync())
   }
 
   /** Waits for all syncs, closes the files and returns them. */
@@ -109,17 +169,26 @@ export class StagedFiles {
     return this.manifest.parts.map(part => ({ ...part, path: join(this.directory, part.name) }))
   }
 
-  /** Discards the staged data, so that the download can start over. */
-  async forget(): Promise<void> {
+  /** Discards these parts, so that they are downloaded again. */
+  async restart(names: readonly string[]): Promise<void> {
     await this.settle()
-    this.closeFiles()
-    this.progress = new StagingProgress(this.manifest)
-    rmSync(this.directory, { recursive: true, force: true })
-    mkdirSync(this.directory, { recursive: true })
+    for (const [part, { name }] of this.manifest.parts.entries()) {
+      if (this.isClosed || !names.includes(name)) continue
+      this.closeFile(part)
+      this.progress.restart(part)
+      rmSync(join(this.directory, name), { force: true })
+      this.record(part, 0)
+    }
+  }
+
+  /** Deletes what earlier attempts have left. Call it once this one is verified. */
+  removeEarlier(): Promise<void> {
+    return this.earlier.remove()
   }
 
   /** Deletes the files. The object cannot be used afterward. */
   async remove(): Promise<void> {
+    this.isClosed = true
     await this.settle()
     this.closeFiles()
     // Unlink immediately, so that the same snapshot can be staged again. Freeing blocks is slow, so hold large files
@@ -137,6 +206,7 @@ export class StagedFiles {
 
   /** Waits for the running sync and closes the files. Unsynced data is fetched again after a restart. */
   async close(): Promise<void> {
+    this.isClosed = true
     await this.settle()
     this.closeFiles()
   }
@@ -148,6 +218,7 @@ export class StagedFiles {
   private file(part: number): number {
     let file = this.files.get(part)
     if (file === undefined) {
+      if (this.isClosed) throw new Error('the snapshot was superseded')
       file = openSync(join(this.directory, this.manifest.parts[part]!.name), 'a+')
       closeSync(file)
       file = openSync(join(this.directory, this.manifest.parts[part]!.name), 'r+')
@@ -160,8 +231,8 @@ export class StagedFiles {
     for (let next = this.takeUnsynced(); next !== null && this.failed === null; next = this.takeUnsynced()) {
       const [part, length] = next
       const done = deferred<void>()
-      fdatasync(this.file(part), error => (error ? done.reject(error) : done.resolve()))
       try {
+        fdatasync(this.file(part), error => (error ? done.reject(error) : done.resolve()))
         await done.promise
         this.record(part, length)
         if (length === this.manifest.parts[part]!.bytes && !this.unsynced.has(part)) this.closeFile(part)

@@ -3,6 +3,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { startThread } from '../../lib/thread.ts'
 import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
+import type { SourceFiles } from '../records/record-reuse.ts'
 import type { RepackJob } from './state-repack.ts'
 
 /** A request from the main thread to a state worker (state-worker.ts). */
@@ -17,7 +18,9 @@ export type WorkerRequest =
   | { kind: 'link'; directory: string; files: readonly StagedFile[] }
   /** Returns the CRC of a file's first `bytes` bytes. */
   | { kind: 'sum'; path: string; bytes: number }
-  /** Returns the name of a part that does not match the manifest, or null. */
+  /** Returns the result of `reuseRecords`. All paths are absolute. */
+  | { kind: 'reuse'; path: string; bytesMax: number; sources: readonly SourceFiles[] }
+  /** Returns the names of the parts that do not match the manifest. */
   | { kind: 'verify'; files: readonly (StagedFile & SnapshotPart)[] }
   | {
       kind: 'install'
@@ -75,6 +78,7 @@ export class StateWorker {
   private readonly onFatal: (reason: string) => Error
   private worker: Worker | null = null
   private closed = false
+  private mayThrottle = true
   private nextId = 0
   private readonly waiting = new Map<number, Deferred<unknown>>()
 
@@ -102,10 +106,16 @@ export class StateWorker {
     return response.promise as Promise<T>
   }
 
-  /** Turns off throttling. */
+  /** Turns off throttling for good. */
   stopThrottling(): void {
-    Atomics.store(this.urgentFlag, 0, 1)
-    Atomics.notify(this.urgentFlag, 0)
+    this.hurry(true)
+    this.mayThrottle = false
+  }
+
+  hurry(isHurried: boolean): void {
+    if (!this.mayThrottle) return
+    Atomics.store(this.urgentFlag, 0, Number(isHurried))
+    if (isHurried) Atomics.notify(this.urgentFlag, 0)
   }
 
   async close(): Promise<void> {

@@ -8,6 +8,7 @@ import {
   openSync,
   readSync,
   rmSync,
+  statSync,
   writeSync,
 } from 'node:fs'
 import { constants } from 'node:os'
@@ -25,6 +26,7 @@ import { WarmSegments } from '../../log/warm-segments.ts'
 import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
 import { isNoSpace } from '../no-space.ts'
 import { openLogs, parseRecordPartName } from '../records/record-logs.ts'
+import { reuseRecords } from '../records/record-reuse.ts'
 import { readCheckpoint } from './checked-rows.ts'
 import { type CheckpointRecord, decodeRecord, encodeRecord } from './checkpoint-record.ts'
 import {
@@ -389,31 +391,26 @@ function withFile(path: string, use: (read: PartReader) => void): void {
   }
 }
 
-/** Returns the first part that does not match the manifest. If all match, syncs them and their directory. */
+/** Returns the parts that do not match the manifest. If all match, syncs them and their directory. */
 function verify(
   files: readonly (StagedFile & SnapshotPart)[],
   rests: Throttle,
   isTemporary: boolean,
-): string | null {
-  for (const part of files) {
-    let crc = 0
-    let length = 0
-    withFile(part.path, read => {
-      for (;;) {
-        const bytes = read(length, readBytes)
-        if (bytes.length === 0) break
-        crc = crc32(bytes, crc)
-        length += bytes.length
-        rests.rest()
-      }
-    })
-    if (length !== part.bytes || crc !== part.crc) return part.name
+): string[] {
+  try {
+    const broken = files.filter(
+      ({ path, bytes, crc }) => statSync(path).size !== bytes || sum(path, bytes, rests) !== crc,
+    )
+    if (isTemporary || broken.length > 0) return broken.map(({ name }) => name)
+    for (const part of files) syncFile(part.path, 'r+', fdatasyncSync)
+    const first = files[0]
+    if (first !== undefined) syncFile(dirname(first.path), 'r', fsyncSync)
+    return []
+  } catch (error) {
+    // The main thread deletes files as soon as another snapshot supersedes this one. That is no failure of the disk.
+    if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
+    return files.map(({ name }) => name)
   }
-  if (isTemporary) return null
-  for (const part of files) syncFile(part.path, 'r+', fdatasyncSync)
-  const first = files[0]
-  if (first !== undefined) syncFile(dirname(first.path), 'r', fsyncSync)
-  return null
 }
 
 function syncFile(path: string, mode: string, sync: (file: number) => void): void {
@@ -445,6 +442,10 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
       return link(request.directory, request.files)
     case 'sum':
       return sum(request.path, request.bytes, rests)
+    case 'reuse':
+      return reuseRecords(new FileDisk('/'), request.path, request.bytesMax, request.sources, () =>
+        rests.rest(),
+      )
     case 'verify':
       return verify(request.files, rests, (workerData as WorkerData).isTemporary)
     case 'install':
@@ -477,6 +478,8 @@ function markOf(request: WorkerRequest): number {
 function isFatal(request: WorkerRequest, error: unknown): boolean {
   // These commit nothing. A hole that could not be punched leaves a free page as it was.
   if (['measure', 'findSparse', 'punch'].includes(request.kind)) return false
+  // The part is downloaded instead.
+  if (request.kind === 'reuse') return false
   const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)
   return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
 }

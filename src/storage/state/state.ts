@@ -63,6 +63,8 @@ export interface StateBase {
   /** `recordFiles` is called after the rows are copied, and must list at least the files that they reference. */
   snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot>
   stage(replica: number, manifest: SnapshotManifest): BaseStaged
+  discardStaged(replica: number): void
+  hurry?(isHurried: boolean): void
   close(): Promise<void>
 }
 
@@ -330,12 +332,17 @@ class LayeredState implements ReplicaState {
       get bytesStaged() {
         return staged.bytesStaged
       },
+      reuse: () => staged.reuse(),
       next: () => staged.next(),
       write: (part, position, bytes) => staged.write(part, position, bytes),
       verify: () => staged.verify(),
       install: () => this.install(staged),
       discard: () => staged.discard(),
     }
+  }
+
+  discardStaged(): void {
+    this.base.discardStaged(this.replica)
   }
 
   /** Discards all rows put before the switch, since the snapshot replaces that history. */
@@ -441,6 +448,10 @@ export class LayeredStateStore implements StateStore {
       this.states.set(replica, state)
     }
     return state
+  }
+
+  hurry(isHurried: boolean): void {
+    this.base.hurry?.(isHurried)
   }
 
   protected layersOf(replica: number): Layers {

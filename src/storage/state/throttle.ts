@@ -6,7 +6,7 @@ import { constants, setPriority } from 'node:os'
  * are short. Under load both grow, and the thread's share stays bounded. Priority alone is not enough: Linux applies it
  * only within one session or container, and not to the disk.
  *
- * Each pause is capped, which bounds the duration of a request. Closing the store ends all pauses immediately.
+ * Each pause is capped, which bounds the duration of a request. Closing the store or hurrying a snapshot ends all pauses.
  */
 export const restFactor = 2
 export const restMsMax = 200

@@ -3,6 +3,7 @@
 import { useState } from 'preact/hooks'
 import { stateWord } from '../../api/health/availability.ts'
 import type { Action } from '../../api/health/findings.ts'
+import { progressText } from '../../api/health/lag.ts'
 import { addHeat } from '../../api/heat.ts'
 import type { Overview, Size } from '../../api/json/cluster-view.ts'
 import { slotCount, slotsOfShard } from '../../api/slot.ts'
@@ -38,6 +39,7 @@ export function ClusterView({ overview }: { readonly overview: Overview }) {
           <Totals overview={overview} />
           <Moves overview={overview} />
           <Nodes overview={overview} />
+          <Lagging overview={overview} />
           <Rates overview={overview} />
           {isUnused && <Actions actions={firstSteps} />}
         </div>
@@ -192,6 +194,21 @@ function Gauges({ overview: { cluster } }: { readonly overview: Overview }) {
 const durationOrMs = (ms: number) => (ms < 1_000 ? `${Math.max(1, ms)} ms` : durationText(ms))
 
 /** The progress of rebalancing, with a button to pause or resume it. */
+function Lagging({ overview: { cluster } }: { readonly overview: Overview }) {
+  if (cluster.lagging.length === 0) return null
+  return (
+    <div class="moves">
+      <h2>Not in sync</h2>
+      {cluster.lagging.map(lag => (
+        <p key={lag.nodeId}>
+          <NodeName nodes={cluster.nodes} name={lag.nodeId} /> in {amount(lag.shards, 'shard')}:{' '}
+          {progressText(lag)}.
+        </p>
+      ))}
+    </div>
+  )
+}
+
 function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
   const { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy } = cluster.rebalance
   const isPaused = state === 'paused'

@@ -1,6 +1,7 @@
 /** One shard: its replicas, its size, and the load on its slots. */
 
 import { isAvailable } from '../../api/health/availability.ts'
+import { progressText } from '../../api/health/lag.ts'
 import { addHeat, heatLevel } from '../../api/heat.ts'
 import type { Overview } from '../../api/json/cluster-view.ts'
 import { slotCount, slotsOfShard } from '../../api/slot.ts'
@@ -23,7 +24,7 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
         </p>
       </div>
     )
-  const [leader, voters, learners, term, state] = row
+  const [leader, voters, learners, term, state, lagging = []] = row
   const size = sizes[shard] ?? null
   const { from, to } = slotsOfShard(shard, shards.length)
   const rates = new Float32Array(slotCount)
@@ -36,6 +37,15 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
     .sort((a, b) => b.rate - a.rate)
     .slice(0, hottestMax)
   const name = (index: number) => cluster.nodes[index]?.nodeId ?? null
+  const member = (index: number) => {
+    const lag = lagging.find(({ nodeId }) => nodeId === name(index))
+    return (
+      <>
+        <NodeName nodes={cluster.nodes} name={name(index)} />
+        {lag !== undefined && ` (${progressText(lag)})`}
+      </>
+    )
+  }
   const color = leader < 0 ? theme.muted : theme.nodeColor(leader)
   const neighbor = (step: number) => (shard + step + shards.length) % shards.length
   return (
@@ -54,12 +64,8 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
       <Facts
         facts={[
           ['Leader', leader < 0 ? '–' : <NodeName nodes={cluster.nodes} name={name(leader)} />],
-          ...voters
-            .filter(index => index !== leader)
-            .map(index => ['Follower', <NodeName nodes={cluster.nodes} name={name(index)} />] as const),
-          ...learners.map(
-            index => ['Learner', <NodeName nodes={cluster.nodes} name={name(index)} />] as const,
-          ),
+          ...voters.filter(index => index !== leader).map(index => ['Follower', member(index)] as const),
+          ...learners.map(index => ['Learner', member(index)] as const),
           ['Term', String(term)],
           ['Keys', size?.[0].toLocaleString('en') ?? '–'],
           ['Data', size === null ? '–' : bytesText(size[1])],

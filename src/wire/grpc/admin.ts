@@ -3,6 +3,8 @@
 import { RoundhouseError } from '../../errors.ts'
 import {
   AdminService,
+  CheckStopRequest,
+  CheckStopResponse,
   CopyShardRequest,
   CopyShardResponse,
   CutRequest,
@@ -13,6 +15,8 @@ import {
   LeaveResponse,
   MapRequest,
   MapResponse,
+  type StopBlocker as ProtoBlocker,
+  type ReplicaLag as ProtoLag,
   type NodeStatus as ProtoNode,
   type RebalanceStatus as ProtoRebalance,
   type ShardStatus as ProtoShard,
@@ -33,7 +37,13 @@ import {
 } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
-import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../../node/ports.ts'
+import type {
+  ClusterStatus,
+  NodeStatus,
+  RebalanceStatus,
+  ShardStatus,
+  StopBlocker,
+} from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
@@ -43,6 +53,7 @@ export const adminMethods = {
   status: rawMethod(AdminService.status, StatusRequest),
   map: rawMethod(AdminService.map, MapRequest),
   stats: rawMethod(AdminService.stats, StatsRequest),
+  checkStop: rawMethod(AdminService.checkStop, CheckStopRequest),
   leave: rawMethod(AdminService.leave, LeaveRequest),
   verify: rawMethod(AdminService.verify, VerifyRequest),
   replace: rawMethod(AdminService.replace, ReplaceRequest),
@@ -70,7 +81,7 @@ export function adminHandlers(
       encodeMessage(StatusResponse, statusMessage(service.status())),
     ),
     map: unary<MapRequest>((_, service) => {
-      const { clusterId, epoch, shardCount, nodes, shards, timeMs } = service.status()
+      const { clusterId, epoch, shardCount, nodes, shards, timeMs, lagging } = service.status()
       const leaders = Array.from({ length: shardCount }, () => '')
       for (const { shardId, leader } of shards) if (shardId < shardCount) leaders[shardId] = leader ?? ''
       return encodeMessage(MapResponse, {
@@ -80,6 +91,7 @@ export function adminHandlers(
         nodes: nodes.map(writeNode),
         leaders,
         timeMs: BigInt(timeMs),
+        lagging: lagging.map(lagMessage),
       })
     }),
     stats: unary<StatsRequest>((_, service) => {
@@ -91,6 +103,10 @@ export function adminHandlers(
         rssBytes: BigInt(process.memoryUsage.rss()),
         counters: { ...service.stats(), ...connections.stats() },
       })
+    }),
+    checkStop: unary<CheckStopRequest>(async ({ nodeId }, service) => {
+      const blockers = await service.checkStop(nodeId)
+      return encodeMessage(CheckStopResponse, { blockers: blockers.map(blockerMessage) })
     }),
     leave: unary<LeaveRequest>(({ nodeId, allowUnderReplicated }, service) => {
       if (nodeId === '')
@@ -173,6 +189,7 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     featureLevel: status.level,
     shards: status.shards.map(writeShard),
     meta: writeShard(status.meta),
+    lagging: status.lagging.map(lagMessage),
     rebalance: writeRebalance(status.rebalance),
     restoring: status.isRestoring,
     timeMs: BigInt(status.timeMs),
@@ -186,6 +203,22 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
       bytes: BigInt(bytes),
     })),
   }
+}
+
+export function lagMessage(lag: ClusterStatus['lagging'][number]): ProtoLag {
+  return {
+    shardId: lag.shard,
+    nodeId: lag.node,
+    voter: lag.isVoter,
+    state: lag.state,
+    bytes: BigInt(lag.bytes),
+    etaS: lag.secondsLeft ?? undefined,
+    writesSlowed: lag.isThrottled,
+  }
+}
+
+export function blockerMessage({ shard, reason, lagging }: StopBlocker): ProtoBlocker {
+  return { shardId: shard, reason, lagging: lagging.map(lagMessage) }
 }
 
 function hex8(value: number): string {
@@ -229,6 +262,7 @@ function writeRebalance(status: RebalanceStatus): ProtoRebalance {
     state: status.state,
     movesDone: status.movesDone,
     movesTotal: status.movesTotal,
+    movesBlocked: status.movesBlocked,
     bytesDone: BigInt(status.bytesDone),
     bytesTotal: BigInt(status.bytesTotal),
     bytesPerSecond: status.bytesPerSecond,

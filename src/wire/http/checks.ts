@@ -3,6 +3,8 @@
  * would fix nothing else. A node is ready if it has joined and can serve, regardless of other nodes: a lost quorum must
  * not take all nodes out of service at once.
  */
+import { stopText } from '../../api/health/lag.ts'
+import { blockerMessage } from '../grpc/admin.ts'
 import { isLoopback } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 import { text } from './exchange.ts'
@@ -42,7 +44,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
         quorum:
           'Also fail unless the node reaches a quorum of at least one shard, as the gRPC health check does',
         peers:
-          'Also fail while another voter of one of the node’s shards is down, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”; the check then passes if all running nodes are being stopped',
+          'Also fail while one of the node’s shards would have no majority in sync without it, so that stopping the node is unsafe. A local caller that is about to stop the node passes the value “terminating”; the check then passes if all running nodes are being stopped',
       },
       produces: ['text/plain'],
       need: 'anyone',
@@ -57,7 +59,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
             name: 'quorum',
             reason: service.isServing() ? null : 'it reaches no quorum of any shard',
           })
-        if (query.has('peers') && !isClusterTerminating) found.push(peersCheck(service))
+        if (query.has('peers') && !isClusterTerminating) found.push(await peersCheck(service))
         const isReady = found.every(({ reason }) => reason === null)
         const lines = found.map(({ name, reason }) =>
           reason === null ? `[+] ${name} ok\n` : `[-] ${name} failed: ${reason}\n`,
@@ -72,16 +74,8 @@ export function checkRoutes(service: NodeView): readonly Route[] {
   ]
 }
 
-/** A shard that has already lost its quorum does not count: keeping this node running would not help it. */
-function peersCheck(service: NodeView): Check {
-  const { nodes, shards, meta } = service.status()
-  const isDown = (voter: string) => {
-    const node = nodes.find(({ nodeId }) => nodeId === voter)
-    return node?.state === 'dead' || node?.state === 'suspect' || node?.isUnreachable === true
-  }
-  const isNeeded = [meta, ...shards].some(({ voters }) => {
-    const down = voters.filter(isDown).length
-    return voters.includes(service.nodeId) && down > 0 && down < voters.length / 2
-  })
-  return { name: 'peers', reason: isNeeded ? 'another voter of one of its shards is down' : null }
+/** Callers wait for this check, and a shard with a single voter would keep them waiting forever. */
+async function peersCheck(service: NodeView): Promise<Check> {
+  const blockers = (await service.checkStop(service.nodeId)).filter(({ reason }) => reason !== 'only_voter')
+  return { name: 'peers', reason: blockers.length === 0 ? null : stopText(blockers.map(blockerMessage)) }
 }

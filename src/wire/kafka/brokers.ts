@@ -40,6 +40,8 @@ export class BrokerView {
   /** The brokers that are up, in the order of their IDs. */
   readonly live: readonly Broker[]
   private readonly ids: ReadonlyMap<string, number>
+  /** The replicas that are not in sync, as `SHARD NODE`. */
+  private readonly lagging: ReadonlySet<string>
   private readonly liveByName = new Map<string, Broker>()
 
   constructor(
@@ -48,6 +50,7 @@ export class BrokerView {
     addressOf: (node: NodeStatus | null) => { readonly host: string; readonly port: number },
   ) {
     this.status = status
+    this.lagging = new Set(status.lagging.map(({ shard, node }) => `${shard} ${node}`))
     this.ids = brokerIds([...new Set([selfName, ...status.nodes.map(node => node.nodeId)])])
     const brokerOf = (name: string, node: NodeStatus | null): Broker => ({
       nodeId: this.ids.get(name)!,
@@ -79,12 +82,15 @@ export class BrokerView {
     return shardOfSlot(slotOf(key), Math.max(1, this.status.shardCount))
   }
 
-  /** Returns the broker IDs of the shard's voters: all of them, and those that are up. */
-  replicasOf(shard: number): { readonly all: readonly number[]; readonly live: readonly number[] } {
+  /** Returns the broker IDs of the shard's voters: all of them, those that are up, and those of them that are in sync. */
+  replicasOf(shard: number): Readonly<Record<'all' | 'live' | 'inSync', readonly number[]>> {
     const voters = this.status.shards[shard]?.voters ?? []
+    const liveOf = (names: readonly string[]) =>
+      names.flatMap(name => this.liveByName.get(name)?.nodeId ?? [])
     return {
       all: voters.flatMap(name => this.ids.get(name) ?? []),
-      live: voters.flatMap(name => this.liveByName.get(name)?.nodeId ?? []),
+      live: liveOf(voters),
+      inSync: liveOf(voters.filter(name => !this.lagging.has(`${shard} ${name}`))),
     }
   }
 

@@ -30,7 +30,10 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
 }
 
 /** What a protocol may know about the node without a caller: no user data, and nothing that changes stored state. */
-export type NodeView = Pick<Service, 'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'announceTermination'>
+export type NodeView = Pick<
+  Service,
+  'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'checkStop' | 'announceTermination'
+>
 
 /** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */
 export interface ProtocolOptions {

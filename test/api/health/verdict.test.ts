@@ -56,6 +56,21 @@ describe('the verdict', () => {
     assert.match(warning!.actions[0]!.text, /restore a backup .* --shard-count 128 or more/)
   })
 
+  it('reports the voters of live nodes that are not in sync, and slowed writes', () => {
+    const lag = { shardId: 0, nodeId: 'n3', voter: true, state: 'log', bytes: 9n, writesSlowed: false }
+    const lagging = [lag, { ...lag, shardId: 1, writesSlowed: true }]
+    assert.deepEqual(verdict([], [], { lagging }).brief, [
+      'degraded',
+      'n3 is not in sync in 2 shards',
+      'writes to 1 shard are slowed so that n3 can catch up',
+    ])
+    assert.deepEqual(verdict([{}, {}, { state: 'dead' }], [], { lagging: [lag] }).brief, [
+      'degraded',
+      'n3 is down',
+    ])
+    assert.deepEqual(verdict([], [], { lagging: [{ ...lag, voter: false }] }).brief, ['healthy'])
+  })
+
   it('reports keys that stay locked, and the shards that their transactions wait for', () => {
     const locked = { lockedKeys: 3, lockPrimaryShard: 1 }
     assert.deepEqual(verdict([], [locked]).brief, [

@@ -383,3 +383,14 @@ describe('consecutive steps', () => {
     )
   })
 })
+
+describe('voters that leave', () => {
+  it('are demoted only while a majority of the remaining ones has caught up', () => {
+    const five = { voters: [1, 2, 3, 4, 5] }
+    assert.deepEqual(stepOf(target([1, 2, 3]), five, { late: [2, 3] }), {
+      kind: 'wait',
+      for: 'n2 to catch up',
+    })
+    assert.equal(stepOf(target([1, 2, 3]), five, { late: [2] }).kind, 'change')
+  })
+})

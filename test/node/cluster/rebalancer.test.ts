@@ -474,3 +474,30 @@ describe('zones', () => {
     assertApart()
   })
 })
+
+describe('a shard that lacks two replicas', () => {
+  /** As `recover` leaves the cluster: node1 is the only member of every shard. */
+  function recovered(hasOperations: boolean): ClusterMetadata {
+    const { metadata } = cluster(3)
+    const records = [...metadata.shards].flatMap(([group, { voters }]): [number, Partial<ShardRecord>][] => {
+      const operation = hasOperations ? { id: 1_000 + group, voters, learners: [] } : null
+      return group === metaGroup
+        ? []
+        : [[group, { voters: voters.filter(({ node }) => node === 'node1'), operation }]]
+    })
+    return changed(metadata, new Map(records))
+  }
+
+  for (const hasOperations of [false, true])
+    it(`gets a copy on the node that is back${hasOperations ? ', instead of its stuck operation' : ''}`, () => {
+      const operations = shardsOf(plan(recovered(hasOperations), { down: ['node3'] }))
+      assert.ok(operations.length > 0)
+      for (const { voters, learners } of operations)
+        assert.deepEqual([nodes(voters), nodes(learners)], [['node1'], ['node2']])
+    })
+
+  it('reports how many of its moves are blocked', () => {
+    const { movesLeft, movesBlocked } = plan(recovered(false), { down: ['node3'] })
+    assert.deepEqual([movesLeft, movesBlocked], [2 * settings.shardCount, settings.shardCount])
+  })
+})

@@ -13,7 +13,7 @@ export const keys = [0, 1].map(shard => `{${tagOfSlot(slotsOfShard(shard, shardC
 
 export async function start(nodes: number) {
   // The journal retains nothing, so a new replica needs a snapshot.
-  const hostLimits = { entriesRetained: 0, entriesBetweenCheckpointsMax: 1 }
+  const hostLimits = { entriesRetained: 0, neededEntriesMax: 0, entriesBetweenCheckpointsMax: 1 }
   const cluster = new SimCluster(3, { isWatched: true, shardCount, hostLimits })
   const { world } = cluster
   assert.ok(await cluster.boot(nodes))

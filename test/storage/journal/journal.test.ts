@@ -297,6 +297,20 @@ describe('the segments of the journal', () => {
     assert.deepEqual(harness.journal.pinnedBy(), [7])
   })
 
+  it('overflow only at the budget, and spare the replica whose few entries can be copied forward', () => {
+    const harness = opened()
+    harness.write(record(7, { entries: harness.entriesOf(1, 3, 1) }))
+    let last = 0
+    while (harness.journal.pinnedBy().length === 0) last = fill(harness, 1, last + 1, 1)
+    assert.deepEqual([harness.journal.pinnedBy(), harness.journal.overflow(() => false)], [[7, 1], []])
+    while (harness.journal.overflow(() => false).length === 0) last = fill(harness, 1, last + 1, 1)
+    const [overflow, ...others] = harness.journal.overflow(() => false)
+    assert.deepEqual([overflow!.replica, others], [1, []])
+    assert.ok(overflow!.index < last / 2)
+    harness.journal.compact(1, overflow!.index, 1)
+    assert.deepEqual(harness.journal.pinnedBy(), [7])
+  })
+
   it('are released by copying forward the few old entries that pin them', () => {
     const harness = opened()
     const pinned = harness.entriesOf(1, 3, 5)

@@ -7,7 +7,7 @@ import { decodeStored, encodeRecord } from '../../../src/keyspace/streams/record
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { pack } from '../../../src/lib/packed.ts'
 import type { Disk } from '../../../src/log/ports.ts'
-import type { ReplicaState, StateStore } from '../../../src/shard/ports.ts'
+import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../../src/shard/ports.ts'
 import { type StateHarness, transfer } from '../state/state-contract.ts'
 
 /** A state harness that also exposes the disk that holds the records. */
@@ -69,6 +69,23 @@ async function moved(from: ReplicaState, to: ReplicaState): Promise<void> {
   await staged.verify()
   await staged.install()
   snapshot.release()
+}
+
+/** Stages a snapshot as a replica does, and returns the bytes that were reused. */
+async function download(snapshot: Snapshot, staged: StagedSnapshot): Promise<number> {
+  let reusedBytes = 0
+  for (;;) {
+    reusedBytes += await staged.reuse()
+    const next = staged.next()
+    if (next === null) return reusedBytes
+    staged.write(next.part, next.position, snapshot.read(next.part, next.position, next.length))
+  }
+}
+
+/** The space that the first records take in files. */
+function bytesOfRecords(state: ReplicaState, count: number): number {
+  const { records } = at(state, 1_000).read(one, 0, count, Number.MAX_SAFE_INTEGER)
+  return records.bytes + 8 * count
 }
 
 /** Checks that rows and record files agree across checkpoints, restarts and snapshots. */
@@ -180,6 +197,38 @@ export function recordContract(name: string, create: () => RecordHarness): void 
       assert.throws(() => at(store.open(1), 7).append(one, key, [pack(some(0, 2))]), {
         code: 'NO_SUCH_STREAM',
       })
+    })
+
+    it('downloads only the records of a snapshot that it lacks', async () => {
+      const [source, target] = [store.open(1), store.open(2)]
+      for (let i = 0; i < 100; i += 4) {
+        at(source, 5).append(one, key, [pack(some(i, i + 4))])
+        await source.checkpoint(meta(5))
+      }
+      at(target, 5).append(one, key, [pack(some(0, 70))])
+      await target.checkpoint(meta(5))
+      const snapshot = await source.takeSnapshot()
+      const staged = target.stage(snapshot.manifest)
+      assert.equal(await download(snapshot, staged), bytesOfRecords(target, 70))
+      await staged.verify()
+      await staged.install()
+      assert.deepEqual(valuesOf(target), named(0, 100))
+    })
+
+    it('downloads a file of a snapshot whole if its own records differ', async () => {
+      const [source, target] = [store.open(1), store.open(2)]
+      at(source, 5).append(one, key, [pack(some(0, 5, ' a'))])
+      at(target, 5).append(one, key, [pack(some(0, 5, ' b'))])
+      await Promise.all([source.checkpoint(meta(5)), target.checkpoint(meta(5))])
+      const snapshot = await source.takeSnapshot()
+      const staged = target.stage(snapshot.manifest)
+      assert.ok((await download(snapshot, staged)) > 0)
+      await assert.rejects(staged.verify(), { code: 'CORRUPT' })
+      assert.equal(staged.next()?.part.startsWith('log.'), true)
+      assert.equal(await download(snapshot, staged), 0)
+      await staged.verify()
+      await staged.install()
+      assert.deepEqual(valuesOf(target), named(0, 5, ' a'))
     })
 
     it('installs a snapshot of a partition that had a file and was then emptied', async () => {

@@ -5,6 +5,7 @@ import type { Bytes } from '../../../src/lib/bytes.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import type { Random } from '../../../src/lib/prng.ts'
+import type { Disk } from '../../../src/log/ports.ts'
 import { segmentName, storeSuffix } from '../../../src/log/segment-context.ts'
 import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/shard/ports.ts'
 import {
@@ -15,6 +16,7 @@ import {
   type RecordFile,
   recordPartName,
 } from '../../../src/storage/records/record-logs.ts'
+import { filesOfLog, reuseRecords, type SourceFiles } from '../../../src/storage/records/record-reuse.ts'
 import type { CheckpointRecord } from '../../../src/storage/state/checkpoint-record.ts'
 import { compareKeys, type Memtable } from '../../../src/storage/state/memtable.ts'
 import { RowDigest, rowChecksum, unpackRows } from '../../../src/storage/state/row-codec.ts'
@@ -66,6 +68,8 @@ export interface MemoryStateOptions {
   /** Runs `run` later, after everything that was scheduled before it. */
   readonly schedule: (run: () => void) => void
   readonly random: Random
+  /** The time that the disk needs for this much of a snapshot, or null if it needs none. Checkpoints do not wait for it. */
+  readonly transfer?: (bytes: number) => Promise<void> | null
   readonly snapshotPartBytes?: number
   readonly keyIndexBytesMax?: number
   /** Where record logs are stored, if anywhere. The caller simulates crashes of that disk. */
@@ -84,6 +88,7 @@ class MemoryBase implements StateBase {
   readonly recordContext: RecordContext | null
   private readonly stateDisk: MemoryDisk
   private readonly schedule: (run: () => void) => void
+  private readonly transfer: MemoryStateOptions['transfer']
   private readonly random: Random
   private readonly partBytes: number
   private readonly hasCapacity: () => boolean
@@ -93,6 +98,7 @@ class MemoryBase implements StateBase {
   constructor(options: MemoryStateOptions) {
     this.stateDisk = options.stateDisk
     this.schedule = options.schedule
+    this.transfer = options.transfer
     this.random = options.random
     this.partBytes = options.snapshotPartBytes ?? partBytesDefault
     this.recordContext = options.recordContext ?? null
@@ -210,19 +216,31 @@ class MemoryBase implements StateBase {
       this.stateDisk.staged.set(replica, staged)
     }
     const { parts, lengths, synced } = staged
-    const progress = new StagingProgress(manifest, lengths)
+    const progress = new StagingProgress(manifest, lengths, log => [this.filesOf(replica, log)])
+    const restart = (i: number) => {
+      progress.restart(i)
+      lengths[i] = synced[i] = 0
+    }
     const forget = () => {
       if (this.stateDisk.staged.get(replica)?.manifest.id === manifest.id)
         this.stateDisk.staged.delete(replica)
-      progress.lengths.fill(0)
-      lengths.fill(0)
-      synced.fill(0)
+      for (const i of lengths.keys()) restart(i)
     }
+    const slowStep = (apply: () => void) =>
+      this.transfer?.(progress.bytesStaged)?.then(() => this.step(apply)) ?? this.step(apply)
     let verified = false
     return {
       manifest,
       get bytesStaged() {
         return progress.bytesStaged
+      },
+      reuse: async () => {
+        const reusable = progress.takeReusable()
+        if (reusable === null) return 0
+        const { part, sources } = reusable
+        const gainedBytes = progress.reused(part, this.reuse(parts[part]!, sources))
+        lengths[part] = progress.lengths[part]!
+        return gainedBytes
       },
       next: () => progress.next(),
       write: (name, position, bytes) => {
@@ -236,21 +254,22 @@ class MemoryBase implements StateBase {
         }).catch(() => undefined)
       },
       verify: () =>
-        this.step(() => {
-          for (const [i, part] of manifest.parts.entries()) {
-            if (lengths[i] === part.bytes && crc32(parts[i]!) === part.crc) continue
-            forget()
+        slowStep(() => {
+          const broken = [...manifest.parts.entries()].filter(
+            ([i, { bytes, crc }]) => lengths[i] !== bytes || crc32(parts[i]!) !== crc,
+          )
+          for (const [i] of broken) restart(i)
+          if (broken.length > 0)
             throw new RoundhouseError('CORRUPT', {
-              where: `snapshot part ${part.name}`,
+              where: `snapshot part ${broken[0]![1].name}`,
               what: 'checksum mismatch',
             })
-          }
           for (const [i, part] of manifest.parts.entries()) synced[i] = part.bytes
           verified = true
         }),
       install: flipped => {
         assert(verified, `snapshot ${manifest.id} is installed before it was verified`)
-        return this.step(() => {
+        return slowStep(() => {
           this.requireSpace()
           const generation = (this.stateDisk.tables.get(replica)?.record.generation ?? firstGeneration) + 1
           this.installRecords(generationDirectory(replica, generation), manifest, parts)
@@ -260,6 +279,35 @@ class MemoryBase implements StateBase {
         })
       },
       discard: forget,
+    }
+  }
+
+  discardStaged(replica: number): void {
+    this.stateDisk.staged.delete(replica)
+  }
+
+  /** Unlike LMDB's base, this one does not reuse the records of earlier attempts. */
+  private filesOf(replica: number, log: string): SourceFiles {
+    const generation = this.record(replica)?.generation ?? firstGeneration
+    const directory = `${generationDirectory(replica, generation)}/${log}`
+    return this.recordContext === null ? [] : filesOfLog(this.recordContext.disk, directory)
+  }
+
+  /** Fills a part after its header, and returns the valid length. The part is in memory, so it cannot fail like a file. */
+  private reuse(part: Uint8Array, sources: readonly SourceFiles[]): number {
+    const { disk } = this.recordContext!
+    const file = {
+      read: (position: number, length: number) => part.subarray(position, position + length),
+      write: (position: number, bytes: Bytes) => part.set(bytes, position),
+      sync: () => {},
+      close: () => {},
+    }
+    const withPart = { open: (path: string) => (path === '' ? file : disk.open(path)) } as unknown as Disk
+    try {
+      return reuseRecords(withPart, '', part.length, sources)
+    } catch {
+      // The header is damaged.
+      return 0
     }
   }
 

@@ -472,7 +472,8 @@ export function stateContract(name: string, create: () => StateHarness): void {
         staged.write(wanted.part, wanted.position, bytes)
       }
       await assert.rejects(staged.verify(), error => isError(error, 'CORRUPT'))
-      assert.equal(staged.bytesStaged, 0)
+      const intact = snapshot.manifest.parts.slice(1).reduce((sum, { bytes }) => sum + bytes, 0)
+      assert.equal(staged.bytesStaged, intact)
       assert.equal(target.checkpointed, null)
       transfer(snapshot, staged)
       await staged.verify()

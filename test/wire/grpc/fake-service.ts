@@ -34,7 +34,19 @@ export const noRebalance: RebalanceStatus = {
   blockedBy: null,
 }
 
+export const someLag: ClusterStatus['lagging'][number] = {
+  shard: 0,
+  node: 'n2',
+  isVoter: true,
+  state: 'log',
+  bytes: 2_048,
+  secondsLeft: 7,
+  isHurried: false,
+  isThrottled: false,
+}
+
 export const someStatus: ClusterStatus = {
+  lagging: [],
   clusterId: 'c1',
   epoch: 7,
   level: 1,
@@ -170,6 +182,10 @@ export class FakeService implements Service {
 
   isHealthy(): boolean {
     return this.serving
+  }
+
+  async checkStop(): ReturnType<Service['checkStop']> {
+    return []
   }
 
   async announceTermination(): Promise<boolean> {

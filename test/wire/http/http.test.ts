@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
+import type { StopBlocker } from '../../../src/node/ports.ts'
+import { someLag } from '../grpc/fake-service.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
 
@@ -219,30 +221,20 @@ describe('HTTP on the node’s port', () => {
     assert.equal((await h.call('GET', '/readyz')).status, 200)
   })
 
-  it('reports on request whether its shards need it because another voter is down', async t => {
-    const real = h.service.status()
-    let status = real
-    t.mock.method(h.service, 'status', () => status)
-    const statusWith = async (voters: string[], dead: string[], path = '/readyz?peers') => {
-      const nodes = ['n1', 'n2', 'n3', 'n4'].map(nodeId => ({
-        ...real.nodes[0]!,
-        nodeId,
-        state: dead.includes(nodeId) ? ('dead' as const) : ('alive' as const),
-      }))
-      status = { ...real, nodes, meta: { ...real.meta, voters }, shards: [{ ...real.shards[0]!, voters }] }
-      return (await h.call('GET', path)).status
-    }
-    const voters = ['n1', 'n2', 'n3']
-    assert.equal(await statusWith(voters, []), 200)
-    assert.equal(await statusWith(voters, ['n2']), 503)
-    assert.equal(await statusWith(voters, ['n2'], '/readyz'), 200)
-    assert.equal(await statusWith(voters, ['n4']), 200)
-    assert.equal(await statusWith(voters, ['n2', 'n3']), 200)
-    assert.equal(await statusWith(['n2', 'n3', 'n4'], ['n2']), 200)
-    assert.equal(await statusWith(voters, ['n2'], '/readyz?peers=terminating'), 503)
+  it('reports on request whether its shards need it, unless waiting would not help', async t => {
+    let blocker: StopBlocker = { shard: 0, reason: 'only_voter', lagging: [] }
+    t.mock.method(h.service, 'checkStop', async () => [blocker])
+    const statusOf = async (path: string) => (await h.call('GET', path)).status
+    assert.equal(await statusOf('/readyz?peers'), 200)
+    blocker = { shard: 0, reason: 'not_in_sync', lagging: [someLag] }
+    const response = await fetch(`http://127.0.0.1:${h.port}/readyz?peers`)
+    assert.equal(response.status, 503)
+    assert.match(await response.text(), /\[-\] peers failed: .*n2 in 1 shard: 2.0 KiB behind, .* 7s left/)
+    assert.equal(await statusOf('/readyz'), 200)
+    assert.equal(await statusOf('/readyz?peers=terminating'), 503)
     t.mock.method(h.service, 'announceTermination', async () => true)
-    assert.equal(await statusWith(voters, ['n2'], '/readyz?peers=terminating'), 200)
-    assert.equal(await statusWith(voters, ['n2']), 503)
+    assert.equal(await statusOf('/readyz?peers=terminating'), 200)
+    assert.equal(await statusOf('/readyz?peers'), 503)
   })
 
   it('serves consecutive requests on a connection, and pipelined ones in order', async () => {

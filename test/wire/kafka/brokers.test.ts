@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { splitAddress } from '../../../src/net/address.ts'
-import type { NodeStatus } from '../../../src/node/ports.ts'
+import type { ClusterStatus, NodeStatus } from '../../../src/node/ports.ts'
 import { BrokerView, brokerIds } from '../../../src/wire/kafka/brokers.ts'
-import { someStatus } from '../grpc/fake-service.ts'
+import { someLag, someStatus } from '../grpc/fake-service.ts'
 
 describe('broker IDs', () => {
   it('depend only on the name of the node', () => {
@@ -23,7 +23,11 @@ describe('broker IDs', () => {
 })
 
 describe('the brokers of a cluster', () => {
-  const viewWith = (second: Partial<NodeStatus>, leader: string | null) => {
+  const viewWith = (
+    second: Partial<NodeStatus>,
+    leader: string | null,
+    lagging: ClusterStatus['lagging'] = [],
+  ) => {
     const nodes = [1, 2, 3].map(number => ({
       ...someStatus.nodes[0]!,
       nodeId: `node${number}`,
@@ -31,7 +35,9 @@ describe('the brokers of a cluster', () => {
       ...(number === 2 ? second : {}),
     }))
     const shards = [{ ...someStatus.shards[0]!, leader, voters: ['node2', 'node3'] }]
-    return new BrokerView({ ...someStatus, nodes, shards }, 'node1', node => splitAddress(node!.address))
+    return new BrokerView({ ...someStatus, nodes, shards, lagging }, 'node1', node =>
+      splitAddress(node!.address),
+    )
   }
 
   it('name the real leader, or a live voter during an election', () => {
@@ -47,7 +53,12 @@ describe('the brokers of a cluster', () => {
         [1, 3],
       )
       assert.equal(view.leaderOf(0).nodeId, 3)
-      assert.deepEqual(view.replicasOf(0), { all: [2, 3], live: [3] })
+      assert.deepEqual(view.replicasOf(0), { all: [2, 3], live: [3], inSync: [3] })
     }
+  })
+
+  it('leave a live replica that is behind out of the in-sync replicas', () => {
+    const view = viewWith({}, 'node3', [{ ...someLag, shard: 0, node: 'node2' }])
+    assert.deepEqual(view.replicasOf(0), { all: [2, 3], live: [2, 3], inSync: [3] })
   })
 })

@@ -164,7 +164,7 @@ spec:
             httpGet: { path: /readyz, port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
             periodSeconds: 5
             timeoutSeconds: 5
-            # Gives a restarted node 10 s to catch up before the next one stops.
+            # Readiness ignores other nodes, so that pods can start together. The next pod's preStop hook waits for this one.
             successThreshold: 3
           lifecycle:
             preStop:
@@ -177,7 +177,7 @@ spec:
                     import { get } from 'node:{{ if .Values.tls.secretName }}https{{ else }}http{{ end }}'
                     import { text } from 'node:stream/consumers'
                     import { setTimeout as sleep } from 'node:timers/promises'
-                    // Keeps the node running while its shards need it for a quorum. A node that does not respond is not needed,
+                    // Keeps the node running while its shards need it for a majority in sync. A node that does not respond is not needed,
                     // and neither is any node once this hook runs in all pods that are up.
                     const isNeeded = () => new Promise((resolve, reject) => {
                       // The certificate does not name the loopback address, and nothing secret is sent.

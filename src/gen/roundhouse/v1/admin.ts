@@ -39,7 +39,46 @@ export interface StatusResponse {
   backups: Backup[];
   /** The cluster time in ms since the Unix epoch, or 0 if not known yet. */
   timeMs?: bigint | undefined;
-  replicationFactor?: number | undefined;
+  replicationFactor?:
+    | number
+    | undefined;
+  /** The replicas that are not in sync, as their leaders reported them a few seconds ago at most. */
+  lagging: ReplicaLag[];
+}
+
+/** A replica that does not respond, or takes over 3 s to apply what its leader has applied. */
+export interface ReplicaLag {
+  /** The meta shard is 4096. */
+  shardId: number;
+  nodeId: string;
+  voter: boolean;
+  /** absent | waiting (it responds but makes no progress) | snapshot | log */
+  state: string;
+  /** The size of the entries and of the part of a snapshot that it lacks. */
+  bytes: bigint;
+  /** The estimated time until it has its snapshot or, in the state `log`, until it is in sync. */
+  etaS?:
+    | number
+    | undefined;
+  /** The shard's writers are slowed so that this replica can catch up. */
+  writesSlowed: boolean;
+}
+
+export interface CheckStopRequest {
+  nodeId: string;
+}
+
+export interface CheckStopResponse {
+  /** The shards that need the node. It can stop if there are none. */
+  blockers: StopBlocker[];
+}
+
+export interface StopBlocker {
+  shardId: number;
+  /** not_in_sync | no_leader | changing_voters | only_voter (waiting does not help) */
+  reason: string;
+  /** The other voters that are not in sync. */
+  lagging: ReplicaLag[];
 }
 
 export interface NodeStatus {
@@ -120,6 +159,8 @@ export interface RebalanceStatus {
   etaS?: number | undefined;
   blockedBy: string;
   bytesPerSecond: number;
+  /** The remaining moves to nodes that are down or full. */
+  movesBlocked?: number | undefined;
 }
 
 export interface MapRequest {
@@ -134,6 +175,8 @@ export interface MapResponse {
   leaders: string[];
   /** The cluster time in ms since the Unix epoch, or 0 if unknown. Session IDs start with it. */
   timeMs: bigint;
+  /** As in StatusResponse. */
+  lagging: ReplicaLag[];
 }
 
 export interface StatsRequest {
@@ -347,6 +390,7 @@ function createBaseStatusResponse(): StatusResponse {
     backups: [],
     timeMs: undefined,
     replicationFactor: undefined,
+    lagging: [],
   };
 }
 
@@ -390,6 +434,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     if (message.replicationFactor !== undefined) {
       writer.uint32(168).uint32(message.replicationFactor);
+    }
+    for (const v of message.lagging) {
+      ReplicaLag.encode(v!, writer.uint32(178).fork()).join();
     }
     return writer;
   },
@@ -495,6 +542,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.replicationFactor = reader.uint32();
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.lagging.push(ReplicaLag.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -527,6 +582,326 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.backups = object.backups?.map((e) => Backup.fromPartial(e)) || [];
     message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : undefined;
     message.replicationFactor = object.replicationFactor ?? undefined;
+    message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseReplicaLag(): ReplicaLag {
+  return { shardId: 0, nodeId: "", voter: false, state: "", bytes: 0n, etaS: undefined, writesSlowed: false };
+}
+
+export const ReplicaLag: MessageFns<ReplicaLag> = {
+  encode(message: ReplicaLag, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint32(message.shardId);
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(18).string(message.nodeId);
+    }
+    if (message.voter !== false) {
+      writer.uint32(24).bool(message.voter);
+    }
+    if (message.state !== "") {
+      writer.uint32(34).string(message.state);
+    }
+    if (message.bytes !== 0n) {
+      if (BigInt.asUintN(64, message.bytes) !== message.bytes) {
+        throw new globalThis.Error("value provided for field message.bytes of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.bytes);
+    }
+    if (message.etaS !== undefined) {
+      writer.uint32(48).uint32(message.etaS);
+    }
+    if (message.writesSlowed !== false) {
+      writer.uint32(56).bool(message.writesSlowed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReplicaLag {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReplicaLag();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.voter = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.state = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.etaS = reader.uint32();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.writesSlowed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ReplicaLag>): ReplicaLag {
+    return ReplicaLag.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReplicaLag>): ReplicaLag {
+    const message = createBaseReplicaLag();
+    message.shardId = object.shardId ?? 0;
+    message.nodeId = object.nodeId ?? "";
+    message.voter = object.voter ?? false;
+    message.state = object.state ?? "";
+    message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
+    message.etaS = object.etaS ?? undefined;
+    message.writesSlowed = object.writesSlowed ?? false;
+    return message;
+  },
+};
+
+function createBaseCheckStopRequest(): CheckStopRequest {
+  return { nodeId: "" };
+}
+
+export const CheckStopRequest: MessageFns<CheckStopRequest> = {
+  encode(message: CheckStopRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckStopRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckStopRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckStopRequest>): CheckStopRequest {
+    return CheckStopRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckStopRequest>): CheckStopRequest {
+    const message = createBaseCheckStopRequest();
+    message.nodeId = object.nodeId ?? "";
+    return message;
+  },
+};
+
+function createBaseCheckStopResponse(): CheckStopResponse {
+  return { blockers: [] };
+}
+
+export const CheckStopResponse: MessageFns<CheckStopResponse> = {
+  encode(message: CheckStopResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.blockers) {
+      StopBlocker.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CheckStopResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheckStopResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.blockers.push(StopBlocker.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CheckStopResponse>): CheckStopResponse {
+    return CheckStopResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CheckStopResponse>): CheckStopResponse {
+    const message = createBaseCheckStopResponse();
+    message.blockers = object.blockers?.map((e) => StopBlocker.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStopBlocker(): StopBlocker {
+  return { shardId: 0, reason: "", lagging: [] };
+}
+
+export const StopBlocker: MessageFns<StopBlocker> = {
+  encode(message: StopBlocker, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint32(message.shardId);
+    }
+    if (message.reason !== "") {
+      writer.uint32(18).string(message.reason);
+    }
+    for (const v of message.lagging) {
+      ReplicaLag.encode(v!, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StopBlocker {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStopBlocker();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.lagging.push(ReplicaLag.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<StopBlocker>): StopBlocker {
+    return StopBlocker.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StopBlocker>): StopBlocker {
+    const message = createBaseStopBlocker();
+    message.shardId = object.shardId ?? 0;
+    message.reason = object.reason ?? "";
+    message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
     return message;
   },
 };
@@ -1004,6 +1379,7 @@ function createBaseRebalanceStatus(): RebalanceStatus {
     etaS: undefined,
     blockedBy: "",
     bytesPerSecond: 0,
+    movesBlocked: undefined,
   };
 }
 
@@ -1038,6 +1414,9 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     }
     if (message.bytesPerSecond !== 0) {
       writer.uint32(65).double(message.bytesPerSecond);
+    }
+    if (message.movesBlocked !== undefined) {
+      writer.uint32(72).uint32(message.movesBlocked);
     }
     return writer;
   },
@@ -1119,6 +1498,14 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
             message.bytesPerSecond = reader.double();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.movesBlocked = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1146,6 +1533,7 @@ export const RebalanceStatus: MessageFns<RebalanceStatus> = {
     message.etaS = object.etaS ?? undefined;
     message.blockedBy = object.blockedBy ?? "";
     message.bytesPerSecond = object.bytesPerSecond ?? 0;
+    message.movesBlocked = object.movesBlocked ?? undefined;
     return message;
   },
 };
@@ -1194,7 +1582,7 @@ export const MapRequest: MessageFns<MapRequest> = {
 };
 
 function createBaseMapResponse(): MapResponse {
-  return { clusterId: "", epoch: 0n, shardCount: 0, nodes: [], leaders: [], timeMs: 0n };
+  return { clusterId: "", epoch: 0n, shardCount: 0, nodes: [], leaders: [], timeMs: 0n, lagging: [] };
 }
 
 export const MapResponse: MessageFns<MapResponse> = {
@@ -1222,6 +1610,9 @@ export const MapResponse: MessageFns<MapResponse> = {
         throw new globalThis.Error("value provided for field message.timeMs of type uint64 too large");
       }
       writer.uint32(48).uint64(message.timeMs);
+    }
+    for (const v of message.lagging) {
+      ReplicaLag.encode(v!, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -1287,6 +1678,14 @@ export const MapResponse: MessageFns<MapResponse> = {
             message.timeMs = reader.uint64() as bigint;
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.lagging.push(ReplicaLag.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1310,6 +1709,7 @@ export const MapResponse: MessageFns<MapResponse> = {
     message.nodes = object.nodes?.map((e) => NodeStatus.fromPartial(e)) || [];
     message.leaders = object.leaders?.map((e) => e) || [];
     message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : 0n;
+    message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
     return message;
   },
 };
@@ -3163,6 +3563,19 @@ export const AdminService = {
     responseDeserialize: (value: Buffer): StatsResponse => StatsResponse.decode(value),
   },
   /**
+   * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
+   * result is current, but it reserves nothing.
+   */
+  checkStop: {
+    path: "/roundhouse.v1.Admin/CheckStop" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CheckStopRequest): Buffer => Buffer.from(CheckStopRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CheckStopRequest => CheckStopRequest.decode(value),
+    responseSerialize: (value: CheckStopResponse): Buffer => Buffer.from(CheckStopResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CheckStopResponse => CheckStopResponse.decode(value),
+  },
+  /**
    * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
    * left.
    */
@@ -3271,6 +3684,11 @@ export interface AdminServer extends UntypedServiceImplementation {
   map: handleUnaryCall<MapRequest, MapResponse>;
   stats: handleUnaryCall<StatsRequest, StatsResponse>;
   /**
+   * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
+   * result is current, but it reserves nothing.
+   */
+  checkStop: handleUnaryCall<CheckStopRequest, CheckStopResponse>;
+  /**
    * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
    * left.
    */
@@ -3344,6 +3762,25 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: StatsResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
+   * result is current, but it reserves nothing.
+   */
+  checkStop(
+    request: CheckStopRequest,
+    callback: (error: ServiceError | null, response: CheckStopResponse) => void,
+  ): ClientUnaryCall;
+  checkStop(
+    request: CheckStopRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: CheckStopResponse) => void,
+  ): ClientUnaryCall;
+  checkStop(
+    request: CheckStopRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: CheckStopResponse) => void,
   ): ClientUnaryCall;
   /**
    * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has

@@ -4,8 +4,10 @@
  * other attributes. Only the leader of the meta shard reports cluster-wide metrics, so that a sum over nodes counts
  * them once.
  */
+import { lagByNode, type NodeLag } from '../../../api/health/lag.ts'
 import type { DurationCounts, Durations } from '../../../lib/durations.ts'
 import type { ClusterStatus, NodeStatus } from '../../../node/ports.ts'
+import { lagMessage } from '../../grpc/admin.ts'
 import type { Measured } from '../../shared/options.ts'
 import { type GroupLag, lagLimits } from './group-lag.ts'
 
@@ -74,6 +76,22 @@ const ofCluster = (name: string, help: string, read: Family['read']): Family =>
   gauge(`cluster_${name}`, `${help} Reported only by the leader of the meta shard.`, scrape =>
     scrape.status.meta.leader === scrape.nodeId ? read(scrape) : null,
   )
+
+/** A cluster-wide gauge with one series per node, about its lagging replicas or only its lagging voters. */
+const ofLag = (
+  name: string,
+  help: string,
+  read: (lag: NodeLag) => number | null,
+  isOfVoters = false,
+): Family =>
+  ofCluster(name, help, ({ status }) => {
+    const lags = lagByNode(status.lagging.filter(({ isVoter }) => isVoter || !isOfVoters).map(lagMessage))
+    return status.nodes.flatMap(({ nodeId }) => {
+      const lag = lags.find(each => each.nodeId === nodeId)
+      const value = lag === undefined ? 0 : read(lag)
+      return value === null ? [] : [{ value, labels: { node_id: nodeId } }]
+    })
+  })
 
 export const families: readonly Family[] = [
   gauge(
@@ -190,6 +208,11 @@ export const families: readonly Family[] = [
   counter('snapshots_received_total', 'Snapshots received from other nodes.', 'snapshots_received'),
   counter('snapshot_sent_bytes_total', 'Snapshot bytes sent.', 'snapshot_bytes_sent'),
   counter('snapshot_received_bytes_total', 'Snapshot bytes received.', 'snapshot_bytes_received'),
+  counter(
+    'snapshot_reused_bytes_total',
+    'Snapshot bytes that were not downloaded, because this node had the records.',
+    'snapshot_bytes_reused',
+  ),
   timed(
     'snapshot_duration_seconds',
     'Duration of snapshot operations, by step: make, receive or install.',
@@ -342,6 +365,22 @@ export const families: readonly Family[] = [
     const down = new Set(status.nodes.filter(({ state }) => state === 'dead').map(({ nodeId }) => nodeId))
     return status.shards.filter(({ voters }) => voters.some(node => down.has(node))).length
   }),
+  ofLag('voters_behind', 'Voters that are not in sync, by node.', ({ shards }) => shards, true),
+  ofLag(
+    'replica_lag_bytes',
+    'Data that the replicas that are not in sync lack, by node.',
+    ({ bytes }) => bytes,
+  ),
+  ofLag(
+    'catch_up_remaining_seconds',
+    'Estimated time until a node has caught up, by node. Absent while there is no estimate.',
+    ({ secondsLeft }) => secondsLeft,
+  ),
+  ofLag(
+    'shards_slowed',
+    'Shards whose writers are slowed so that a node can catch up, by that node.',
+    ({ slowedShards }) => slowedShards,
+  ),
   ofCluster(
     'replicas_to_move',
     'Replicas that still have to move to another node.',

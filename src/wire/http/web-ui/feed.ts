@@ -4,6 +4,7 @@
  */
 
 import { downNodes, shardState } from '../../../api/health/availability.ts'
+import { lagByNode } from '../../../api/health/lag.ts'
 import { verdictOf } from '../../../api/health/verdict.ts'
 import { addHeat, packHeat } from '../../../api/heat.ts'
 import type { ClusterPart, Overview, PageNode, ShardRow, Size } from '../../../api/json/cluster-view.ts'
@@ -228,6 +229,7 @@ export class Feed {
       metaLeader: meta.leader,
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
       rebalance: { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy },
+      lagging: lagByNode(message.lagging),
       lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),
       backup: backups[0] === undefined ? null : { completeMs, error: backups[0].error },
@@ -244,7 +246,15 @@ export class Feed {
       const state = shardState(shard, down)
       if (state !== 'electing') this.leaders.set(shard.shardId, state === 'serving' ? shard.leader : '')
       const leader = indexes.get(this.leaders.get(shard.shardId) ?? '')
-      return [leader ?? -1, indexesOf(shard.voters), indexesOf(shard.learners), Number(shard.term), state]
+      const row = [
+        leader ?? -1,
+        indexesOf(shard.voters),
+        indexesOf(shard.learners),
+        Number(shard.term),
+        state,
+      ] as const
+      const lagging = lagByNode(status.lagging.filter(({ shardId }) => shardId === shard.shardId))
+      return lagging.length === 0 ? row : [...row, lagging]
     })
   }
 

@@ -167,12 +167,12 @@ async function lookUp(
 function partitionsOf(stream: StreamRecord, brokers: BrokerView): Topic['partitions'] {
   return Array.from({ length: stream.partitions }, (_, partitionIndex) => {
     const shard = brokers.shardOf(partitionKey(stream, partitionIndex))
-    const { all, live } = brokers.replicasOf(shard)
+    const { all, live, inSync } = brokers.replicasOf(shard)
     return {
       partitionIndex,
       leaderId: brokers.leaderOf(shard).nodeId,
       replicaNodes: all,
-      isrNodes: live,
+      isrNodes: inSync,
       offlineReplicas: all.filter(id => !live.includes(id)),
     }
   })

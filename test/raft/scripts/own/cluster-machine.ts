@@ -123,7 +123,12 @@ export class ClusterMachine implements Machine {
   private async boot(entriesRetained: number): Promise<string[]> {
     this.cluster = new SimCluster(1, {
       shardCount: 1,
-      hostLimits: { entriesRetained, entriesBetweenCheckpointsMax: 2 * entriesRetained, busySharesMax: 1 },
+      hostLimits: {
+        entriesRetained,
+        neededEntriesMax: entriesRetained,
+        entriesBetweenCheckpointsMax: 2 * entriesRetained,
+        busySharesMax: 1,
+      },
     })
     assert.ok(await this.cluster.boot(3), 'the cluster does not settle')
     const [...left] = this.cluster.machines
