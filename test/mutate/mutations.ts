@@ -1,3 +1,4 @@
+import { catchUpMutations } from './catch-up-mutations.ts'
 import { effectsMutations } from './effects-mutations.ts'
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
 import { producerMutations } from './producer-mutations.ts'
@@ -22,6 +23,7 @@ export interface Mutation {
 export const mutations: readonly Mutation[] = [
   ...transactionMutations,
   ...rollbackMutations,
+  ...catchUpMutations,
   ...effectsMutations,
   ...kafkaGroupMutations,
   ...producerMutations,
@@ -497,9 +499,9 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'journal-dropped-before-checkpoint',
     reason: 'The journal drops applied entries before a checkpoint has them.',
-    file: 'src/shard/checkpointer.ts',
-    find: 'const checkpoint = replica.state.checkpointed?.index ?? 0\n',
-    replace: 'const checkpoint = replica.appliedIndex\n',
+    file: 'src/shard/compactor.ts',
+    find: 'return replica.state.checkpointed?.index ?? 0',
+    replace: 'return replica.appliedIndex',
   },
   {
     name: 'frozen-rows-go-early',

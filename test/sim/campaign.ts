@@ -6,6 +6,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 import { runAccident } from './accidents.ts'
 import { leaveBehind } from './behind.ts'
+import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
 import { checkEffects } from './effects/races.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
@@ -101,6 +102,9 @@ const seedsPerAccident = 4
 /** Every fourth seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
 const seedsPerOutage = 32
 const firstOutageSeed = 9
+/** One seed in this many also returns a node to large shards (catch-up.ts). */
+const seedsPerCatchUp = 8
+const firstCatchUpSeed = 2
 /**
  * The elections per minute and group under one-way partitions alone. PreVote and CheckQuorum must keep them this low.
  */
@@ -148,6 +152,10 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
     Object.assign(changeLimits, { changesMax })
     Object.assign(clockLimits, clocks)
     Object.assign(transactionLimits, usualTransactions)
+  }
+  if (isPlain(options, result) && seed % seedsPerCatchUp === firstCatchUpSeed) {
+    const wrong = await runCatchUp(Math.floor(seed / seedsPerCatchUp))
+    if (wrong !== null) return { ...result, violations: [wrong] }
   }
   const wrong =
     isPlain(options, result) && seed % seedsPerOutage === firstOutageSeed ? await runOutage(seed) : null
@@ -258,7 +266,8 @@ async function run(
   const isHealthy = () => {
     const left = cluster.machines.filter(each => each.ended === 'left').length
     if (injector.isMending || cluster.levelEverywhere !== injector.newest.level) return false
-    return cluster.isSettled(cluster.machines.length - left)
+    const isInSync = cluster.machines.every(({ node }) => (node?.host.catchUp.lags.length ?? 0) === 0)
+    return isInSync && cluster.isSettled(cluster.machines.length - left)
   }
   /** Reports a violation if the cluster does not settle in time. */
   const settle = async (after: string) => {

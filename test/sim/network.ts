@@ -10,6 +10,7 @@ import type {
   Service,
   Transfer,
 } from '../../src/node/ports.ts'
+import { payloadBytes } from '../../src/raft/types.ts'
 import type { PeerMessage, RoundFrame } from '../../src/shard/ports.ts'
 import type { World } from './world.ts'
 
@@ -78,6 +79,8 @@ export class SimNetwork {
   /** The time by which all delayed traffic has arrived, even if the cause ended earlier. */
   clearAtMs = 0
   private readonly streams = new Map<string, Stream>()
+  /** By address, the rate at which it receives entries and snapshots, and until when its link is busy. */
+  private readonly links = new Map<string, { readonly bytesPerSecond: number; busyUntilMs: number }>()
   readonly counters = { sent: 0, lost: 0, duplicated: 0, dropped: 0, lostByKind: 0 }
 
   constructor(world: World) {
@@ -139,6 +142,19 @@ export class SimNetwork {
   heal(): void {
     this.partitioned.clear()
     this.clogs.clear()
+  }
+
+  limitBandwidthTo(address: string, bytesPerSecond: number): void {
+    this.links.set(address, { bytesPerSecond, busyUntilMs: 0 })
+  }
+
+  /** Queues the bytes on the receiver's link, and returns how long they take to pass it. */
+  transmit(to: string, bytes: number): number {
+    const link = this.links.get(to)
+    if (link === undefined || bytes === 0) return 0
+    const { nowMs } = this.world
+    link.busyUntilMs = Math.max(nowMs, link.busyUntilMs) + (1_000 * bytes) / link.bytesPerSecond
+    return link.busyUntilMs - nowMs
   }
 
   /** The delay of a frame that is sent now, in milliseconds. */
@@ -234,7 +250,11 @@ class SimPeers implements Peers {
     if (target === undefined) return
     const frame = sent.filter(({ message }) => !network.isKindLost(message.kind))
     if (frame.length === 0) return
-    this.deliver(node, target, trafficClass, (service, from) => service.receive(from, frame))
+    const deliver = () =>
+      this.deliver(node, target, trafficClass, (service, from) => service.receive(from, frame))
+    const waitMs = trafficClass === 'appends' ? network.transmit(to, bytesOf(frame)) : 0
+    if (waitMs === 0) deliver()
+    else self.soon(waitMs, deliver)
   }
 
   sendRound(node: string, frame: RoundFrame): void {
@@ -309,9 +329,11 @@ class SimPeers implements Peers {
         )
       if (target === undefined || target.service === null) return fail()
       if (network.isLost(self.address, address) || network.isKindLost(kind)) return
-      const respond = (work: () => void) => {
+      const respond = (work: () => void, bytes = 0) => {
         if (network.isLost(address, self.address) || network.isKindLost(kind)) return
-        self.soon(network.delay(address, self.address), () => settle(work))
+        self.soon(network.delay(address, self.address) + network.transmit(self.address, bytes), () =>
+          settle(work),
+        )
       }
       const isTwice = kind !== 'execute' && network.world.random.next() < network.faults.duplication
       const arrive = () => {
@@ -320,7 +342,7 @@ class SimPeers implements Peers {
         Promise.resolve()
           .then(() => run(service))
           .then(
-            value => respond(() => resolve(value)),
+            value => respond(() => resolve(value), value instanceof Uint8Array ? value.length : 0),
             (error: Error) => respond(() => reject(asReceived(error))),
           )
       }
@@ -352,6 +374,11 @@ class SimPeers implements Peers {
   }
 
   async close(): Promise<void> {}
+}
+
+/** Even an empty append takes some bytes, so that it cannot overtake the others on a limited link. */
+function bytesOf(frame: readonly PeerMessage[]): number {
+  return frame.reduce((sum, { message }) => sum + 32 + payloadBytes(message.entries), 0)
 }
 
 /** The error as a peer receives it, with its code and text but without its details. */

@@ -1,0 +1,57 @@
+/** Mutations of the rules that bring a lagging replica back in sync, and of the stop check. test/sim/catch-up.ts catches them. */
+import type { Mutation } from './mutations.ts'
+
+export const catchUpMutations: readonly Mutation[] = [
+  {
+    name: 'nothing-retained-for-absent',
+    reason:
+      'The journal drops entries that an absent member needs although it has room, so a short outage costs a snapshot.',
+    file: 'src/shard/compactor.ts',
+    find: 'checkpointOf(replica) - this.limits.neededEntriesMax',
+    replace: 'checkpointOf(replica)',
+  },
+  {
+    name: 'follower-retains-nothing',
+    reason: 'Only the leader retains entries for an absent member, so a change of leader costs a snapshot.',
+    file: 'src/raft/raft.ts',
+    find: 'message.logTerm = this.retention.neededAfter',
+    replace: 'message.logTerm = this.log.lastIndex()',
+  },
+  {
+    name: 'pin-ends-with-snapshot',
+    reason:
+      'The entries after a snapshot are retained only until it is installed, so steady writes cause another one.',
+    file: 'src/shard/catch-up.ts',
+    find: 'if (follower.isCatchingUp && (',
+    replace: 'if (follower.snapshotBytesLeft > 0 && (',
+  },
+  {
+    name: 'writers-never-slowed',
+    reason:
+      'Writers that outrun a follower are not slowed, so it never catches up and the journal grows without a limit.',
+    file: 'src/shard/catch-up.ts',
+    find: 'return throttle ?? this.nodeBudget',
+    replace: 'return this.nodeBudget',
+  },
+  {
+    name: 'own-records-not-reused',
+    reason: 'A snapshot sends the records that the receiver already has.',
+    file: 'src/shard/snapshot-receiver.ts',
+    find: 'await staged.reuse()',
+    replace: '0',
+  },
+  {
+    name: 'stop-check-ignores-lag',
+    reason: 'The stop check counts every voter that is up, so a rolling restart stops a shard.',
+    file: 'src/node/cluster/stop-check.ts',
+    find: 'return isUp(voter) && follows',
+    replace: 'return isUp(voter)',
+  },
+  {
+    name: 'stop-check-trusts-leader',
+    reason: 'The stop check counts a voter that has just stopped, because its leader has not noticed yet.',
+    file: 'src/node/cluster/stop-check.ts',
+    find: 'return isUp(voter) && follows',
+    replace: 'return follows',
+  },
+]

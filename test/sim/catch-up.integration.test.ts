@@ -1,0 +1,8 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { outages, runCatchUp } from './catch-up.ts'
+
+describe('a node that returns to large shards under steady writes', () => {
+  for (const [seed, outage] of outages.entries())
+    it(`catches up after the outage: ${outage}`, async () => assert.equal(await runCatchUp(seed), null))
+})
