@@ -93,7 +93,7 @@ describe('the documentation', () => {
     assert.ok(subcommands.length > 20)
     const words = new Set(subcommands.flatMap(subcommand => [subcommand, subcommand.split(' ')[0]!]))
     const unknown = pages.flatMap(page => [
-      ...[...read(page).matchAll(/(?:^|npx |`|\()roundhouse ([a-z]+)/gm)]
+      ...[...read(page).matchAll(/(?:^|npx |`|\()roundhouse ([a-z][a-z-]*)/gm)]
         .filter(([, word]) => !words.has(word!))
         .map(([text]) => `${page}: ${text}`),
       ...[...read(page).matchAll(/npm run (?:-s |--silent )?([a-z][\w:-]*)/g)]
