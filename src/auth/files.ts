@@ -184,7 +184,7 @@ function decode(bytes: Buffer): string {
   }
 }
 
-/** Reloads once two polls in a row read the same contents, because files are written in pieces and one after the other. */
+/** Reloads once two polls in a row read the same contents, because files are written in chunks and one after the other. */
 function watch(
   paths: AccessPaths,
   text: string,

@@ -125,9 +125,9 @@ export function parseSpanningCall(
 export function checkSlots(call: ResolvedCall): void {
   const { keys, gather, across, operations } = call.command
   if (operations === undefined && (keys === 'first' || gather !== undefined || across !== undefined)) return
-  for (const step of call.steps) {
-    const other = step.slots.findIndex(slot => slot !== call.slots[0])
-    if (other !== -1) checkOneSlot(call.keys[0]!, step.keys[other]!)
+  for (const statement of call.statements) {
+    const other = statement.slots.findIndex(slot => slot !== call.slots[0])
+    if (other !== -1) checkOneSlot(call.keys[0]!, statement.keys[other]!)
   }
 }
 

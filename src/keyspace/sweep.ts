@@ -77,7 +77,7 @@ export class Sweeper {
     let swept = 0
     let bytes = 0
     for (const row of due) {
-      if (swept >= rowsMax || bytes > limits.sweepBytesMax || this.fences.isBusy) return swept
+      if (swept >= rowsMax || bytes > limits.sweepBytesMax || this.fences.isAtLimit) return swept
       const { dueMs, kind, name } = parseDueKey(row)
       // A prepared transaction will run again at its own time, at which the key may not have expired.
       if ((kind === 'key' || kind === 'fields') && keys.isLocked(name)) continue

@@ -44,10 +44,10 @@ export class LineTooLarge extends Error {
 /** An oversized line is read up to this limit in order to report its size. */
 const countedBytesMax = 64 * 2 ** 20
 
-function viewOf(piece: Uint8Array | string): Buffer {
-  return typeof piece === 'string'
-    ? Buffer.from(piece)
-    : Buffer.from(piece.buffer, piece.byteOffset, piece.length)
+function viewOf(chunk: Uint8Array | string): Buffer {
+  return typeof chunk === 'string'
+    ? Buffer.from(chunk)
+    : Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length)
 }
 
 /** Whether a line is empty or only white space. */
@@ -186,21 +186,21 @@ export async function opened<T>(
   source: Source,
   decide: (head: Buffer, isWhole: boolean, seenBytes: number) => T | null,
 ): Promise<{ found: T; all: AsyncGenerator<Buffer> }> {
-  const pieces = source[Symbol.asyncIterator]()
+  const chunks = source[Symbol.asyncIterator]()
   let store = Buffer.alloc(0)
   let head = store
   let found: T | null = null
   let isWhole = false
   while (found === null) {
-    const next = await pieces.next()
+    const next = await chunks.next()
     isWhole = next.done === true
     const seenBytes = head.length
     if (!isWhole) {
-      const piece = viewOf(next.value)
-      const bytes = seenBytes + piece.length
+      const chunk = viewOf(next.value)
+      const bytes = seenBytes + chunk.length
       // Doubling keeps the cost linear when the first line is long.
       if (bytes > store.length) store = Buffer.concat([head], 2 * bytes)
-      piece.copy(store, seenBytes)
+      chunk.copy(store, seenBytes)
       head = store.subarray(0, bytes)
     }
     found = decide(head, isWhole, seenBytes)
@@ -208,10 +208,10 @@ export async function opened<T>(
   async function* all(): AsyncGenerator<Buffer> {
     try {
       yield head
-      for (let next = await pieces.next(); next.done !== true; next = await pieces.next())
+      for (let next = await chunks.next(); next.done !== true; next = await chunks.next())
         yield viewOf(next.value)
     } finally {
-      await pieces.return?.()
+      await chunks.return?.()
     }
   }
   return { found, all: all() }
@@ -219,31 +219,31 @@ export async function opened<T>(
 
 async function* withoutMark(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let isFirst = true
-  for await (const piece of source) {
-    const hasMark = isFirst && piece.subarray(0, 3).equals(Buffer.from('\ufeff'))
-    yield hasMark ? piece.subarray(3) : piece
+  for await (const chunk of source) {
+    const hasMark = isFirst && chunk.subarray(0, 3).equals(Buffer.from('\ufeff'))
+    yield hasMark ? chunk.subarray(3) : chunk
     isFirst = false
   }
 }
 
 async function* decoded(source: AsyncIterable<Buffer>, encoding: Encoding): AsyncGenerator<Buffer> {
   const decoder = new TextDecoder(encoding, { fatal: true })
-  const next = (piece?: Buffer) => {
+  const next = (chunk?: Buffer) => {
     try {
-      return Buffer.from(piece === undefined ? decoder.decode() : decoder.decode(piece, { stream: true }))
+      return Buffer.from(chunk === undefined ? decoder.decode() : decoder.decode(chunk, { stream: true }))
     } catch {
       throw notUtf16()
     }
   }
-  for await (const piece of source) yield next(piece)
+  for await (const chunk of source) yield next(chunk)
   yield next()
 }
 
 /** Converts CR and CRLF to LF. A CR at the end of a chunk is held back, because an LF may follow. */
 async function* withLf(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let waiting = ''
-  for await (const piece of source) {
-    const text = waiting + piece.toString('latin1')
+  for await (const chunk of source) {
+    const text = waiting + chunk.toString('latin1')
     waiting = text.endsWith('\r') ? '\r' : ''
     yield Buffer.from(text.slice(0, text.length - waiting.length).replace(/\r\n?/g, '\n'), 'latin1')
   }
@@ -251,7 +251,7 @@ async function* withLf(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
 }
 
 async function* viewsOf(source: Source): AsyncGenerator<Buffer> {
-  for await (const piece of source) yield viewOf(piece)
+  for await (const chunk of source) yield viewOf(chunk)
 }
 
 async function* split(source: AsyncIterable<Buffer>, options: LineOptions): AsyncGenerator<Buffer[]> {
@@ -270,12 +270,12 @@ async function* split(source: AsyncIterable<Buffer>, options: LineOptions): Asyn
     count += 1
     return line
   }
-  for await (const piece of source) {
+  for await (const chunk of source) {
     const lines: Buffer[] = []
     let from = 0
     try {
-      for (let at = piece.indexOf(10); at !== -1; at = piece.indexOf(10, from)) {
-        lines.push(lineFrom(piece.subarray(from, at)))
+      for (let at = chunk.indexOf(10); at !== -1; at = chunk.indexOf(10, from)) {
+        lines.push(lineFrom(chunk.subarray(from, at)))
         from = at + 1
       }
     } catch (error) {
@@ -283,8 +283,8 @@ async function* split(source: AsyncIterable<Buffer>, options: LineOptions): Asyn
       throw error
     }
     if (lines.length > 0) yield lines
-    if (from === piece.length) continue
-    const last = piece.subarray(from)
+    if (from === chunk.length) continue
+    const last = chunk.subarray(from)
     partialBytes += last.length
     if (partialBytes > lineBytesMax + 1) partial = [last.subarray(-1)]
     else partial.push(last)

@@ -39,7 +39,7 @@ import { freeBytes } from './free-bytes.ts'
 import type { Disk, File } from './ports.ts'
 
 /** The most buffers that one writev accepts (IOV_MAX on Linux and macOS). */
-const piecesMax = 1024
+const buffersMax = 1024
 /**
  * The calling thread writes commits up to this size itself. Copying into the page cache takes a few microseconds, while
  * a round trip to the thread pool adds about a hundred to every waiting request. The write does not wait for
@@ -187,7 +187,7 @@ class DiskFile implements File {
   }
 
   commit(position: number, chunks: readonly Bytes[], done: (error: Error | null) => void): void {
-    this.commitBy(piecesMax, position, chunks, done)
+    this.commitBy(buffersMax, position, chunks, done)
   }
 
   commitZeroes(position: number, bytes: number, done: (error: Error | null) => void): void {
@@ -215,21 +215,21 @@ class DiskFile implements File {
         fdatasync(this.descriptor, finish)
         return
       }
-      const pieces = rest.length > atOnce ? rest.slice(0, atOnce) : rest
-      writev(this.descriptor, pieces, at, (error, count) => {
+      const buffers = rest.length > atOnce ? rest.slice(0, atOnce) : rest
+      writev(this.descriptor, buffers, at, (error, count) => {
         if (error !== null) finish(error)
         else writeFrom(at + count, dropBytes(rest, count))
       })
     }
-    const pieces = withoutEmpty(chunks)
-    const bytes = pieces.reduce((sum, { length }) => sum + length, 0)
-    if (bytes > localBytesMax || pieces.length > atOnce) {
-      writeFrom(position, pieces)
+    const buffers = withoutEmpty(chunks)
+    const bytes = buffers.reduce((sum, { length }) => sum + length, 0)
+    if (bytes > localBytesMax || buffers.length > atOnce) {
+      writeFrom(position, buffers)
       return
     }
     try {
-      const count = bytes === 0 ? 0 : writevSync(this.descriptor, pieces, position)
-      writeFrom(position + count, dropBytes(pieces, count))
+      const count = bytes === 0 ? 0 : writevSync(this.descriptor, buffers, position)
+      writeFrom(position + count, dropBytes(buffers, count))
     } catch (error) {
       setImmediate(finish, error as Error)
     }

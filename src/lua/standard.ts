@@ -86,7 +86,7 @@ function loadstring(lua: Lua): number {
   return loaded(lua, lua.load(lua.string(1), lua.text(lua.isAbsent(2) ? 1 : 2)))
 }
 
-/** Collects all pieces first, so that `Lua.load` can reject bytecode. */
+/** Collects all chunks first, so that `Lua.load` can reject bytecode. */
 function load(lua: Lua): number {
   if (lua.type(1) !== luaTypes.function) throw new LuaError(`function expected, got ${lua.typeName(1)}`, 1)
   const name = lua.isAbsent(2) ? '=(load)' : lua.text(2)

@@ -15,7 +15,7 @@ import type { ChannelCredentials } from '@grpc/grpc-js'
 import { peerHeader } from '../auth/peer-proof.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { PeerService } from '../gen/roundhouse/v1/peer.ts'
-import { BusyMap } from '../lib/busy-map.ts'
+import { ChurnMap } from '../lib/churn-map.ts'
 import type { Clock } from '../lib/clock.ts'
 import { Fifo } from '../lib/fifo.ts'
 import { dial } from '../net/dial.ts'
@@ -71,7 +71,7 @@ export class CallStream {
   )
   private readonly unsent = new Fifo<PendingCall>()
   /** In-flight calls by ID. A null entry has timed out here but still counts toward the peer's limit. */
-  private readonly sent = new BusyMap<number, PendingCall | null>()
+  private readonly sent = new ChurnMap<number, PendingCall | null>()
   private lastId = 0
   private isFlushDue = false
   private readonly dialedAtMs: number

@@ -63,7 +63,7 @@ export class MemoryGovernor {
   /** The last time that memory was below `collectAbove`, or was purged. */
   private relievedMs: number
   /** The last time that the node was not idle. Infinity once it has been purged since. */
-  private busyMs: number
+  private activeMs: number
   private nextWarningMs = 0
   private scriptGarbageBytes = 0
   /** The private memory at the start, and then the lowest that was seen. */
@@ -78,7 +78,7 @@ export class MemoryGovernor {
     this.clock = clock
     this.log = log
     this.restingBytes = memory.privateBytes()
-    this.relievedMs = this.busyMs = clock.now()
+    this.relievedMs = this.activeMs = clock.now()
     this.lastIdleCheck = { atMs: clock.now(), cpuMs: memory.cpuMs() }
     this.check()
   }
@@ -152,11 +152,11 @@ export class MemoryGovernor {
     if (!isIdle) {
       this.shrinks = 0
       this.nextShrinkMs = 0
-      this.busyMs = now.atMs
+      this.activeMs = now.atMs
     }
     if (!isIdle || bytes < this.restingBytes + governorLimits.burstBytes) return
-    if (memory.holdsFreedPages && now.atMs - this.busyMs >= governorLimits.idlePurgeMs) {
-      this.busyMs = Number.POSITIVE_INFINITY
+    if (memory.holdsFreedPages && now.atMs - this.activeMs >= governorLimits.idlePurgeMs) {
+      this.activeMs = Number.POSITIVE_INFINITY
       memory.purge()
     }
     if (now.atMs < this.nextShrinkMs) return

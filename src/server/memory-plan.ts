@@ -33,7 +33,7 @@ export interface MemoryPlan {
   /** The transactions that this node has committed and its replicas may not have applied yet. */
   readonly recentWritesBytes: number
   /** The arguments of the calls in flight. Beyond it, connections are slowed down. */
-  readonly busyCallsBytes: number
+  readonly heavyCallsBytes: number
   /** Hard limits. Beyond them, calls are rejected, messages to a node are dropped, or a connection is closed. */
   readonly callsBytes: number
   /** The scripts and long commands that run in threads, together. Beyond it, the largest fails. */
@@ -61,7 +61,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     compiledScriptsBytes: share(32, 16),
     scriptBodiesBytes: share(128, 4),
     recentWritesBytes: share(32, 32),
-    busyCallsBytes: share(64),
+    heavyCallsBytes: share(64),
     scriptRunsBytes: share(2.5, 1024),
     callsBytes: share(4, 256),
     uncommittedBytes: share(8, 256),

@@ -365,7 +365,7 @@ async function bind(
     clock: systemClock,
     openFilesMax: openFiles,
     limits: { connectionBytesMax: plan.connectionBytes, allBytesMax: plan.allConnectionsBytes },
-    isShortOfMemory: () => router.callBytes > plan.busyCallsBytes || memory.isUnderPressure(),
+    isShortOfMemory: () => router.callBytes > plan.heavyCallsBytes || memory.isUnderPressure(),
     isFull: () => router.isFull,
     advertise: {
       address: settings.advertiseAddr,

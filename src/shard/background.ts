@@ -1,7 +1,7 @@
 /**
  * The time budget that all background work of a node shares: sweeps (expiry, the rows of deleted keys), retention,
- * compaction and FLUSHALL. Once a turn has used the budget, it starts no further step, so client calls wait for one budget
- * and one step at most per turn.
+ * compaction and FLUSHALL. Once a turn has used the budget, it starts no further increment, so client calls wait for one budget
+ * and one increment at most per turn.
  *
  * The budget refills only while the node does something else, so background work takes at most half of the time. A
  * replicated write needs about ten turns on several nodes. Without the pauses, it would find a full budget in each of them.
@@ -35,9 +35,9 @@ export function isBackgroundEntry(data: Bytes): boolean {
 export class BackgroundBudget {
   private readonly clock: Clock
   private readonly wake: () => void
-  /** Jobs await their steps, so this holds at most one step per job and shard. */
-  private readonly steps: (() => void)[] = []
-  /** Negative after a step that took longer than what was left. */
+  /** Jobs await their increments, so this holds at most one increment per job and shard. */
+  private readonly increments: (() => void)[] = []
+  /** Negative after an increment that took longer than what was left. */
   private leftMs = backgroundMsPerTurn
   /** Time up to this point has been credited or was spent on background work. */
   private refilledMs: number
@@ -59,34 +59,34 @@ export class BackgroundBudget {
     const startMs = this.clock.now()
     work()
     const elapsedMs = this.clock.now() - startMs
-    // One very long step, or a stall of the process during a step, must not suspend background work for as long again.
+    // One very long increment, or a stall of the process during an increment, must not suspend background work for as long again.
     this.leftMs = Math.max(-backgroundMsPerTurn, this.leftMs - elapsedMs)
     this.refilledMs += elapsedMs
     return elapsedMs
   }
 
-  /** Runs one step of an asynchronous job at the start of a turn. Its synchronous part is charged to that turn. */
-  run<Result>(step: () => Promise<Result>): Promise<Result> {
-    if (this.isStopped) return step()
+  /** Runs one increment of an asynchronous job at the start of a turn. Its synchronous part is charged to that turn. */
+  run<Result>(increment: () => Promise<Result>): Promise<Result> {
+    if (this.isStopped) return increment()
     return new Promise(resolve => {
       // The async wrapper turns a synchronous throw into a rejection, which keeps it out of the host's loop.
-      this.steps.push(() => resolve((async () => step())()))
+      this.increments.push(() => resolve((async () => increment())()))
       this.wake()
     })
   }
 
-  /** There are no more turns. Waiting steps run now, so that their callers get an error instead of hanging. */
+  /** There are no more turns. Waiting increments run now, so that their callers get an error instead of hanging. */
   stop(): void {
     this.isStopped = true
-    for (const step of this.steps.splice(0)) step()
+    for (const increment of this.increments.splice(0)) increment()
   }
 
   startTurn(): void {
     const nowMs = this.clock.now()
     this.leftMs = Math.min(backgroundMsPerTurn, this.leftMs + nowMs - this.refilledMs)
     this.refilledMs = nowMs
-    while (this.steps.length > 0 && !this.isSpent) this.spend(this.steps.shift()!)
-    if (this.steps.length > 0) this.wakeWhenRefilled()
+    while (this.increments.length > 0 && !this.isSpent) this.spend(this.increments.shift()!)
+    if (this.increments.length > 0) this.wakeWhenRefilled()
   }
 
   /** Schedules a turn for background work that is left over. */

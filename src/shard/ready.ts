@@ -32,7 +32,7 @@ interface ReadyOptions {
  */
 export class ReadyHandler {
   private readonly options: ReadyOptions
-  /** Outgoing frames by node. Replaced after each send, since a cleared Map retains its messages (lib/busy-map.ts). */
+  /** Outgoing frames by node. Replaced after each send, since a cleared Map retains its messages (lib/churn-map.ts). */
   private frames = new Map<string, Frame>()
   /** Responses to idle heartbeats, by node. They wait for another frame, which halves the frames of an idle node. */
   private readonly postponed = new Map<string, PeerMessage[]>()

@@ -106,15 +106,15 @@ export const queuedMax = 50_000
 export const sendersMax = 64
 /** A replica counts as busy for this long after `noteBusy`, in which the calls that have waited can finish. */
 export const busyMs = 2_000
-/** The most steps of a large write in one turn, however little time they take. */
-const partialStepsMax = 16
+/** The most increments of a large write in one turn, however little time they take. */
+const incrementsMax = 16
 /** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
 const gatheredBytesMax = 64 * 1024
 
 const noResults: readonly Applied[] = []
 const divergedReason = 'the leader contradicts entries that were committed here'
 
-interface ApplyBatch {
+interface Committed {
   readonly entries: readonly Entry[]
   readonly responses: readonly Message[]
   next: number
@@ -174,7 +174,7 @@ export class Replica {
   lastSweep = { rows: 0, elapsedMs: 0 }
   /** The last `applyCommitted` stopped in front of a background entry. */
   isAtBackground = false
-  private readonly applyQueue: ApplyBatch[] = []
+  private readonly applyQueue: Committed[] = []
   private busyUntilMs = Number.NEGATIVE_INFINITY
   /** Total size of the entries queued since the apply queue was last empty. */
   gatheredBytes = 0
@@ -575,19 +575,19 @@ export class Replica {
     // A leader may have stepped down in this very turn.
     this.writes.rejectQueued(this.notLeader())
     this.advance({ kind: 'installStarted' })
-    for (const batch of this.applyQueue.splice(0))
-      for (const response of batch.responses) this.raft.step(response)
+    for (const committed of this.applyQueue.splice(0))
+      for (const response of committed.responses) this.raft.step(response)
   }
 
   /**
    * Applies committed entries until `untilMs`, and at least one; true when none is left. It stops in front of a background
-   * entry unless `budget` has time left. Raft is notified after each batch.
+   * entry unless `budget` has time left. Raft is notified after each of its messages.
    */
   applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
     this.isAtBackground = false
     const isThrough = this.applyQueued(untilMs, budget)
-    // End the batch on every path: this turn may freeze the rows for a checkpoint, which must include the last index.
-    this.machine.endBatch()
+    // On every path: this turn may freeze the rows for a checkpoint, which must include the last index.
+    this.machine.writeClock()
     if (isThrough && this.isCaughtUpLeader) this.staleReads.caughtUpAsLeader()
     return isThrough
   }
@@ -596,12 +596,12 @@ export class Replica {
     const firstIndex = this.appliedIndex
     // A backlog of large writes would otherwise end every turn within one, and so hold up all reads and checkpoints.
     const wasPartial = this.isPartial
-    let steps = 0
+    let increments = 0
     if (this.markedAt !== null) return true
-    for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
-      while (batch.next < batch.entries.length) {
+    for (let committed = this.applyQueue[0]; committed !== undefined; committed = this.applyQueue[0]) {
+      while (committed.next < committed.entries.length) {
         if (this.appliedIndex > firstIndex && (wasPartial || this.options.clock.now() > untilMs)) return false
-        const entry = batch.entries[batch.next]!
+        const entry = committed.entries[committed.next]!
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
         else {
@@ -609,14 +609,14 @@ export class Replica {
           return false
         }
         if (this.isPartial) {
-          if (this.options.clock.now() >= untilMs || ++steps === partialStepsMax) return false
+          if (this.options.clock.now() >= untilMs || ++increments === incrementsMax) return false
           continue
         }
-        batch.next++
+        committed.next++
         if (this.halted !== null || this.markedAt !== null) return true
       }
       this.applyQueue.shift()
-      for (const response of batch.responses) this.raft.step(response)
+      for (const response of committed.responses) this.raft.step(response)
       // Only locally durable entries are applied (raft-log.ts), so released entries can be reread from disk.
       this.options.journal.release(this.id, this.raft.doneIndex)
     }

@@ -1,6 +1,6 @@
 /**
  * The undecided read rounds of a node, by their consecutive numbers. A Map would keep every finished round alive until the
- * next full collection (lib/busy-map.ts).
+ * next full collection (lib/churn-map.ts).
  */
 export class RoundTable<Round> {
   private readonly slots: ({ readonly round: Round; readonly tick: number } | null)[]

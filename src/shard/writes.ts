@@ -13,7 +13,7 @@ import type { EntryResult } from '../commands/shared/entry-result.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
-import { BusyMap } from '../lib/busy-map.ts'
+import { ChurnMap } from '../lib/churn-map.ts'
 import type { Random } from '../lib/prng.ts'
 import { shortList } from '../lib/short-list.ts'
 import type { Entry } from '../raft/types.ts'
@@ -56,7 +56,7 @@ export class Writes {
   /** An arena suits entries because they are released in log order. */
   private readonly arena = new Arena()
   private queued: Write[] = []
-  private readonly proposed = new BusyMap<number, Proposed>()
+  private readonly proposed = new ChurnMap<number, Proposed>()
   private readonly runs: LeaderRuns
   /** Too much is uncommitted. The writes try again when an entry has been applied, or at the next tick. */
   isWaitingForSpace = false
@@ -204,7 +204,7 @@ export class Writes {
           this.isWaitingForSpace = true
           break
         }
-        bytes += entries.add(envelope, write, bytesMax, this.options.machine.needsSteps(envelope))
+        bytes += entries.add(envelope, write, bytesMax, this.options.machine.isIncremental(envelope))
       } catch (error) {
         if (!isError(error)) throw error
         write.settle({ ok: false, error, isDefinite: true })

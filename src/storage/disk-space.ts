@@ -60,7 +60,7 @@ export class DiskSpace {
   private heldBytes = 0
   private file: File | null = null
   private isFilling = false
-  private isFileBusy = false
+  private isFileInUse = false
   private isClosed = false
   private fullUntilMs = Number.NEGATIVE_INFINITY
   private cancelCheck: () => void = () => {}
@@ -109,7 +109,7 @@ export class DiskSpace {
   close(): void {
     this.isClosed = true
     this.cancelCheck()
-    if (!this.isFileBusy) this.closeFile()
+    if (!this.isFileInUse) this.closeFile()
   }
 
   /** Moves the periodic check to a shared timer, so that it does not wake an idle process by itself. */
@@ -172,7 +172,7 @@ export class DiskSpace {
   }
 
   private release(): void {
-    if (this.isFileBusy || (this.heldBytes === 0 && this.file === null)) return
+    if (this.isFileInUse || (this.heldBytes === 0 && this.file === null)) return
     this.closeFile()
     try {
       this.options.disk.unlink(reserveName)
@@ -204,10 +204,10 @@ export class DiskSpace {
         return
       }
       const bytes = Math.min(fillBytes, wantedBytes - this.heldBytes)
-      this.isFileBusy = true
+      this.isFileInUse = true
       // Use random data: a compressing or deduplicating file system would allocate no space for zeroes.
       this.file.commit(this.heldBytes, [randomFillSync(new Uint8Array(bytes))], error => {
-        this.isFileBusy = false
+        this.isFileInUse = false
         if (error !== null) {
           this.fillFailed(error)
           return

@@ -54,7 +54,7 @@ export interface ScrubbedJournal {
 }
 
 /** The journal bytes verified per turn of the main thread. */
-const pieceBytes = 128 * 1024
+const chunkBytes = 128 * 1024
 
 export class Scrubber {
   private readonly options: ScrubberOptions
@@ -136,7 +136,7 @@ export class Scrubber {
     let total = 0
     for (const replica of journal.replicas()) {
       for (let from: number | null = 0; from !== null && !this.isClosed; ) {
-        const { next, bytes, broken } = journal.check(replica, from, pieceBytes)
+        const { next, bytes, broken } = journal.check(replica, from, chunkBytes)
         if (broken !== null) {
           this.counters.entriesBroken++
           onBrokenEntry(replica, broken.index, `scrub: ${broken.reason}`)

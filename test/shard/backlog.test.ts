@@ -70,7 +70,7 @@ describe('a shard with a backlog', () => {
     const replica = host.host.replica(1)!
     const outcomes: Settled[] = []
     for (const name of 'abc') {
-      // Each operation is a step of its own.
+      // Each operation is an increment of its own.
       const args = new Array<Buffer>(512).fill(Buffer.from(name.repeat(3)))
       const operations = Array.from({ length: 40 }, (_, position) => ({ command: 'EXISTS', args, position }))
       const request = encodePrepare({

@@ -139,15 +139,15 @@ async function* linesOfFile(directory: string, file: string): AsyncGenerator<str
 /** Node.js's readline is unsuitable, because it also splits at U+2028, which JSON does not escape. */
 async function* linesIn(chunks: AsyncIterable<Uint8Array | string>): AsyncGenerator<string> {
   const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
-  let pieces: string[] = []
+  let parts: string[] = []
   for await (const chunk of chunks) {
     const found = (typeof chunk === 'string' ? chunk : text.decode(chunk, { stream: true })).split('\n')
-    pieces.push(found[0]!)
+    parts.push(found[0]!)
     if (found.length === 1) continue
-    yield pieces.join('')
+    yield parts.join('')
     yield* found.slice(1, -1)
-    pieces = [found.at(-1)!]
+    parts = [found.at(-1)!]
   }
-  const last = pieces.join('')
+  const last = parts.join('')
   if (last !== '') yield last
 }

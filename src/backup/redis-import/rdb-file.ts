@@ -37,22 +37,22 @@ async function peek(
   source: Source,
   bytes: number,
 ): Promise<{ head: string; content: AsyncIterable<Buffer> }> {
-  const pieces = source[Symbol.asyncIterator]()
+  const chunks = source[Symbol.asyncIterator]()
   const read = async () => {
-    const { done, value } = await pieces.next()
+    const { done, value } = await chunks.next()
     return done === true ? null : Buffer.isBuffer(value) ? value : Buffer.from(value)
   }
   let first = Buffer.alloc(0)
   while (first.length < bytes) {
-    const piece = await read()
-    if (piece === null) break
-    first = Buffer.concat([first, piece])
+    const chunk = await read()
+    if (chunk === null) break
+    first = Buffer.concat([first, chunk])
   }
   async function* content(): AsyncGenerator<Buffer> {
     try {
-      for (let piece: Buffer | null = first; piece !== null; piece = await read()) yield piece
+      for (let chunk: Buffer | null = first; chunk !== null; chunk = await read()) yield chunk
     } finally {
-      await pieces.return?.()
+      await chunks.return?.()
     }
   }
   return { head: first.toString('latin1', 0, bytes), content: content() }

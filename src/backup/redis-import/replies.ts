@@ -1,4 +1,4 @@
-import { PieceReader } from '../../lib/piece-reader.ts'
+import { ChunkReader } from '../../lib/chunk-reader.ts'
 
 /** A RESP2 reply. A status is a string, and a bulk string is a Buffer. */
 export type RedisReply = string | number | Buffer | null | ErrorReply | readonly RedisReply[]
@@ -30,7 +30,7 @@ const depthMax = 16
 const integer = /^-?\d{1,19}$/
 
 /** Bulk strings are views of the pushed buffers. `push` throws NotRedis. */
-export class ReplyParser extends PieceReader {
+export class ReplyParser extends ChunkReader {
   private readonly onReply: (reply: RedisReply) => void
   /** The incomplete arrays, outermost first. */
   private readonly open: { readonly items: RedisReply[]; readonly length: number }[] = []

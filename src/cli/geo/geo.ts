@@ -216,11 +216,11 @@ async function readFile(text: string, columns: GeoColumns): Promise<GeoFile> {
 async function textIn({ options: { file } }: Input, { stdin }: Shell): Promise<string> {
   const stream = file === undefined ? stdin.stream : createReadStream(String(file))
   if (stream === null) throw new UsageError(['standard input is not available at the prompt; use --file'])
-  const pieces: Buffer[] = []
+  const chunks: Buffer[] = []
   try {
-    for await (const piece of stream) pieces.push(Buffer.from(piece as Buffer))
+    for await (const chunk of stream) chunks.push(Buffer.from(chunk as Buffer))
   } catch (error) {
     throw new UsageError([`--file ${file}: ${systemReason(error)}`])
   }
-  return textOf(Buffer.concat(pieces))
+  return textOf(Buffer.concat(chunks))
 }

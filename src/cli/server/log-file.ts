@@ -9,7 +9,7 @@ import { LogWriter } from '../../lib/log-writer.ts'
 
 /** A node's current and rotated log files together take at most twice this size. */
 export const logFileBytesMax = 16 * 2 ** 20
-/** A longer line is passed on in pieces. */
+/** A longer line is passed on in parts. */
 const lineBytesMax = 64 * 1024
 
 export class LogFile {

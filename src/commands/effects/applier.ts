@@ -5,7 +5,7 @@
  * change nothing, and the leader runs their writes again.
  *
  * The chunks of a large write wait in rows of their own, so checkpoints and snapshots may fall between them. Its last entry
- * moves them into place in steps. The replica serves no read and starts no checkpoint until the last step.
+ * moves them into place in increments. The replica serves no read and starts no checkpoint until the last one.
  */
 import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
@@ -15,7 +15,7 @@ import { numberKey, prefixes, readCount, systemRows, writeCount } from '../../ke
 import { Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Steps } from '../../lib/steps.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import type { Envelope } from '../machine/envelope.ts'
 import type { Applied } from '../machine/operations.ts'
 import { decodeResult } from '../shared/entry-result.ts'
@@ -50,8 +50,8 @@ export interface AppliedEffects {
   readonly revision: number
 }
 
-/** The changes of one step, which takes a millisecond or two. */
-const stepChangesMax = 512
+/** The changes of one increment, which takes a millisecond or two. */
+const incrementChangesMax = 512
 
 const chunkRow = (number: number) => prefixes.chunk + numberKey(number)
 
@@ -87,16 +87,16 @@ export class EffectsApplier implements ChangeVisitor {
   }
 
   /** `revision` is the lowest that the entry may have. Throws CORRUPT. */
-  *apply(entry: Entry, revision: number): Steps<AppliedEffects> {
+  *apply(entry: Entry, revision: number): Pausable<AppliedEffects> {
     try {
-      return yield* this.stepsOf(entry, revision)
+      return yield* this.applyChecked(entry, revision)
     } catch (error) {
       if (!(error instanceof Malformed)) throw error
       throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })
     }
   }
 
-  private *stepsOf({ index, term, data }: Entry, revisionMin: number): Steps<AppliedEffects> {
+  private *applyChecked({ index, term, data }: Entry, revisionMin: number): Pausable<AppliedEffects> {
     const head = readHead(data)
     if (head.chunks !== this.chunks) this.dropChunks()
     // One leader wrote all entries of a term, and an index has one entry in it. So only the chunks came in between, and
@@ -150,14 +150,14 @@ export class EffectsApplier implements ChangeVisitor {
   }
 
   /** Leaves the chunks of the result. */
-  private *applyChunks(): Steps<void> {
+  private *applyChunks(): Pausable<void> {
     for (let number = 0; number < this.chunks; number++) {
       const chunk = this.chunkAt(number)
       if (chunk === null) throw new Malformed(`chunk ${number} is missing`)
       if (chunk.kind !== 'changes') return
       this.options.base.delete(chunkRow(number))
       for (const reader = new ChangeReader(chunk.body); !reader.isAtEnd; yield)
-        for (let left = stepChangesMax; left > 0 && !reader.isAtEnd; left--) reader.next(this)
+        for (let left = incrementChangesMax; left > 0 && !reader.isAtEnd; left--) reader.next(this)
     }
   }
 

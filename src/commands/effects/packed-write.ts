@@ -9,7 +9,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { Steps } from '../../lib/steps.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import { varintBytes } from '../../lib/varint.ts'
 import type { Command, CommandTable } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
@@ -18,24 +18,24 @@ import type { ResolvedCall } from '../shared/resolved-call.ts'
 import { parseSpanningCall } from '../table.ts'
 
 /** Packing this many arguments takes a few milliseconds. */
-const stepArgumentsMax = 32_768
+const incrementArgumentsMax = 32_768
 
 /** Scripts are not packed, because SCRIPT KILL must recognize them. */
-export function mayBePacked({ steps }: ResolvedCall): boolean {
-  return steps.every(({ command }) => isPlain(command))
+export function mayBePacked({ statements }: ResolvedCall): boolean {
+  return statements.every(({ command }) => isPlain(command))
 }
 
 function isPlain({ redis, keys, isGuard }: Command): boolean {
   return isGuard === true || (redis !== undefined && redis.group !== 'scripting' && keys !== 'every-shard')
 }
 
-export function* packWrite({ command, args, keys }: ResolvedCall): Steps<Bytes[]> {
+export function* packWrite({ command, args, keys }: ResolvedCall): Pausable<Bytes[]> {
   let bytes = varintBytes(args.length)
   for (const { length } of args) bytes += varintBytes(length) + length
   const writer = new ByteWriter(bytes + 8)
   writer.varint(args.length)
   for (let i = 0; i < args.length; i++) {
-    if (i % stepArgumentsMax === 0) yield
+    if (i % incrementArgumentsMax === 0) yield
     writer.sized(args[i]!)
   }
   return [keys[0]!, fromLatin1(command.name), writer.finish()]

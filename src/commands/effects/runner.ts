@@ -82,9 +82,9 @@ export class JobRunner {
     let call: Command
     let operations: Operation[]
     try {
-      const { command, steps } = unpackWrite(packed, this.table, job.database)
+      const { command, statements } = unpackWrite(packed, this.table, job.database)
       call = command
-      operations = steps.map(step => prepareOperation(step.command, step.args, context))
+      operations = statements.map(statement => prepareOperation(statement.command, statement.args, context))
     } catch (error) {
       if (!isRejection(error)) throw error
       return onlyResult(rejectionOf(error, job.revision), true)

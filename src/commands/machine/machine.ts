@@ -19,8 +19,8 @@ import type { Locks } from '../../keyspace/transactions/locks.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import { indexIn } from '../../lib/short-list.ts'
-import type { Steps } from '../../lib/steps.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
 import { effectsLevel } from '../effects/job.ts'
@@ -80,8 +80,8 @@ export class StateMachine {
   private readonly events = new KeyEvents()
   private readonly operations: OperationRunner
   private readonly effects: EffectsApplier
-  /** The rest of an entry that is applied in steps, and its changes so far. */
-  private steps: Steps<readonly Applied[]> | null = null
+  /** The rest of an entry that is applied in increments, and its changes so far. */
+  private paused: Pausable<readonly Applied[]> | null = null
   private readonly watched: WatchedChanges
   /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
@@ -94,7 +94,7 @@ export class StateMachine {
   private raised = 0
   private markedIndex = 0
   private clockMs = 0
-  private isInBatch = false
+  private isClockUnwritten = false
   /**
    * A database that is known to be marked as used in the rows, or 0. It stays valid when a snapshot replaces them, because
    * a snapshot is a later state and no mark is ever removed.
@@ -136,7 +136,7 @@ export class StateMachine {
 
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
-    this.steps = null
+    this.paused = null
     this.watched.clear()
     this.rows.discard()
     this.rows.forgetGaps()
@@ -185,20 +185,21 @@ export class StateMachine {
   }
 
   /**
-   * Like `apply`, but returns the result of each write, and defers the clock row to `endBatch` and the rows of sessions to
+   * Like `apply`, but returns the result of each write, and defers the clock row to `writeClock` and the rows of sessions to
    * `flush`. The rows must not be checkpointed until then. If `isPartial` is true afterward, it must be called again with
    * the same entry.
    */
   applyInBatch(index: number, bytes: Bytes, term: number): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
-    if (this.steps !== null) return this.takeStep(this.steps)
-    if (isEffectsEntry(bytes)) return this.takeStep(this.applyEffects(index, bytes, term))
+    if (this.paused !== null) return this.resume(this.paused)
+    if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
     const only = envelopes.length === 1 ? envelopes[0] : null
     this.effects.interrupt(only)
     // In a batch, watches could read the earlier writes during a pause, before the shard has their revisions.
-    if (only != null && this.needsSteps(only)) return this.takeStep(this.applyInSteps(index, term, only))
+    if (only != null && this.isIncremental(only))
+      return this.resume(this.applyIncrementally(index, term, only))
     const results = new Array<Applied>(envelopes.length)
     for (let i = 0; i < envelopes.length; i++)
       results[i] = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
@@ -213,36 +214,36 @@ export class StateMachine {
       writeCount(this.base, systemRows.raised, this.raised)
     }
     this.lastIndex = index
-    this.isInBatch = true
+    this.isClockUnwritten = true
   }
 
   /** A large write is only partly in the rows. Until it is complete, they must not be read or checkpointed. */
   get isPartial(): boolean {
-    return this.steps !== null
+    return this.paused !== null
   }
 
-  private takeStep(steps: Steps<readonly Applied[]>): readonly Applied[] {
-    this.steps = steps
-    const step = steps.next()
-    if (step.done !== true) return []
-    this.steps = null
-    return step.value
+  private resume(work: Pausable<readonly Applied[]>): readonly Applied[] {
+    this.paused = work
+    const next = work.next()
+    if (next.done !== true) return []
+    this.paused = null
+    return next.value
   }
 
-  private *applyEffects(index: number, data: Bytes, term: number): Steps<readonly Applied[]> {
+  private *applyEffects(index: number, data: Bytes, term: number): Pausable<readonly Applied[]> {
     const revisionMin = index + this.raised
     const { results, revision } = yield* this.effects.apply({ index, term, data }, revisionMin)
     this.endEntry(index, revision - revisionMin)
     return results
   }
 
-  /** Whether the write is applied in steps, provided that it has an entry of its own. */
-  needsSteps({ operations, database = 0 }: Envelope): boolean {
+  /** Whether the write is applied in increments, provided that it has an entry of its own. */
+  isIncremental({ operations, database = 0 }: Envelope): boolean {
     return operations.length === 1 && database === 0 && isLargeRequest(operations[0]!, this.locks)
   }
 
   /** Does the same as `applyWrite`. */
-  private *applyInSteps(index: number, term: number, envelope: Envelope): Steps<readonly Applied[]> {
+  private *applyIncrementally(index: number, term: number, envelope: Envelope): Pausable<readonly Applied[]> {
     const { session, level = 1 } = envelope
     const { command: name, args } = envelope.operations[0]!
     const revision = index + this.raised
@@ -251,9 +252,9 @@ export class StateMachine {
     const isNew = session === null || this.keyspace.sessions.check(session, nowMs, level).kind === 'new'
     const standIn = isNew ? yield* runAhead(command, args, this.participant) : command
     const applied = this.applyEnvelope(revision, envelope, [standIn], nowMs)
-    // Running the piece may have used up a step.
+    // Running the piece may have used up an increment.
     yield
-    yield* this.rows.commitInSteps((row, value) => {
+    yield* this.rows.commitIncrementally((row, value) => {
       this.noteRow(row, value)
       this.watched.add(row, value, this.events.of(row))
     }, transactionLimits.stepItemsMax)
@@ -300,9 +301,9 @@ export class StateMachine {
     return applied
   }
 
-  endBatch(): void {
-    if (!this.isInBatch) return
-    this.isInBatch = false
+  writeClock(): void {
+    if (!this.isClockUnwritten) return
+    this.isClockUnwritten = false
     // No command reads or writes this row, so it can bypass the overlay.
     const row = new Uint8Array(16)
     writeNumber(row, 0, this.clockMs)
@@ -312,7 +313,7 @@ export class StateMachine {
 
   /** Writes all state that is only in memory to the rows. */
   flush(): void {
-    this.endBatch()
+    this.writeClock()
     this.keyspace.sessions.store.flush()
   }
 

@@ -46,7 +46,7 @@ export class Budget {
 }
 
 /** The fixed cost of a run, most of which is resetting the memory. */
-const runSteps = 5_000
+const runStatements = 5_000
 export const scriptStepsMax: number = luaLimits.stepsMax
 const errorTextCharsMax = 64 * 1024
 
@@ -204,7 +204,7 @@ export function runScript(
   seedRandom(() => host.seed())
   const work = () => {
     lua.state = state
-    lua.spend(runSteps)
+    lua.spend(runStatements)
     lua.getItem(registryIndex, registry.globals)
     setList(lua, 'KEYS', input.keys)
     setList(lua, 'ARGV', input.args)

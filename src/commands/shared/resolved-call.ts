@@ -30,7 +30,7 @@ export class ResolvedCall {
   }
 
   /** The commands that the call runs: its operations, or else itself. */
-  get steps(): readonly ResolvedCall[] {
+  get statements(): readonly ResolvedCall[] {
     return this.operations ?? [this]
   }
 }

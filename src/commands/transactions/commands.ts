@@ -2,7 +2,7 @@
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
-import { runToEnd } from '../../lib/steps.ts'
+import { runToEnd } from '../../lib/pausable.ts'
 import { type Command, read, write } from '../command.ts'
 import {
   decodeCommit,

@@ -1,12 +1,12 @@
 /**
- * A request with a large piece would block each replica for up to a second, so the state machine applies it in steps
+ * A request with a large piece would block each replica for up to a second, so the state machine applies it in increments
  * (machine/machine.ts). Only the timing changes: it has the same result as without pauses, at every feature level.
  */
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import { type Bytes, latin1Of } from '../../lib/bytes.ts'
-import type { Steps } from '../../lib/steps.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import type { Command, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { commit, finish, prepare } from './commands.ts'
@@ -29,9 +29,9 @@ export function* runAhead(
   command: Command,
   args: readonly Bytes[],
   participant: Participant,
-): Steps<Command> {
+): Pausable<Command> {
   try {
-    const reply = yield* stepsOf(command, args, participant)
+    const reply = yield* workOf(command, args, participant)
     return { ...command, run: () => reply }
   } catch (error) {
     return {
@@ -43,7 +43,7 @@ export function* runAhead(
   }
 }
 
-function stepsOf({ name }: Command, args: readonly Bytes[], participant: Participant): Steps<Reply> {
+function workOf({ name }: Command, args: readonly Bytes[], participant: Participant): Pausable<Reply> {
   if (name === prepare.name) return participant.prepare(decodePrepare(args))
   return name === commit.name
     ? participant.commit(decodeCommit(args))

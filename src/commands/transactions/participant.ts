@@ -19,7 +19,7 @@ import { expiresWithin, Removals } from '../../keyspace/transactions/versions.ts
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
-import { runToEnd, type Steps } from '../../lib/steps.ts'
+import { type Pausable, runToEnd } from '../../lib/pausable.ts'
 import type { CommandTable, Reply } from '../command.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { rejectedReply } from '../server/exec.ts'
@@ -121,7 +121,7 @@ export class Participant {
   // --- The protocol -----------------------------------------------------------------------------------------------------
 
   /** Responds with the piece's revision and replies, or with its rejection. Throws LOCKED, CONFLICT, OVERLOADED. */
-  *prepare(request: Prepare): Steps<Reply> {
+  *prepare(request: Prepare): Pausable<Reply> {
     const { id, primaryShard, step, isDry, unless } = request
     if (unless !== undefined && this.hasApplied(unless)) return responseOf([0], emptyBytes)
     const held = this.locks.holders.get(id)
@@ -150,7 +150,7 @@ export class Participant {
   }
 
   /** Throws LOCKED, CONFLICT and the piece's rejection. None of them decides the outcome. */
-  *commit(request: Commit): Steps<Reply> {
+  *commit(request: Commit): Pausable<Reply> {
     const { id, note, expected, isDry, participants } = request
     const outcome = outcomeIn(this.rows, id)
     if (outcome?.isCommitted === true) return committedReply({ id, note, replies: emptyBytes })
@@ -170,7 +170,7 @@ export class Participant {
    * Cannot fail. The piece runs with its own time, seed and level, on keys that have not changed, so it does what it did
    * in PREPARE. The one exception is an append to a stream that was deleted meanwhile, which is dropped with the stream.
    */
-  *finish({ id, verdict, revision }: Finish): Steps<Reply> {
+  *finish({ id, verdict, revision }: Finish): Pausable<Reply> {
     const held = this.locks.holders.get(id)
     if (held === undefined || (verdict === 'release' && held.revision !== revision)) return done
     // A duplicate of PREPARE that arrives after FINISH has another revision, so it is never applied.
@@ -179,7 +179,7 @@ export class Participant {
       const runner = this.runner()
       for (const operation of piece.operations) {
         runner.run(piece, operation)
-        if (runner.endsStep(operation)) yield
+        if (runner.endsIncrement(operation)) yield
       }
       this.noteTransacted()
     }

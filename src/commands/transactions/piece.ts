@@ -10,8 +10,8 @@ import { type KeyLocks, transactionArena } from '../../keyspace/transactions/row
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import { Prng } from '../../lib/prng.ts'
-import type { Steps } from '../../lib/steps.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import type { Operation } from '../machine/envelope.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
@@ -161,7 +161,7 @@ export class PieceRunner {
   /** Called when a key is first accessed, and again if that access was shared and the key is now written. */
   onLock: ((key: string, isExclusive: boolean, isFirst: boolean) => void) | null = null
   expiryObserver: ExpiryObserver | null = null
-  private stepArguments = 0
+  private incrementArguments = 0
   private readonly accessed = new Map<string, boolean>()
   private readonly keyspace: Keyspace
   private readonly rows: Overlay
@@ -193,7 +193,7 @@ export class PieceRunner {
   }
 
   /** Returns the encoded replies. Throws the rejection that fails the piece, and what `onLock` throws. */
-  *runAll(piece: Piece, max: number = limits.replyBytesMax): Steps<Bytes> {
+  *runAll(piece: Piece, max: number = limits.replyBytesMax): Pausable<Bytes> {
     const writer = new ByteWriter()
     let elements = 0
     for (const operation of piece.operations) {
@@ -208,16 +208,16 @@ export class PieceRunner {
         })
       elements += elementsOf(reply)
       if (piece.level >= largestLimitsLevel) checkReplyElements(elements, max, 'read less in one transaction')
-      if (this.endsStep(operation)) yield
+      if (this.endsIncrement(operation)) yield
     }
     return writer.finish()
   }
 
   /** Counts an operation that has run, and returns whether it is time for a pause. */
-  endsStep({ args }: Operation): boolean {
-    this.stepArguments += args.length
-    if (this.stepArguments < transactionLimits.stepItemsMax) return false
-    this.stepArguments = 0
+  endsIncrement({ args }: Operation): boolean {
+    this.incrementArguments += args.length
+    if (this.incrementArguments < transactionLimits.stepItemsMax) return false
+    this.incrementArguments = 0
     return true
   }
 

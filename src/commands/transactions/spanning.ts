@@ -14,7 +14,7 @@ import { integerBytes } from '../shared/integer.ts'
 import { checkOneSlot } from '../shared/one-slot.ts'
 import { count, done, nil } from '../shared/replies.ts'
 import { argsOfPart } from '../shared/scatter.ts'
-import { keysByShard, type Step } from './split.ts'
+import { keysByShard, type Statement } from './split.ts'
 import { dumpKey, putKey } from './transfer.ts'
 
 export interface Request extends Operation {
@@ -28,15 +28,15 @@ export interface Request extends Operation {
 export type Sequence<Result = Reply> = Generator<readonly Request[], Result, readonly Reply[]>
 
 /** The sequence throws the command's rejection. */
-export function sequenceOf(step: Step, shardCount: number): Sequence {
-  const { command, args } = step
+export function sequenceOf(statement: Statement, shardCount: number): Sequence {
+  const { command, args } = statement
   const [source, destination] = args as [Bytes, Bytes]
-  if (command.gather !== undefined) return scatter(step, command.name, shardCount)
+  if (command.gather !== undefined) return scatter(statement, command.name, shardCount)
   if (command.name === 'SORT') return sortAndStore(args, command.destination!(args)!)
   if (command.across !== undefined) return follow(planAcross(command, args, shardCount), command.name)
   switch (command.name) {
     case 'MSETNX':
-      return setIfAllMissing(step, shardCount)
+      return setIfAllMissing(statement, shardCount)
     case 'RENAME':
     case 'RENAMENX':
       return rename(source, destination, command.name === 'RENAME')
@@ -51,7 +51,7 @@ export function sequenceOf(step: Step, shardCount: number): Sequence {
     case 'SMOVE':
       return moveMember(source, destination, args[2]!)
     default:
-      return rejectSpan(step.keys)
+      return rejectSpan(statement.keys)
   }
 }
 
@@ -103,11 +103,11 @@ function* exists(key: Bytes, wanted?: string): Sequence<boolean> {
   return true
 }
 
-function* scatter(step: Step, name: string, shardCount: number): Sequence {
-  const { command, args } = step
+function* scatter(statement: Statement, name: string, shardCount: number): Sequence {
+  const { command, args } = statement
   for (const precondition of command.preconditions?.(args) ?? []) yield* send(precondition)
   const parts: GatherPart[] = []
-  for (const positions of keysByShard(step, shardCount).values())
+  for (const positions of keysByShard(statement, shardCount).values())
     parts.push({
       positions,
       reply: yield* send({ command: name, args: argsOfPart(command, args, positions) }),
@@ -115,11 +115,11 @@ function* scatter(step: Step, name: string, shardCount: number): Sequence {
   return command.gather?.(parts, args) ?? done
 }
 
-function* setIfAllMissing(step: Step, shardCount: number): Sequence {
-  const { keys } = step
-  for (const positions of keysByShard(step, shardCount).values())
+function* setIfAllMissing(statement: Statement, shardCount: number): Sequence {
+  const { keys } = statement
+  for (const positions of keysByShard(statement, shardCount).values())
     if (!isZero(yield* send({ command: 'EXISTS', args: positions.map(at => keys[at]!) }))) return count(0)
-  yield* scatter(step, 'MSET', shardCount)
+  yield* scatter(statement, 'MSET', shardCount)
   return count(1)
 }
 

@@ -9,10 +9,10 @@ import { argsOfPart, mergeItems } from '../shared/scatter.ts'
 import { isRejection, type PieceOperation } from './piece.ts'
 
 /** One command of a transaction. */
-export type Step = ResolvedCall
+export type Statement = ResolvedCall
 
 /** Returns the positions of a call's keys, by shard. */
-export function keysByShard({ slots }: Step, shardCount: number): Map<number, number[]> {
+export function keysByShard({ slots }: Statement, shardCount: number): Map<number, number[]> {
   const byShard = new Map<number, number[]>()
   for (const [position, slot] of slots.entries()) {
     const shard = shardOfSlot(slot, shardCount)
@@ -27,7 +27,7 @@ export function keysByShard({ slots }: Step, shardCount: number): Map<number, nu
  * Replicas can pause only between operations, so a command with very many keys becomes several in each shard. Earlier
  * releases reject such a command, so no session holds the replies of another division.
  */
-function inSteps(byShard: ReadonlyMap<number, number[]>): [shard: number, positions: number[]][] {
+function inIncrements(byShard: ReadonlyMap<number, number[]>): [shard: number, positions: number[]][] {
   const { stepItemsMax: size } = transactionLimits
   const groups: [number, number[]][] = []
   for (const [shard, positions] of byShard)
@@ -36,7 +36,7 @@ function inSteps(byShard: ReadonlyMap<number, number[]>): [shard: number, positi
   return groups
 }
 
-/** One shard's part of a step: its index in that shard's piece, and the positions of its keys. */
+/** One shard's part of a statement: its index in that shard's piece, and the positions of its keys. */
 interface Part {
   readonly shard: number
   readonly index: number
@@ -46,34 +46,35 @@ interface Part {
 export class Split {
   /** The operations of each shard, in ascending order of shards. */
   readonly pieces: ReadonlyMap<number, readonly PieceOperation[]>
-  /** True if a step carries data from one shard to another. The pieces then only tell which shards are involved. */
+  /** True if a statement carries data from one shard to another. The pieces then only tell which shards are involved. */
   readonly hasDataFlow: boolean
-  /** True if `combine` can reject a step that succeeded in each shard, because its whole reply is too large. */
+  /** True if `combine` can reject a statement that succeeded in each shard, because its whole reply is too large. */
   readonly mayOverflow: boolean
-  readonly steps: readonly Step[]
+  readonly statements: readonly Statement[]
   private readonly parts: readonly (readonly Part[])[]
 
-  constructor(steps: readonly Step[], shardCount: number) {
+  constructor(statements: readonly Statement[], shardCount: number) {
     const pieces = new Map<number, PieceOperation[]>()
     let hasDataFlow = false
-    this.steps = steps
-    this.parts = steps.map((step, position) => {
-      const { command } = step
-      const byShard = keysByShard(step, shardCount)
+    this.statements = statements
+    this.parts = statements.map((statement, position) => {
+      const { command } = statement
+      const byShard = keysByShard(statement, shardCount)
       const isDivided =
         byShard.size > 1 && command.gather !== undefined && command.preconditions === undefined
       hasDataFlow ||= byShard.size > 1 && !isDivided
-      const groups = isDivided && step.args.length > limits.argumentsMax ? inSteps(byShard) : [...byShard]
+      const groups =
+        isDivided && statement.args.length > limits.argumentsMax ? inIncrements(byShard) : [...byShard]
       return groups.map(([shard, positions]) => {
         const operations = pieces.get(shard) ?? []
         pieces.set(shard, operations)
-        const args = isDivided ? argsOfPart(command, step.args, positions) : step.args
+        const args = isDivided ? argsOfPart(command, statement.args, positions) : statement.args
         return { shard, index: operations.push({ command: command.name, args, position }) - 1, positions }
       })
     })
     this.pieces = new Map([...pieces].sort(([a], [b]) => a - b))
     this.hasDataFlow = hasDataFlow
-    this.mayOverflow = steps.some(
+    this.mayOverflow = statements.some(
       ({ command }, i) => command.gather === mergeItems && this.parts[i]!.length > 1,
     )
   }
@@ -83,9 +84,9 @@ export class Split {
     return [...this.pieces.keys()].at(-1)!
   }
 
-  /** Returns one reply per step, given the replies of each piece. */
+  /** Returns one reply per statement, given the replies of each piece. */
   combine(replies: ReadonlyMap<number, readonly Reply[]>): Reply[] {
-    return this.steps.map(({ command, args }, i) => {
+    return this.statements.map(({ command, args }, i) => {
       const parts = this.parts[i]!.map(({ shard, index, positions }) => ({
         positions,
         reply: replies.get(shard)![index]!,

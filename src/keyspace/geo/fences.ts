@@ -165,7 +165,7 @@ export class Fences {
   }
 
   /** True when the entry has used half of its event budget. Resumable work should then stop. */
-  get isBusy(): boolean {
+  get isAtLimit(): boolean {
     return this.entry.revision === this.keys.revision && this.entry.events >= fenceLimits.eventsMax / 2
   }
 
@@ -204,7 +204,7 @@ export class Fences {
     let visited = 0
     let after: string | null = creation.after
     for (const { id, ...object } of objects) {
-      if (visited === objectsMax || this.isBusy) {
+      if (visited === objectsMax || this.isAtLimit) {
         this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after }))
         return visited
       }

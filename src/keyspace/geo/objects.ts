@@ -296,7 +296,7 @@ export class GeoObjects {
     }
     let dropped = 0
     for (const [id, object] of gone) {
-      if (this.fences.isBusy) return { dropped, after: before }
+      if (this.fences.isAtLimit) return { dropped, after: before }
       before = id
       this.loadToChange(namespace, id)
       if (!this.keys.isExpired(object.expiresAtMs)) dropped++
@@ -309,7 +309,7 @@ export class GeoObjects {
   startFences(objectsMax: number, skipsLocked = false): number {
     let visited = 0
     for (const fence of this.fences.unfinished()) {
-      if (visited >= objectsMax || this.fences.isBusy) break
+      if (visited >= objectsMax || this.fences.isAtLimit) break
       if (skipsLocked && this.fences.isLocked(fence.namespace)) continue
       visited += 1 + this.fences.start(fence, this.behind(fence), objectsMax - visited)
     }

@@ -1,6 +1,6 @@
 import { Arena } from '../../lib/arena.ts'
 import { type Bytes, onHeapBytesMax } from '../../lib/bytes.ts'
-import type { Steps } from '../../lib/steps.ts'
+import type { Pausable } from '../../lib/pausable.ts'
 import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
 import { KeyOrder } from './key-order.ts'
 import { getReplaced, type RecordStore, type RecordWriter, type RowStore } from './row-store.ts'
@@ -56,7 +56,7 @@ export class Overlay implements RowStore {
   private readonly recordWrites: ((records: RecordWriter) => void)[] = []
   /**
    * By database and namespace, a range in which the base has no row. Deleted rows stay in the memtable as tombstones until the next
-   * checkpoint; without this, each step of draining a range would skip the tombstones of all earlier steps again.
+   * checkpoint; without this, each round of draining a range would skip the tombstones of all earlier rounds again.
    * Invariant: every put into a drained namespace goes through `commit`, which shortens the gap that it falls into.
    */
   private readonly gaps = new Map<number, { readonly from: string; to: string }>()
@@ -239,11 +239,11 @@ export class Overlay implements RowStore {
     this.commitFrom(0, before)
   }
 
-  /** Like `commit`. The base must not be read between the steps, because it has only some of the writes. */
-  *commitInSteps(before: BeforeCommit, stepRowsMax: number): Steps<void> {
+  /** Like `commit`. The base must not be read between the increments, because it has only some of the writes. */
+  *commitIncrementally(before: BeforeCommit, incrementRowsMax: number): Pausable<void> {
     let from = 0
-    for (; from + stepRowsMax < this.count; from += stepRowsMax) {
-      this.commitRows(from, from + stepRowsMax, before)
+    for (; from + incrementRowsMax < this.count; from += incrementRowsMax) {
+      this.commitRows(from, from + incrementRowsMax, before)
       yield
     }
     this.commitFrom(from, before)

@@ -12,7 +12,7 @@ export const transactionLimits = {
   pieceBytesMax: 9 * 1024 * 1024,
   /** The arguments of one shard's commands. */
   pieceArgumentsMax: 200_000,
-  /** Replicas apply a piece of this size in steps, each with this many arguments or rows, which take a few milliseconds. */
+  /** Replicas apply a piece of this size in increments, each with this many arguments or rows, which take a few milliseconds. */
   largePieceBytes: 32 * 1024,
   stepItemsMax: 512,
   /**

@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import { BusyMap } from '../../lib/busy-map.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { ChurnMap } from '../../lib/churn-map.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { decodePrepared, type KeyLocks, type PreparedPiece, preparedIn } from './rows.ts'
 
@@ -11,7 +11,7 @@ type SoleClaim<Owner> = readonly [owner: Owner, isExclusive: boolean]
 
 /** A table of shared and exclusive claims on keys. */
 export class KeyClaims<Owner> {
-  private readonly byKey = new BusyMap<string, SoleClaim<Owner> | Map<Owner, boolean>>()
+  private readonly byKey = new ChurnMap<string, SoleClaim<Owner> | Map<Owner, boolean>>()
 
   /** The number of claimed keys. */
   get size(): number {
@@ -62,7 +62,7 @@ export class KeyClaims<Owner> {
  * Invariant: between entries, the index equals what `reload` would build. It is therefore the same on all replicas.
  */
 export class Locks {
-  readonly holders = new BusyMap<string, Holder>()
+  readonly holders = new ChurnMap<string, Holder>()
   keys = new KeyClaims<string>()
 
   /** The number of prepared pieces. */

@@ -11,7 +11,7 @@
  * written.
  */
 import type { Duplex } from 'node:stream'
-import { BusyMap } from '../../lib/busy-map.ts'
+import { ChurnMap } from '../../lib/churn-map.ts'
 import {
   ConnectionError,
   encodeHeaderFrames,
@@ -78,7 +78,7 @@ export abstract class Connection {
   abstract readonly isServer: boolean
   readonly socket: Duplex
   protected readonly output: Output
-  protected readonly streams = new BusyMap<number, Stream>()
+  protected readonly streams = new ChurnMap<number, Stream>()
   /** ID of the last stream that was opened. */
   protected lastStream = 0
   /** ID of the last stream that was opened before draining started. */
@@ -94,7 +94,7 @@ export abstract class Connection {
   private readonly decoder = new HeaderDecoder({ listBytesMax: headerListBytesMax })
   private hasSettings = false
   /** Streams whose final frame is queued but not yet written. */
-  private readonly ending = new BusyMap<number, Stream>()
+  private readonly ending = new ChurnMap<number, Stream>()
   private readonly blocked = new Set<Stream>()
   private continued: Continued | null = null
   /** The connection's send window and receive window. */

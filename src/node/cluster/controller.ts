@@ -81,7 +81,7 @@ export class Controller {
     readonly facts: string
     readonly target: RebalancePlan['target']
   } | null = null
-  private readonly busy = new Set<string>()
+  private readonly inProgress = new Set<string>()
   /** When the planning round in progress started. */
   private planningSinceMs = Number.NEGATIVE_INFINITY
   private lastRoundMs = Number.NEGATIVE_INFINITY
@@ -246,11 +246,11 @@ export class Controller {
 
   /** Runs `work` unless work of that name is in progress. A failure is logged, and the next round retries. */
   private once(name: string, work: () => Promise<void>): void {
-    if (this.busy.has(name)) return
-    this.busy.add(name)
+    if (this.inProgress.has(name)) return
+    this.inProgress.add(name)
     work()
       .catch((error: Error) => this.options.log.warn(`${name} failed`, { error: error.message }))
-      .finally(() => this.busy.delete(name))
+      .finally(() => this.inProgress.delete(name))
   }
 
   // --- A shard's leader ---------------------------------------------------------------------------------------------

@@ -251,8 +251,8 @@ export class ClusterView {
     }
     const isOpen = [...metadata.shards.values()].some(record => record.operation !== null)
     const isDraining = metadata.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
-    const isBusy = plan.movesLeft > 0 || isOpen || plan.operations.length > 0 || isDraining
-    if (!isBusy) {
+    const isMoving = plan.movesLeft > 0 || isOpen || plan.operations.length > 0 || isDraining
+    if (!isMoving) {
       this.run = null
       return { ...idle, state: metadata.isPaused ? 'paused' : 'idle' }
     }

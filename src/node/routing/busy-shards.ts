@@ -7,7 +7,7 @@ const queryIntervalMs = 250
 
 /**
  * Knows which shards are busy: working through a backlog or on one long call. A call whose timeout ends then has only been
- * waiting for its turn, so it gets more time. A shard without a leader or a quorum is not busy, and its calls time out.
+ * waiting in line, so it gets more time. A shard without a leader or a quorum is not busy, and its calls time out.
  */
 export class BusyShards {
   private readonly options: Pick<ShardContext, 'host' | 'peers' | 'clock' | 'addressOf'>

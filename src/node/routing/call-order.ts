@@ -15,7 +15,7 @@ export class CallOrder {
   private readonly queues = new QueueTable()
 
   /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
-  enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Turn {
+  enter(shard: number, term: number | null, isRead = false, isAtFollower = false): Ticket {
     let queue = this.queues.get(shard)
     if (queue === null) {
       queue = {
@@ -40,7 +40,7 @@ export class CallOrder {
     queue.isAtFollower = isAtFollower
     // A read that changes the replica waits like a write. After a write, it waits anyway.
     const isAfterWrite = queue.others > 0 && queue.lastOther === queue.last
-    return new Turn(queue, isBlocking, isRead && (isSameReplica || isAfterWrite))
+    return new Ticket(queue, isBlocking, isRead && (isSameReplica || isAfterWrite))
   }
 }
 
@@ -54,12 +54,12 @@ interface ShardQueue {
   term: number | null
   /** Whether the last call was a read at the local follower. */
   isAtFollower: boolean
-  last: Turn | null
+  last: Ticket | null
   /** In-flight calls that no write may overtake. */
   blocking: number
   /** In-flight calls that no read may overtake: all non-reads. A read waits for `lastOther` and its predecessors. */
   others: number
-  lastOther: Turn | null
+  lastOther: Ticket | null
   /** The highest revision of the shard that a settled read has seen. */
   revision: number
   /** The number of settled reads that have seen an unknown revision. */
@@ -94,15 +94,15 @@ class QueueTable {
 }
 
 /** A call's position in its queue. Promises are allocated only for calls that have to wait. */
-export class Turn {
+export class Ticket {
   /** The promise to await before starting, or null if the call may start now. */
   readonly previous: Promise<void> | null
-  next: Turn | null = null
+  next: Ticket | null = null
   /** The LocatedCall while it waits for `previous`. An earlier write may add it to its batch (write-batch.ts). */
   waiting: object | null = null
   private readonly queue: ShardQueue
   /** Null once all predecessors have settled. */
-  private before: Turn | null
+  private before: Ticket | null
   private isBlocking: boolean
   private isOther = false
   private hasLeft = false
@@ -161,7 +161,8 @@ export class Turn {
     this.isRepeated = true
     if (!this.isOther) this.stopReads()
     if (this.before !== null) return
-    for (let turn = this.next; turn !== null && !turn.isRepeated; turn = turn.next) turn.held?.resolve()
+    for (let ticket = this.next; ticket !== null && !ticket.isRepeated; ticket = ticket.next)
+      ticket.held?.resolve()
   }
 
   /** Prepares a retry, which must wait for all predecessors and may no longer be overtaken. */
@@ -178,17 +179,17 @@ export class Turn {
     if (this.isBlocking) this.queue.blocking--
     if (this.isOther) this.queue.others--
     if (this.before !== null) return
-    let turn: Turn | null = this
-    while (turn?.hasLeft) {
-      const next: Turn | null = turn.next
-      turn.passed?.resolve()
-      turn.before = turn.next = null
-      turn = next
+    let ticket: Ticket | null = this
+    while (ticket?.hasLeft) {
+      const next: Ticket | null = ticket.next
+      ticket.passed?.resolve()
+      ticket.before = ticket.next = null
+      ticket = next
     }
-    if (turn === null) this.queue.table.remove(this.queue)
+    if (ticket === null) this.queue.table.remove(this.queue)
     else {
-      turn.before = null
-      turn.held?.resolve()
+      ticket.before = null
+      ticket.held?.resolve()
     }
   }
 

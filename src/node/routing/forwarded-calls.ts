@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import { BusyMap } from '../../lib/busy-map.ts'
+import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { CallResult } from '../ports.ts'
 import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
@@ -44,7 +44,7 @@ export const forwardedGraceMs = 300_000
  */
 export class ForwardedCalls {
   private readonly options: ForwardedCallsOptions
-  private readonly byShard = new Map<number, BusyMap<number, ForwardedCall>>()
+  private readonly byShard = new Map<number, ChurnMap<number, ForwardedCall>>()
   private lastId = 0
 
   constructor(options: ForwardedCallsOptions) {
@@ -79,8 +79,8 @@ export class ForwardedCalls {
     })
   }
 
-  private addShard(shard: number): BusyMap<number, ForwardedCall> {
-    const waiting = new BusyMap<number, ForwardedCall>()
+  private addShard(shard: number): ChurnMap<number, ForwardedCall> {
+    const waiting = new ChurnMap<number, ForwardedCall>()
     this.byShard.set(shard, waiting)
     return waiting
   }

@@ -5,12 +5,12 @@
  * Invariant: a result is returned only after those of the read's predecessors, and only if it is from the same revision
  * of the shard or a later one. Otherwise the read is repeated. A stream therefore never sees a shard go back in time.
  */
-import type { Turn } from './call-order.ts'
+import type { Ticket } from './call-order.ts'
 import type { CallOutcome } from './call-outcome.ts'
 
-/** `revisionOf` returns the revision that a result has seen in the shard of `turns[i]`. The caller leaves the turns. */
+/** `revisionOf` returns the revision that a result has seen in the shard of `tickets[i]`. The caller leaves the tickets. */
 export async function readInOrder<Result>(
-  turns: readonly Turn[],
+  tickets: readonly Ticket[],
   read: () => Promise<CallOutcome<Result>>,
   revisionOf: (result: Result, i: number) => number | null,
 ): Promise<CallOutcome<Result>> {
@@ -18,17 +18,17 @@ export async function readInOrder<Result>(
     const outcome = await read()
     // Such a failure reveals nothing about the data. A rejection such as WRONG_TYPE does, but it carries no revision.
     if (outcome.status === 'notSent' || outcome.status === 'unknown') return outcome
-    for (const turn of turns) {
-      const held = turn.hold()
+    for (const ticket of tickets) {
+      const held = ticket.hold()
       if (held !== null) await held
     }
-    const revisions = turns.map((_, i) =>
+    const revisions = tickets.map((_, i) =>
       outcome.status === 'applied' ? revisionOf(outcome.result, i) : null,
     )
-    if (turns.every((turn, i) => turn.isInOrder(revisions[i]!))) {
-      for (const [i, turn] of turns.entries()) turn.noteRead(revisions[i]!)
+    if (tickets.every((ticket, i) => ticket.isInOrder(revisions[i]!))) {
+      for (const [i, ticket] of tickets.entries()) ticket.noteRead(revisions[i]!)
       return outcome
     }
-    for (const turn of turns) turn.repeat()
+    for (const ticket of tickets) ticket.repeat()
   }
 }

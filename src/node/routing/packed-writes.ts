@@ -6,7 +6,7 @@ import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { runWithPauses } from '../../lib/steps.ts'
+import { runWithPauses } from '../../lib/pausable.ts'
 import { type Call, type CallResult, changedCall } from '../ports.ts'
 import type { ShardCalls } from './shard-calls.ts'
 
@@ -29,10 +29,10 @@ export async function runPacked(
   call: Call,
 ): Promise<CallResult> {
   // The call takes its position among the calls of its connection before the first pause.
-  const turn = call.order?.enter(shard, null)
+  const ticket = call.order?.enter(shard, null)
   try {
     const args = await runWithPauses(packWrite(parsed), clock)
-    await turn?.previous
+    await ticket?.previous
     // Earlier calls of a caller that has gone may have been dropped, and this one must not be applied without them.
     if (call.signal?.aborted === true) throw new RoundhouseError('NOT_READY', { why: 'the caller has gone' })
     const { order: _, ...unordered } = changedCall(call, {})
@@ -41,8 +41,8 @@ export async function runPacked(
     shards.busy.note(shard)
     // A retry gets a plain success if the replies were too long for the session.
     const isAbridged = parsed.command.operations !== undefined && result.reply.kind === 'success'
-    return isAbridged ? { ...result, reply: atomicReply(parsed.steps.map(() => result.reply)) } : result
+    return isAbridged ? { ...result, reply: atomicReply(parsed.statements.map(() => result.reply)) } : result
   } finally {
-    turn?.leave()
+    ticket?.leave()
   }
 }

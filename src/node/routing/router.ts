@@ -258,8 +258,8 @@ export class Router {
   }
 
   private runTransaction(parsed: ResolvedCall, call: Call, shardCount: number): Promise<CallResult> {
-    const split = new Split(parsed.steps, shardCount)
-    for (const { slots } of split.steps) for (const slot of slots) this.slotCalls[slot]!++
+    const split = new Split(parsed.statements, shardCount)
+    for (const { slots } of split.statements) for (const slot of slots) this.slotCalls[slot]!++
     if (split.pieces.size > 1) return this.transactions.execute(parsed, call, split)
     const [shard = shardOfSlot(parsed.slots[0]!, shardCount)] = split.pieces.keys()
     return this.runInShard(shard, parsed, call)

@@ -18,7 +18,7 @@ import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import { LockGate, needsGate } from '../transactions/lock-gate.ts'
 import { BusyShards } from './busy-shards.ts'
-import type { Turn } from './call-order.ts'
+import type { Ticket } from './call-order.ts'
 import {
   afterUnknown,
   applied,
@@ -61,7 +61,7 @@ const retryPauseMs = { min: 5, max: 100 }
 const proposalFailures: readonly ErrorKind[] = ['unavailable', 'outcome_unknown', 'exhausted', 'data_loss']
 
 /**
- * Picks the node for each attempt: the most likely leader, then the others in turn. It restarts when a new leader is
+ * Picks the node for each attempt: the most likely leader, then each of the others. It restarts when a new leader is
  * known.
  */
 class LeaderSearch {
@@ -126,20 +126,20 @@ export class ShardCalls {
     const isAtFollower = !isLeader && this.readsAtFollower(part, call)
     located.isAtFollower = isAtFollower
     const term = isLeader && !isRead ? replica.raft.term : null
-    const turn = call.order?.enter(part.shard, term, isRead, isAtFollower) ?? null
+    const ticket = call.order?.enter(part.shard, term, isRead, isAtFollower) ?? null
     const isLocal = replica !== undefined && (isLeader || isAtFollower)
-    if (!isLocal || turn?.previous != null || (isRead && call.read === 'stale')) {
-      void this.runInTurn(located, turn).then(done)
+    if (!isLocal || ticket?.previous != null || (isRead && call.read === 'stale')) {
+      void this.runInOrder(located, ticket).then(done)
       return
     }
     // Fast path without a promise: the replica is local and there is nothing to wait for.
     this.startOperation(replica, located, outcome => {
-      if (outcome.status !== 'applied' || (isRead && turn?.isInOrder(outcome.result.revision) === false)) {
+      if (outcome.status !== 'applied' || (isRead && ticket?.isInOrder(outcome.result.revision) === false)) {
         located.outcome = outcome
-        void this.runInTurn(located, turn).then(done)
+        void this.runInOrder(located, ticket).then(done)
       } else {
-        if (isRead) turn?.noteRead(outcome.result.revision)
-        turn?.leave()
+        if (isRead) ticket?.noteRead(outcome.result.revision)
+        ticket?.leave()
         done(outcome)
       }
     })
@@ -155,14 +155,18 @@ export class ShardCalls {
   }
 
   /** Waits for the call's predecessors, then runs it with retries. */
-  private async runInTurn(located: LocatedCall, turn: Turn | null): Promise<CallOutcome> {
+  private async runInOrder(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
     const { command, call } = located
     try {
       // A write yields once even without a predecessor, so that writes from the same socket read can join its batch.
-      if (turn !== null && located.outcome === null && (turn.previous !== null || mayBeBatched(located))) {
-        turn.waiting = located
-        await turn.previous
-        turn.waiting = null
+      if (
+        ticket !== null &&
+        located.outcome === null &&
+        (ticket.previous !== null || mayBeBatched(located))
+      ) {
+        ticket.waiting = located
+        await ticket.previous
+        ticket.waiting = null
         if (located.outcome === null && this.isOver(located))
           return (
             located.unknown ??
@@ -170,32 +174,32 @@ export class ShardCalls {
           )
       }
       const outcome =
-        turn === null || command.access !== 'read' || call.read === 'stale'
-          ? await this.runWithRetries(located, turn)
-          : await readInOrder([turn], () => this.runWithRetries(located, turn), revisionOf)
+        ticket === null || command.access !== 'read' || call.read === 'stale'
+          ? await this.runWithRetries(located, ticket)
+          : await readInOrder([ticket], () => this.runWithRetries(located, ticket), revisionOf)
       // The calls that have waited behind this one are moving, although the leader sees no backlog.
-      if (turn?.next?.previous != null && outcome.status === 'applied') this.busy.note(located.shard)
+      if (ticket?.next?.previous != null && outcome.status === 'applied') this.busy.note(located.shard)
       return outcome
     } catch (error) {
       // Only a bug gets here.
       return failureOf(error as Error, false)
     } finally {
-      turn?.leave()
+      ticket?.leave()
     }
   }
 
-  private async runWithRetries(located: LocatedCall, turn: Turn | null): Promise<CallOutcome> {
+  private async runWithRetries(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {
     const { shard, command, call } = located
     const { clock, random } = this.options
     const search = new LeaderSearch()
     for (let attempt = 0; ; attempt++) {
       const early = located.outcome
       located.outcome = null
-      const last = early ?? (await this.attempt(located, turn, search))
+      const last = early ?? (await this.attempt(located, ticket, search))
       if (last.status === 'applied') return last
       if (located.isAtFollower) {
         located.isAtFollower = false
-        await turn?.retry()
+        await ticket?.retry()
         if (this.isOver(located)) return outOfTime(located, last)
         continue
       }
@@ -212,7 +216,7 @@ export class ShardCalls {
       const isExpired = !isWithoutLeader(last) && clock.now() + pauseMs >= located.deadline
       if (isExpired || this.isOver(located, pauseMs)) return outOfTime(located, failure)
       this.counters.retried++
-      const before = turn?.retry() ?? null
+      const before = ticket?.retry() ?? null
       await sleep(clock, pauseMs)
       if (before !== null) await before
       if (this.isOver(located)) return outOfTime(located, failure)
@@ -260,12 +264,12 @@ export class ShardCalls {
 
   private attempt(
     located: LocatedCall,
-    turn: Turn | null,
+    ticket: Ticket | null,
     search: LeaderSearch,
   ): Promise<CallOutcome> | CallOutcome {
-    turn?.startAttempt()
+    ticket?.startAttempt()
     try {
-      return this.dispatch(located, turn, search)
+      return this.dispatch(located, ticket, search)
     } catch (error) {
       // A stale read has failed, or there is no node to send the call to.
       return failureOf(error as Error)
@@ -274,7 +278,7 @@ export class ShardCalls {
 
   private dispatch(
     located: LocatedCall,
-    turn: Turn | null,
+    ticket: Ticket | null,
     search: LeaderSearch,
   ): Promise<CallOutcome> | CallOutcome {
     const { shard, command, args, call } = located
@@ -286,8 +290,8 @@ export class ShardCalls {
       return applied({ reply, revision: index, lagMs })
     }
     const batch =
-      turn !== null && this.level >= largeLimitsLevel
-        ? batchOf(located, turn, each => this.isOver(each))
+      ticket !== null && this.level >= largeLimitsLevel
+        ? batchOf(located, ticket, each => this.isOver(each))
         : [located]
     if (replica !== null && (replica.isLeader || located.isAtFollower))
       return this.startAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
@@ -471,7 +475,7 @@ interface Leader {
   readonly likeliest: string | null
 }
 
-/** Returns the first call's outcome. The other calls pick up their outcomes in their own turn, or are retried then. */
+/** Returns the first call's outcome. The other calls pick up their outcomes when they are next, or are retried then. */
 function shareOut(batch: readonly LocatedCall[], outcomes: readonly CallOutcome[]): CallOutcome {
   for (let i = 1; i < batch.length; i++) {
     const outcome = outcomes[i]!

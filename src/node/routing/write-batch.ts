@@ -22,7 +22,7 @@ import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
 import type { Call, CallResult } from '../ports.ts'
-import type { Turn } from './call-order.ts'
+import type { Ticket } from './call-order.ts'
 import type { LocatedCall } from './located-call.ts'
 
 export const batchCommand = 'SHARD.WRITES'
@@ -44,14 +44,14 @@ export function mayBeBatched({ command, call }: LocatedCall): boolean {
 /** Returns the current call and the writes directly behind it that can be batched with it. */
 export function batchOf(
   first: LocatedCall,
-  turn: Turn,
+  ticket: Ticket,
   isOver: (call: LocatedCall) => boolean,
 ): LocatedCall[] {
   const batch = [first]
-  if (turn.next === null || !mayBeBatched(first)) return batch
+  if (ticket.next === null || !mayBeBatched(first)) return batch
   let bytes = bytesOf(first)
   for (
-    let next: Turn | null = turn.next;
+    let next: Ticket | null = ticket.next;
     next !== null && batch.length < batchLimits.writesMax;
     next = next.next
   ) {

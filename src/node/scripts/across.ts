@@ -9,7 +9,7 @@ import { rejectedReply } from '../../commands/server/exec.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Procedure } from '../transactions/coordinator.ts'
-import { runSteps } from '../transactions/transactions.ts'
+import { runStatements } from '../transactions/transactions.ts'
 import type { Trial } from '../transactions/trial.ts'
 import type { ScriptCall } from './script-call.ts'
 import { runInTrial } from './trial-run.ts'
@@ -28,7 +28,7 @@ export interface AcrossRun {
 
 /** The body's reply has the same form as that of an attempt in one shard, because a retry can get either from its session. */
 export function procedureOf(
-  { call, steps, transaction }: ScriptCall,
+  { call, statements, transaction }: ScriptCall,
   { sources, caller }: AcrossRun,
   { commands, random, clock }: Pick<NodeContext, 'commands' | 'random' | 'clock'>,
 ): Procedure {
@@ -57,12 +57,12 @@ export function procedureOf(
     return finishedReply({ ...outcome, isNew: false, caller })
   }
   return trial =>
-    runSteps(transaction, steps, ({ command, args, script }) =>
+    runStatements(transaction, statements, ({ command, args, script }) =>
       script === null ? trial.call(command, args) : evaluate(trial, script),
     )
 }
 
-/** A missing or invalid script fails only its own step. */
+/** A missing or invalid script fails only its own statement. */
 function programOf(source: ScriptSource | null, budget: Budget): Program | RoundhouseError {
   if (source === null) return new RoundhouseError('NO_SCRIPT', {})
   try {

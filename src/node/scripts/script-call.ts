@@ -10,7 +10,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call } from '../ports.ts'
 
-export interface Step extends Operation {
+export interface Statement extends Operation {
   /** Null for a command that is not a script. */
   readonly script: Evaluation | null
 }
@@ -19,7 +19,7 @@ export class ScriptCall {
   readonly call: Call
   /** ATOMIC or KEY.EXEC, or null for a script alone. */
   readonly transaction: Command | null
-  readonly steps: readonly Step[]
+  readonly statements: readonly Statement[]
   readonly scripts: readonly Evaluation[]
   /** The keys that the call names, without empty ones. */
   readonly keys: readonly Bytes[]
@@ -31,27 +31,27 @@ export class ScriptCall {
     this.call = call
     this.transaction = operations === null ? null : command
     const keys: Bytes[] = []
-    this.steps = (operations ?? [{ command: command.name, args: call.args }]).map(
+    this.statements = (operations ?? [{ command: command.name, args: call.args }]).map(
       ({ command: name, args }) => {
         const { command, keys: own } = parseSpanningCall(name, args, table, false, call.database)
         for (const key of own) keys.push(key)
         return { command: name, args, script: isEvaluation(command) ? evaluationOf(command, args) : null }
       },
     )
-    this.scripts = this.steps.flatMap(({ script }) => script ?? [])
+    this.scripts = this.statements.flatMap(({ script }) => script ?? [])
     this.keys = keys
-    this.isGuarded = this.steps.some(step => table.get(step.command)?.isGuard === true)
+    this.isGuarded = this.statements.some(statement => table.get(statement.command)?.isGuard === true)
   }
 
   /**
-   * Returns the reply of each step. A retry may get what its session stored for an attempt that took the other path: in
+   * Returns the reply of each statement. A retry may get what its session stored for an attempt that took the other path: in
    * one shard, or across shards.
    */
   split(reply: Reply): Reply[] {
     const replies = this.repliesIn(reply)
     const all =
       committedIn(replies[0]!) === undefined ? replies : this.repliesIn(unwrapCommitted(replies[0]!))
-    const isComplete = this.steps.every(
+    const isComplete = this.statements.every(
       ({ script }, i) => all[i] !== undefined && (script === null || all[i].kind !== 'success'),
     )
     if (isComplete || retryRequestIn(all[0]!) !== null) return all

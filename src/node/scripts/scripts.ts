@@ -109,7 +109,7 @@ export class Scripts {
       if (!called.some(isEvaluation)) return null
       const scriptCall = new ScriptCall(call, command, operations, commands)
       // No leader checks the level of the other commands if the call runs across shards.
-      if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.steps, commands)
+      if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.statements, commands)
       return this.start(scriptCall)
     } catch (error) {
       return Promise.reject(error)
@@ -140,12 +140,12 @@ export class Scripts {
     if (order === undefined || this.modeOf(scriptCall) === 'in-shard') return this.run(scriptCall)
     const shardCount = requireJoined(this.options.shardCount())
     const shards = new Set(keys.map(key => shardOf(key, call, shardCount)))
-    const turns = [...shards].map(shard => order.enter(shard, null))
+    const tickets = [...shards].map(shard => order.enter(shard, null))
     try {
-      for (const { previous } of turns) if (previous !== null) await previous
+      for (const { previous } of tickets) if (previous !== null) await previous
       return await this.run(scriptCall, changedCall(unordered(call), { forward: call.forward }))
     } finally {
-      for (const turn of turns) turn.leave()
+      for (const ticket of tickets) ticket.leave()
     }
   }
 
@@ -207,14 +207,14 @@ export class Scripts {
     for (const { sha, body } of absent) if (body !== null) state.bodies.set(sha, body)
     const ends = absent.map(({ sha, body }) => this.bodies.bring(shard, sha, body, call.order))
     const mustFetch = absent.some(({ sha }) => !state.bodies.has(sha))
-    const turn = mustFetch ? call.order?.enter(shard, null) : undefined
+    const ticket = mustFetch ? call.order?.enter(shard, null) : undefined
     try {
       if (!mustFetch) return await this.attemptAll(scriptCall, state, call)
-      await turn?.previous
+      await ticket?.previous
       await this.fetchBodies(absent, state)
       return await this.attemptAll(scriptCall, state, unordered(call))
     } finally {
-      turn?.leave()
+      ticket?.leave()
       for (const end of ends) end()
     }
   }
@@ -229,8 +229,8 @@ export class Scripts {
   }
 
   private async attemptAll(scriptCall: ScriptCall, state: ScriptState, first: Call): Promise<CallResult> {
-    const { call, scripts, keys, steps } = scriptCall
-    let mayMove = keys.length === 0 && steps.length === 1
+    const { call, scripts, keys, statements } = scriptCall
+    let mayMove = keys.length === 0 && statements.length === 1
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const next = attempt === 0 ? first : unordered(call)
       // A later attempt may follow one that is still on its way, and a client with its own session may retry at any time.
@@ -271,12 +271,15 @@ export class Scripts {
     state: ScriptState,
     running: Promise<CallResult>,
   ): Promise<CallResult> {
-    const { call, steps, scripts, transaction } = scriptCall
+    const { call, statements, scripts, transaction } = scriptCall
     const isRead = transaction === null && scripts[0]!.isReadOnly
     if (retriedSessionOf(call) === null || (call.database ?? 0) !== 0 || isRead) return running
     const rejectionOf = ({ reply }: CallResult) => rejectionIn(scriptCall.split(reply)[0]!)
     if (!hasCode(await running.then(rejectionOf, error => error), 'NO_SCRIPT')) return running
-    const query = { transaction, steps: [{ ...steps[0]!, script: { ...scripts[0]!, sha: missingSha } }] }
+    const query = {
+      transaction,
+      statements: [{ ...statements[0]!, script: { ...scripts[0]!, sha: missingSha } }],
+    }
     const missing = { ...state, bodies: new Map([[missingSha, null]]) }
     const earlier = await findEarlierResult(state.shardCount, async shard => {
       const result = await this.attempt(query, missing, { ...unordered(call), shard })
@@ -286,18 +289,18 @@ export class Scripts {
   }
 
   private attempt(
-    { steps, transaction }: Pick<ScriptCall, 'steps' | 'transaction'>,
+    { statements, transaction }: Pick<ScriptCall, 'statements' | 'transaction'>,
     state: ScriptState,
     call: Call,
     isOnlyCopy = false,
   ): Promise<CallResult> {
     const { routingKey, shardCount, caller, grants, bodies } = state
     const carried = new Set<string>()
-    const operations = steps.map(step => {
-      if (step.script === null) return step
-      const { sha, keys, args, isReadOnly } = step.script
+    const operations = statements.map(statement => {
+      if (statement.script === null) return statement
+      const { sha, keys, args, isReadOnly } = statement.script
       // The first script of a transaction stores the body for the others, unless it is rolled back.
-      const body = carried.has(sha) && step.script.body === null ? undefined : bodies.get(sha)
+      const body = carried.has(sha) && statement.script.body === null ? undefined : bodies.get(sha)
       if (body != null) carried.add(sha)
       const form = body != null ? 'body' : bodies.has(sha) ? 'unknown-sha' : 'sha'
       const isAllOrNothing = transaction !== null && transaction.isIndependent !== true
@@ -325,7 +328,8 @@ export class Scripts {
         : { command: transaction.name, args: atomicArgs(routingKey, operations) }
     // A client that routes by itself cannot know the shard of a script without keys.
     const forward =
-      call.forward || !steps.some(({ script }) => script === null || script.keys.some(key => key.length > 0))
+      call.forward ||
+      !statements.some(({ script }) => script === null || script.keys.some(key => key.length > 0))
     return this.options.execute(
       changedCall(call, {
         command,
@@ -343,9 +347,9 @@ export class Scripts {
     replies: readonly Reply[],
     isInShard: boolean,
   ): Promise<Reply> {
-    const { call, steps, transaction } = scriptCall
+    const { call, statements, transaction } = scriptCall
     const pending: Promise<unknown>[] = []
-    const results = steps.map(({ script }, i): Reply | RoundhouseError => {
+    const results = statements.map(({ script }, i): Reply | RoundhouseError => {
       const reply = replies[i]!
       if (script === null || rejectionIn(reply) !== undefined) return reply
       const outcome = finishedIn(reply)

@@ -46,7 +46,7 @@ export function goneOf({
 
 export class StreamMaintenance {
   private readonly options: MaintenanceOptions
-  private readonly busy = new Set<string>()
+  private readonly inProgress = new Set<string>()
   /** The last truncation offset of each partition, so that it is not proposed again. */
   private readonly trimOffsets = new Map<string, number>()
 
@@ -174,14 +174,14 @@ export class StreamMaintenance {
   /** Runs one round at a time. The next round retries whatever fails. */
   private async alone(name: string, work: (metadata: ClusterMetadata) => Promise<void>): Promise<void> {
     const metadata = this.options.metadata()
-    if (metadata === null || this.busy.has(name)) return
-    this.busy.add(name)
+    if (metadata === null || this.inProgress.has(name)) return
+    this.inProgress.add(name)
     try {
       await work(metadata)
     } catch (error) {
       this.options.log.debug(`${name} interrupted`, { error: (error as Error).message })
     } finally {
-      this.busy.delete(name)
+      this.inProgress.delete(name)
     }
   }
 }

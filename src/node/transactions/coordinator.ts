@@ -145,7 +145,7 @@ export class Coordinator {
     const unless = run.mayBeScattered === true ? session! : undefined
     // COMMIT cannot be undone, so the replies of its piece must be known before if they can fail the transaction.
     const isChecked =
-      split.mayOverflow && (run.isRetried || split.steps.some(({ command }) => isWriting(command)))
+      split.mayOverflow && (run.isRetried || split.statements.some(({ command }) => isWriting(command)))
     const replies = await attempt.prepare(isChecked ? pieces : others, {
       step: 1,
       mayWait: true,

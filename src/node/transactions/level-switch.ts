@@ -38,9 +38,9 @@ export async function scatterPrimaryFirst(
   split: Split,
   send: (shard: number) => Promise<CallResult>,
 ): Promise<SplitResult> {
-  const { primaryShard, pieces, steps } = split
+  const { primaryShard, pieces, statements } = split
   const fail = (error: Error): never => {
-    throw partlyFailed(steps[0]!.command.name, pieces.size, error)
+    throw partlyFailed(statements[0]!.command.name, pieces.size, error)
   }
   const first = await send(primaryShard).catch(fail)
   if (committedIn(first.reply) !== undefined) return storedResultOf(split, first)

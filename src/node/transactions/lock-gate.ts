@@ -11,8 +11,8 @@ import { conflict } from '../../commands/transactions/participant.ts'
 import { addLock, addLocksOf } from '../../commands/transactions/piece.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { KeyClaims } from '../../keyspace/transactions/locks.ts'
-import { BusyMap } from '../../lib/busy-map.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Replica } from '../../shard/replica.ts'
 import { holdsLocks, stalledError } from '../../shard/stalls.ts'
@@ -114,7 +114,7 @@ class ShardQueue {
   /** For each order key, the write that the others wait behind and the number of those others. */
   private readonly queues = new Map<object, { head: Waiter | null; behind: number }>()
   /** Transactions whose FINISH is in flight. */
-  private readonly finishing = new BusyMap<string, true>()
+  private readonly finishing = new ChurnMap<string, true>()
   private inFlight = 0
   /** PREPAREs in flight that may lock keys which they do not declare. */
   private unpredictable = 0
@@ -332,7 +332,7 @@ class ShardQueue {
     if (isOrderBroken) return new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
     const operation = { command: located.command.name, args: located.args }
     if (replica.isStalled && holdsLocks(operation, replica.level)) return stalledError(replica.group)
-    // In a busy shard, the FINISH that releases the key may only be waiting for its turn.
+    // In a busy shard, the FINISH that releases the key may only be waiting in line.
     const isInTime = nowMs < located.deadline || replica.suspendsDeadlines
     if (isInTime && located.call.signal?.aborted !== true) return null
     const why = `the call timed out waiting for a transaction in shard ${replica.group}`

@@ -167,14 +167,14 @@ export class Scheduler {
 
   /** Commits the transactions as one. They take effect in order, at the same instant. */
   private async runSplits(jobs: readonly SplitJob[], owner: SplitJob): Promise<Failure | null> {
-    const steps = jobs.flatMap(({ run }) => run.split.steps)
-    const split = new Split(steps, this.options.shardCount()!)
+    const statements = jobs.flatMap(({ run }) => run.split.statements)
+    const split = new Split(statements, this.options.shardCount()!)
     const outcome = await this.coordinator.runSplit({ ...owner.run, split, isIndependent: true, takes: true })
     if (outcome.status !== 'applied') return outcome
     const { result } = outcome
     const left = result.replies && [...result.replies]
     for (const job of jobs)
-      job.settle(applied({ ...result, replies: left?.splice(0, job.run.split.steps.length) ?? null }))
+      job.settle(applied({ ...result, replies: left?.splice(0, job.run.split.statements.length) ?? null }))
     return null
   }
 

@@ -7,7 +7,7 @@ import { done } from '../../commands/shared/replies.ts'
 import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
 import { checkSize } from '../../commands/table.ts'
 import { addLocksOfCall, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
-import { Split, type Step } from '../../commands/transactions/split.ts'
+import { Split, type Statement } from '../../commands/transactions/split.ts'
 import { LimitError, RoundhouseError } from '../../errors.ts'
 import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { noLocks } from '../../keyspace/transactions/rows.ts'
@@ -44,7 +44,7 @@ const reviewsPerContention = 10
 /** A call with many arguments gets this much more time for each. That is several times what it needs on an idle node. */
 const msPerArgument = 0.1
 const addedMsMax = 120_000
-/** A call with more arguments pauses between the steps that visit all its keys, so that the node can send heartbeats. */
+/** A call with more arguments pauses between the passes over all its keys, so that the node can send heartbeats. */
 const unpausedArgumentsMax = 50_000
 
 /** The entry point for transactions whose keys are in several shards. */
@@ -95,44 +95,44 @@ export class Transactions {
   async execute(
     parsed: ResolvedCall,
     call: Call,
-    split = new Split(parsed.steps, this.options.shardCount()!),
+    split = new Split(parsed.statements, this.options.shardCount()!),
   ): Promise<CallResult> {
     // A leader checks the level of a step, but not that of the commands in its piece.
-    rejectAbove(this.options.metadata(), operationsOf(split.steps), this.options.commands)
+    rejectAbove(this.options.metadata(), operationsOf(split.statements), this.options.commands)
     checkPieces(split)
     let deadline = this.deadlineOf(call)
     // As in one shard, a caller that repeats ATOMIC or KEY.EXEC gets the first replies, even if it only reads.
     const isStored = parsed.command.access === 'write' && retriedSessionOf(call) !== null
-    const isRead = !isStored && !split.steps.some(({ command }) => isWriting(command))
+    const isRead = !isStored && !split.statements.some(({ command }) => isWriting(command))
     const mayOverlap = isRead && !split.hasDataFlow
     const { order } = call
     // The call takes its position among the calls of its connection on all its shards at once.
     const shards = [...split.pieces.keys()]
-    const turns = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))
+    const tickets = order === undefined ? [] : shards.map(shard => order.enter(shard, null, mayOverlap))
     const moved = (result: CallResult) => {
-      for (const [i, { next }] of turns.entries()) if (next !== null) this.shards.busy.note(shards[i]!)
+      for (const [i, { next }] of tickets.entries()) if (next !== null) this.shards.busy.note(shards[i]!)
       return result
     }
     try {
-      for (const { previous } of turns) if (previous !== null) await previous
+      for (const { previous } of tickets) if (previous !== null) await previous
       // As in one shard, the time behind earlier calls that make progress does not count.
-      if (turns.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
+      if (tickets.some(({ previous }, i) => previous !== null && this.shards.busy.has(shards[i]!)))
         deadline = this.deadlineOf(call)
       if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
       if (split.hasDataFlow) return moved(await this.runInteractively(parsed, split, call, deadline, isRead))
       const run = () => {
-        for (const turn of turns) turn.startAttempt()
+        for (const ticket of tickets) ticket.startAttempt()
         return isStored && isScatteredWrite(parsed.command)
           ? this.runOrScatter(parsed.command, split, call, deadline)
           : this.runSplit(parsed.command, split, call, deadline, isRead)
       }
       const outcome = await (isRead
-        ? readInOrder(turns, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
+        ? readInOrder(tickets, run, ({ revisions }, i) => revisions?.get(shards[i]!) ?? null)
         : run())
       if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
       return moved(resultOf(parsed.command, split, unwrap(outcome), !isRead && call.session !== null))
     } finally {
-      for (const turn of turns) turn.leave()
+      for (const ticket of tickets) ticket.leave()
     }
   }
 
@@ -182,12 +182,12 @@ export class Transactions {
     deadline: number,
     isRead: boolean,
   ): Promise<CallOutcome<SplitResult>> {
-    const { steps } = split
+    const { statements } = split
     const isIndependent = command.isIndependent === true
     const isRetried = !isRead && retriedSessionOf(call) !== null
     const mayBeScattered = isRetried && isScatteredWrite(command)
     // A COMMIT whose reply is not stored would look like a scattered part.
-    const takes = mayBeScattered || steps.some(step => step.command.takes === true)
+    const takes = mayBeScattered || statements.some(statement => statement.command.takes === true)
     const run = {
       split,
       isIndependent,
@@ -198,14 +198,15 @@ export class Transactions {
       deadline,
     }
     const mayFail =
-      steps.some(step => step.command.isGuard === true) || (!isIndependent && command.operations)
+      statements.some(statement => statement.command.isGuard === true) ||
+      (!isIndependent && command.operations)
     const batchKind = isRead ? 'read' : mayFail || call.isSessionOwn !== true ? null : 'write'
-    const { operations, bytes } = sizeOf(steps, call)
+    const { operations, bytes } = sizeOf(statements, call)
     const read = isRead ? await this.coordinator.readSplit(run) : null
     if (read !== null) return read
     const isSolitary =
-      steps.reduce((sum, { keys }) => sum + keys.length, 0) >= transactionLimits.runningKeysMax
-    const locks = isSolitary ? noLocks : this.locksOf(steps)
+      statements.reduce((sum, { keys }) => sum + keys.length, 0) >= transactionLimits.runningKeysMax
+    const locks = isSolitary ? noLocks : this.locksOf(statements)
     if (call.args.length > unpausedArgumentsMax) await this.steps.pause()
     return await new Promise<CallOutcome<SplitResult>>(settle =>
       this.scheduler.add({
@@ -224,38 +225,44 @@ export class Transactions {
 
   private runInteractively(
     parsed: ResolvedCall,
-    { steps, primaryShard }: Split,
+    { statements, primaryShard }: Split,
     call: Call,
     deadline: number,
     isRead: boolean,
   ): Promise<CallResult> {
     const { command } = parsed
-    const operations = operationsOf(steps)
+    const operations = operationsOf(statements)
     const transaction = command.operations === undefined ? null : command
     const procedure: Procedure = trial =>
-      runSteps(transaction, operations, each => trial.call(each.command, each.args))
-    const isGuarded = steps.some(step => step.command.isGuard === true)
+      runStatements(transaction, operations, each => trial.call(each.command, each.args))
+    const isGuarded = statements.some(statement => statement.command.isGuard === true)
     const unsessioned = isRead ? { ...call, session: null } : call
     const planned = plannedShardOf(parsed, this.options.shardCount()!)
     const run = { procedure, primary: planned ?? primaryShard, keys: [], mayBePlanned: planned !== null }
-    return this.enqueueProcedure(run, this.locksOf(steps), unsessioned, deadline, isGuarded ? null : steps)
+    return this.enqueueProcedure(
+      run,
+      this.locksOf(statements),
+      unsessioned,
+      deadline,
+      isGuarded ? null : statements,
+    )
   }
 
-  private locksOf(steps: readonly Step[]): Map<string, boolean> {
+  private locksOf(statements: readonly Statement[]): Map<string, boolean> {
     const locks = new Map<string, boolean>()
-    for (const step of steps) addLocksOfCall(step, locks)
+    for (const statement of statements) addLocksOfCall(statement, locks)
     return locks
   }
 
-  /** `steps` is null if the procedure must run alone. */
+  /** `statements` is null if the procedure must run alone. */
   private enqueueProcedure(
     run: Omit<ProcedureRun, 'retried' | 'deadline'> & { readonly primary: number },
     locks: Queued['locks'],
     call: Call,
     deadline: number,
-    steps: readonly Step[] | null,
+    statements: readonly Statement[] | null,
   ): Promise<CallResult> {
-    const { operations, bytes } = sizeOf(steps ?? [], call)
+    const { operations, bytes } = sizeOf(statements ?? [], call)
     const { procedure, primary, keys = [], mayBePlanned = false } = run
     const session = retriedSessionOf(call)
     return new Promise((resolve, reject) =>
@@ -263,7 +270,7 @@ export class Transactions {
         kind: 'procedure',
         run: { procedure, keys, mayBePlanned, retried: session && { session, primary }, deadline },
         locks,
-        batchKind: steps !== null && session === null ? 'procedure' : null,
+        batchKind: statements !== null && session === null ? 'procedure' : null,
         operations: operations + operationsPerProcedure,
         bytes,
         call,
@@ -274,18 +281,18 @@ export class Transactions {
 }
 
 /** Runs the commands of ATOMIC or KEY.EXEC in a procedure, or one command if `transaction` is null. */
-export async function runSteps<Each extends Operation>(
+export async function runStatements<Each extends Operation>(
   transaction: Command | null,
-  steps: readonly Each[],
-  run: (step: Each) => Reply | Promise<Reply>,
+  statements: readonly Each[],
+  run: (statement: Each) => Reply | Promise<Reply>,
 ): Promise<Reply> {
   const replies: Reply[] = []
-  for (const [position, step] of steps.entries()) {
-    const reply = await run(step)
+  for (const [position, statement] of statements.entries()) {
+    const reply = await run(statement)
     if (transaction?.isIndependent === true) checkNoLimitError(reply)
     else orThrow(reply)
-    if (transaction?.isIndependent !== true && steps.length > 1)
-      checkCondition(reply, { command: step.command, position })
+    if (transaction?.isIndependent !== true && statements.length > 1)
+      checkCondition(reply, { command: statement.command, position })
     replies.push(reply)
   }
   return transaction === null ? replies[0]! : atomicReply(replies)
@@ -315,22 +322,22 @@ function checkPieces({ pieces, hasDataFlow }: Split): void {
 
 function resultOf(
   command: Command,
-  { steps }: Split,
+  { statements }: Split,
   { replies, revision }: SplitResult,
   hasSession: boolean,
 ): CallResult {
   // Without replies, a session reports plain successes, as it does for one shard. Nothing else may pass for a result.
   if (replies === null && (command.operations === undefined || !hasSession))
     throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the reply of the transaction was lost' })
-  const all = replies ?? steps.map(() => done)
+  const all = replies ?? statements.map(() => done)
   // A transaction that writes was checked before its commit.
-  if (!steps.some(({ command }) => isWriting(command))) all.forEach(checkNoLimitError)
+  if (!statements.some(({ command }) => isWriting(command))) all.forEach(checkNoLimitError)
   const reply = command.operations === undefined ? orThrow(all[0]!) : atomicReply(all)
   return { reply, revision, lagMs: 0 }
 }
 
-function operationsOf(steps: readonly Step[]): Operation[] {
-  return steps.map(({ command, args }) => ({ command: command.name, args }))
+function operationsOf(statements: readonly Statement[]): Operation[] {
+  return statements.map(({ command, args }) => ({ command: command.name, args }))
 }
 
 /** Returns the session of a caller that may retry the call. A session that the node created for the call does not count. */
@@ -338,8 +345,8 @@ export function retriedSessionOf({ session, isSessionOwn }: Call): Session | nul
   return isSessionOwn === true ? null : session
 }
 
-function sizeOf(steps: readonly Step[], { args }: Call): Pick<Queued, 'operations' | 'bytes'> {
-  return { operations: steps.length, bytes: args.reduce((sum, { length }) => sum + length, 0) }
+function sizeOf(statements: readonly Statement[], { args }: Call): Pick<Queued, 'operations' | 'bytes'> {
+  return { operations: statements.length, bytes: args.reduce((sum, { length }) => sum + length, 0) }
 }
 
 function orThrow(reply: Reply): Reply {

@@ -23,7 +23,7 @@ import {
   type Sequence,
   sequenceOf,
 } from '../../commands/transactions/spanning.ts'
-import { keysByShard, type Step } from '../../commands/transactions/split.ts'
+import { keysByShard, type Statement } from '../../commands/transactions/split.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
@@ -130,16 +130,16 @@ export class TrialRun implements Trial {
 
   private *sequenceOf(name: string, args: readonly Bytes[]): Sequence {
     try {
-      const step = parseSpanningCall(name, args, this.steps.options.commands)
-      const { command } = step
+      const statement = parseSpanningCall(name, args, this.steps.options.commands)
+      const { command } = statement
       if (command.keys === 'none') return command.run(empty, args)
-      checkAllowed(step)
+      checkAllowed(statement)
       if ((command === keyRevision || command.name === 'GETREV') && this.hasWritten(args[0]!))
         return yield* readOwnRevision(args[0]!, command !== keyRevision)
-      const isInOneShard = command.keys === 'first' || keysByShard(step, this.shardCount).size === 1
+      const isInOneShard = command.keys === 'first' || keysByShard(statement, this.shardCount).size === 1
       return isInOneShard
         ? (yield [{ command: command.name, args }])[0]!
-        : yield* sequenceOf(step, this.shardCount)
+        : yield* sequenceOf(statement, this.shardCount)
     } catch (error) {
       if (!isRejection(error)) throw error
       return errorReply(error)
@@ -301,7 +301,7 @@ export function usableReplica({ options }: Steps, shard: number, mayApply = true
   return replica === null || replica.isInstalling || replica.isPartial || !replica.isFresh ? null : replica
 }
 
-function checkAllowed({ command, keys }: Step): void {
+function checkAllowed({ command, keys }: Statement): void {
   const isPlain = command.operations === undefined && command.mayBeAtomic !== false && !command.touchesAnyKey
   if (keys.length > 0 && isPlain && maySpanShards(command)) return
   for (const key of keys) checkOneSlot(keys[0]!, key)

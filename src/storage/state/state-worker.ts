@@ -66,7 +66,7 @@ import { stepBack, Throttle } from './throttle.ts'
 
 /** A snapshot is loaded in transactions of about this size, so that other replicas' checkpoints can interleave. */
 const installBytes = 4 * 1024 * 1024
-/** Files are read in pieces of this size. */
+/** Files are read in chunks of this size. */
 const readBytes = 1024 * 1024
 
 class Writer {

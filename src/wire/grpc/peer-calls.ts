@@ -40,7 +40,7 @@ class HeldCall implements CallReceiver {
 export class PeerCalls {
   private readonly stream: CallsStream
   private readonly options: ProtocolOptions
-  /** In no order. A Set would keep finished calls from being collected (lib/busy-map.ts). */
+  /** In no order. A Set would keep finished calls from being collected (lib/churn-map.ts). */
   private readonly held: HeldCall[] = []
   private pending = 0
   private responses: HeldCall[] = []

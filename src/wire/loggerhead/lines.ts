@@ -29,10 +29,10 @@ export class LineSplitter {
     return text.length > lineBytesMax ? null : text
   }
 
-  private keep(piece: Buffer): void {
-    this.partialBytes += piece.length
+  private keep(part: Buffer): void {
+    this.partialBytes += part.length
     // Copied, because a view would keep the whole chunk alive.
     if (this.partialBytes > lineBytesMax + 1) this.partial = []
-    else this.partial.push(Buffer.from(piece))
+    else this.partial.push(Buffer.from(part))
   }
 }

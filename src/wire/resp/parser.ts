@@ -4,7 +4,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { toName } from '../../lib/bytes.ts'
-import { PieceReader } from '../../lib/piece-reader.ts'
+import { ChunkReader } from '../../lib/chunk-reader.ts'
 import { splitLine } from './inline.ts'
 import { RespError } from './values.ts'
 
@@ -38,7 +38,7 @@ const reservedArgumentsMax = 16
 const noArguments: Buffer[] = []
 
 /** `push` throws ProtocolError. */
-export class RespParser extends PieceReader {
+export class RespParser extends ChunkReader {
   private readonly receiver: CommandReceiver
   /** Bytes left to skip of an argument, including its CRLF. */
   private skippedBytes = 0

@@ -47,7 +47,7 @@ const queued: RedisValue = { kind: 'status', text: 'QUEUED' }
 const changed: RedisValue = { kind: 'null-array' }
 /** A longer transaction is checked and answered in steps of this many commands, so that the node keeps serving. */
 const stepCommandsMax = 4_096
-const endsStep = (i: number) => i > 0 && i % stepCommandsMax === 0
+const endsIncrement = (i: number) => i > 0 && i % stepCommandsMax === 0
 const unchanged = (value: RedisValue) => value
 
 export class Transaction {
@@ -212,7 +212,7 @@ export class Transaction {
     const operations: ParsedOperation[] = [...guards]
     const sound: (Keyed & Queued)[] = []
     for (const [i, command] of this.commands.entries()) {
-      if (endsStep(i)) await setImmediate()
+      if (endsIncrement(i)) await setImmediate()
       if (command.kind !== 'keyed') continue
       try {
         const { name, database } = command
@@ -236,7 +236,7 @@ export class Transaction {
       if (sound.length > stepCommandsMax) await setImmediate()
       const replies = repliesOf(await dispatcher.call(client, exec, args))
       for (const [i, command] of sound.entries()) {
-        if (endsStep(i)) await setImmediate()
+        if (endsIncrement(i)) await setImmediate()
         responses.set(
           command,
           this.valueOf(command, operations[guards.length + i]!, replies[guards.length + i]!),

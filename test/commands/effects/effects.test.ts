@@ -19,7 +19,7 @@ import type { SessionUse } from '../../../src/keyspace/sessions.ts'
 import { encodeRecord } from '../../../src/keyspace/streams/record.ts'
 import { ChangeRing, changeLimits } from '../../../src/keyspace/watch/changes.ts'
 import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
-import { runToEnd } from '../../../src/lib/steps.ts'
+import { runToEnd } from '../../../src/lib/pausable.ts'
 import { plain, rejection, sessionId, toBytes } from '../shard.ts'
 
 const nowMs = 1_700_000_000_000

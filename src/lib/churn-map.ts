@@ -9,7 +9,7 @@ const addedMin = 64
  * finished call would then be copied twice, along with everything it references. Replacing the Map itself periodically
  * keeps it in the young generation.
  */
-export class BusyMap<Key, Value> {
+export class ChurnMap<Key, Value> {
   private map = new Map<Key, Value>()
   private added = 0
 

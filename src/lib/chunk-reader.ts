@@ -4,7 +4,7 @@ import { appended } from './short-list.ts'
  * Base class for parsers that read items from socket chunks. An incomplete item is buffered and concatenated only when
  * it can be parsed, so a long value takes linear instead of quadratic time.
  */
-export abstract class PieceReader {
+export abstract class ChunkReader {
   private parts: Buffer[] = []
   private heldBytes = 0
   /** Parsing cannot make progress until this many bytes are buffered. */
