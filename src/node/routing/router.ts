@@ -23,7 +23,7 @@ import { requireJoined } from '../require.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
-import { type CallOutcome, failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
+import { failureOf, mayResend, partlyFailed, stoppedEarly } from './call-outcome.ts'
 import type { Part } from './located-call.ts'
 import { hasManyArguments, needsPacking, runPacked } from './packed-writes.ts'
 import { ShardCalls } from './shard-calls.ts'
@@ -53,8 +53,7 @@ interface AdmittedCall {
   readonly call: Call
   readonly bytes: number
   readonly startedMs: number
-  /** Only for a call from `submit`. */
-  readonly receiver: CallReceiver | null
+  readonly receiver: CallReceiver
   outcome: CallResult | Error | null
 }
 
@@ -79,7 +78,7 @@ export class Router {
   readonly slotCalls = new Uint32Array(slotCount)
   private inFlight = 0
   private inFlightBytes = 0
-  /** Submitted calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
+  /** Calls that have an outcome and wait for `deliver`. They still count toward `callsMax`. */
   private finished: AdmittedCall[] = []
   readonly shards: ShardCalls
   readonly transactions: Transactions
@@ -91,48 +90,68 @@ export class Router {
   }
 
   /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. With `run`, the caller validates and runs it. */
-  async execute(call: Call, run?: () => Promise<CallResult>): Promise<CallResult> {
+  execute(call: Call, run?: () => Promise<CallResult>): Promise<CallResult> {
+    return new Promise((resolve, reject) =>
+      this.start(
+        call,
+        { receive: outcome => (outcome instanceof Error ? reject(outcome) : resolve(outcome)) },
+        run,
+      ),
+    )
+  }
+
+  /** See `Service.submit`. */
+  submit(call: Call, receiver: CallReceiver): boolean {
+    const command = this.options.commands.get(call.command)
+    if (command === undefined || !this.isDirect(command, call)) return false
+    this.start(call, receiver)
+    return true
+  }
+
+  /** Throws if the call is invalid or is not admitted. Any other outcome goes to the receiver. */
+  private start(call: Call, receiver: CallReceiver, run?: () => Promise<CallResult>): void {
     const parsed = run === undefined ? this.parse(call) : null
     const command = parsed?.command ?? this.options.commands.get(call.command.toUpperCase())!
-    const admitted = this.admit(command, call, null)
+    const admitted = this.admit(command, call, receiver)
     try {
-      return await (run?.() ?? this.run(parsed!, call))
+      if (parsed !== null && this.isDirect(command, call)) this.startDirect(parsed, admitted)
+      else this.finishAfter(admitted, run?.() ?? this.run(parsed!, call))
     } catch (error) {
-      this.countFailure(admitted.command, call, error)
-      throw error
-    } finally {
-      this.release(admitted, this.options.clock.now())
+      this.finish(admitted, error as Error)
     }
   }
 
-  /** See `Service.submit`. The calls that finish in one turn of the loop are delivered together after it. */
-  submit(call: Call, receiver: CallReceiver): boolean {
-    const command = this.options.commands.get(call.command)
-    const shardCount = this.options.shardCount()
-    if (command === undefined || !isOnOneKey(command) || shardCount === null) return false
-    if ((call.shard ?? 0) >= shardCount || (call.database ?? 0) !== 0) return false
-    if (hasManyArguments(call.args)) return false
-    const { keys } = this.parse(call)
-    const admitted = this.admit(command, call, receiver)
+  /** Whether the call goes to one shard as it is. Most do, and they need no promise on the way. */
+  private isDirect(command: Command, { shard, database, args }: Call): boolean {
+    if (!isOnOneKey(command) || (database ?? 0) !== 0 || hasManyArguments(args)) return false
+    return (shard ?? 0) < (this.options.shardCount() ?? 0)
+  }
+
+  private startDirect({ command, args, keys }: ResolvedCall, admitted: AdmittedCall): void {
+    const { call } = admitted
     let { shard } = call
     if (shard === null) {
       const slot = slotOf(keys[0]!)
       this.slotCalls[slot]!++
-      shard = shardOfSlot(slot, shardCount)
+      shard = shardOfSlot(slot, this.options.shardCount()!)
     }
-    const done = (outcome: CallOutcome) => {
-      if (admitted.outcome !== null) return
-      admitted.outcome = outcome.status === 'applied' ? outcome.result : outcome.error
-      // A receiver must not run inside the replica that settled its call.
-      this.finished = appended(this.finished, admitted)
-      if (this.finished.length === 1) void Promise.resolve().then(() => this.deliver())
-    }
-    try {
-      this.shards.start({ shard, command, args: call.args }, call, done)
-    } catch (error) {
-      done(failureOf(error as Error))
-    }
-    return true
+    this.shards.start({ shard, command, args }, call, outcome =>
+      this.finish(admitted, outcome.status === 'applied' ? outcome.result : outcome.error),
+    )
+  }
+
+  private finishAfter(admitted: AdmittedCall, running: Promise<CallResult> | CallResult): void {
+    const finish = (outcome: CallResult | Error) => this.finish(admitted, outcome)
+    Promise.resolve(running).then(finish, finish)
+  }
+
+  /** The calls that finish in one turn of the loop are delivered together after it. */
+  private finish(admitted: AdmittedCall, outcome: CallResult | Error): void {
+    if (admitted.outcome !== null) return
+    admitted.outcome = outcome
+    // A receiver must not run inside the replica that settled its call.
+    this.finished = appended(this.finished, admitted)
+    if (this.finished.length === 1) void Promise.resolve().then(() => this.deliver())
   }
 
   private deliver(): void {
@@ -143,7 +162,7 @@ export class Router {
       const { command, call, outcome, receiver } = admitted
       if (outcome instanceof Error) this.countFailure(command, call, outcome)
       this.release(admitted, nowMs)
-      receiver!.receive(outcome!)
+      receiver.receive(outcome!)
     }
   }
 
@@ -152,7 +171,7 @@ export class Router {
   }
 
   /** Counts a call as in flight until `release`. */
-  private admit(command: Command, call: Call, receiver: CallReceiver | null): AdmittedCall {
+  private admit(command: Command, call: Call, receiver: CallReceiver): AdmittedCall {
     checkSession(call)
     let bytes = 0
     for (const { length } of call.args) bytes += length
