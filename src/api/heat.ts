@@ -1,14 +1,14 @@
 /**
- * Encodes the load of every slot as text: one character per busy slot on a logarithmic scale, and one or a few
- * characters per run of idle slots. An idle cluster takes one character and a busy one 16 KB. Nodes exchange the text,
+ * Encodes the load of every slot as text: one character per active slot on a logarithmic scale, and one or a few
+ * characters per run of idle slots. An idle cluster takes one character and a loaded one 16 KB. Nodes exchange the text,
  * and the web UI draws it.
  *
- *   # … Z    a busy slot; the rate doubles every three characters
+ *   # … Z    an active slot; the rate doubles every three characters
  *   ] … k    2^0 … 2^14 idle slots
  *
  * None of these characters needs escaping in JSON.
  */
-const busyCode = 35
+const activeCode = 35
 const idleCode = 93
 const levelMax = 55
 const stepsPerDoubling = 3
@@ -39,7 +39,7 @@ export function packHeat(rates: Float32Array): string {
     if (level === 0) idle++
     else {
       endRun()
-      text += String.fromCharCode(busyCode + level - 1)
+      text += String.fromCharCode(activeCode + level - 1)
     }
   }
   endRun()
@@ -52,6 +52,6 @@ export function addHeat(text: string, rates: Float32Array): void {
   for (let i = 0; i < text.length && slot < rates.length; i++) {
     const code = text.charCodeAt(i)
     if (code >= idleCode) slot += 2 ** (code - idleCode)
-    else rates[slot++]! += rateOfLevel(code - busyCode + 1)
+    else rates[slot++]! += rateOfLevel(code - activeCode + 1)
   }
 }

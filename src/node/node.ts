@@ -164,7 +164,7 @@ export class Node implements Service, PeerService {
       // A rest must not delay gossip or sweeps by more than a fraction of their interval.
       restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
       host: () => this.host,
-      isBusy: () => this.router.callsInFlight > 0 || this.controller.hasOpenWork,
+      hasWork: () => this.router.callsInFlight > 0 || this.controller.hasOpenWork,
     })
     const { memory } = options
     const host = new Host({

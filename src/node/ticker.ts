@@ -17,7 +17,7 @@ export interface TickerOptions {
   readonly restMsMax: number
   readonly host: () => Pick<Host, 'tick' | 'skipTicks'>
   /** Whether something other than the host needs its periodic tasks on time. */
-  readonly isBusy: () => boolean
+  readonly hasWork: () => boolean
 }
 
 export class Ticker implements TickSource {
@@ -44,9 +44,9 @@ export class Ticker implements TickSource {
   }
 
   rest(quietTicks: number): void {
-    const { tickMs, intervals, restMsMax, isBusy } = this.options
+    const { tickMs, intervals, restMsMax, hasWork } = this.options
     const ticks = Math.min(quietTicks, Math.floor(restMsMax / tickMs) - 1)
-    if (ticks <= 0 || isBusy()) return
+    if (ticks <= 0 || hasWork()) return
     this.ticksToSkip = ticks
     intervals.waitUntil(this.tickedMs + (ticks + 1) * tickMs)
   }

@@ -1021,7 +1021,7 @@ export class Raft {
    * alone and, as in a heartbeat, capped at what the replica has acknowledged, so it needs no log comparison and no
    * response. If the message is lost, the next heartbeat carries the index.
    *
-   * For a follower that accepts it, the message waits for `announceCommits`. In a busy group, the next append then makes it
+   * For a follower that accepts it, the message waits for `announceCommits`. In an active group, the next append then makes it
    * unnecessary. To the follower, that is a slow network.
    */
   private sendCommit(to: number, progress: Progress, mayWait = progress.acceptsLateCommits): void {

@@ -152,11 +152,11 @@ export class Checkpointer {
   }
 
   private isDue(replica: Replica, nowMs: number): boolean {
-    const { memtableBytesMax, busySharesMax, checkpointAgeMsMax } = this.limits
+    const { memtableBytesMax, activeSharesMax, checkpointAgeMsMax } = this.limits
     if (!this.isBehind(replica)) return false
     if (replica.copiedAt !== null) {
       // Until that checkpoint is durable, the earlier rows are still in memory too.
-      const before = (replica.state.checkpointed?.index ?? 0) < replica.copiedAt ? busySharesMax : 0
+      const before = (replica.state.checkpointed?.index ?? 0) < replica.copiedAt ? activeSharesMax : 0
       if (replica.state.memtableBytes < (before + copiedMemtables) * memtableBytesMax) return false
       replica.copiedAt = null
     }
@@ -177,10 +177,10 @@ export class Checkpointer {
   }
 
   private sharesAllowed(replica: Replica): number {
-    const { memtableBytesMax, busySharesMax, nodeSharesMax } = this.limits
+    const { memtableBytesMax, activeSharesMax, nodeSharesMax } = this.limits
     // Stream records bypass the memtable, but the checkpoint must still sync them.
-    const isLight = replica.appliedBytes < busySharesMax * memtableBytesMax
-    return isLight && this.shares < nodeSharesMax ? busySharesMax : 1
+    const isLight = replica.appliedBytes < activeSharesMax * memtableBytesMax
+    return isLight && this.shares < nodeSharesMax ? activeSharesMax : 1
   }
 
   /**

@@ -3,7 +3,8 @@ import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
 import type { DirtyReplicas } from './dirty-replicas.ts'
-import type { FreeSpace, Journal, LongRunner, Outbox, StateStore } from './ports.ts'
+import type { LongRunner } from './long-runner.ts'
+import type { FreeSpace, Journal, Outbox, StateStore } from './ports.ts'
 import type { RaftSettings, Replica } from './replica.ts'
 import type { SnapshotFetch } from './snapshot-receiver.ts'
 
@@ -65,10 +66,10 @@ export interface HostLimits {
   readonly entriesBetweenCheckpointsMax: number
   readonly checkpointAgeMsMax: number
   /**
-   * A *share* is `memtableBytesMax` bytes or `entriesBetweenCheckpointsMax` entries. A busy replica may accumulate this
+   * A *share* is `memtableBytesMax` bytes or `entriesBetweenCheckpointsMax` entries. An active replica may accumulate this
    * many shares while the node's total is below `nodeSharesMax`, so that frequently overwritten rows are written once.
    */
-  readonly busySharesMax: number
+  readonly activeSharesMax: number
   readonly nodeSharesMax: number
   /** The number of checkpointed entries that the journal retains while it has space. */
   readonly entriesRetained: number
@@ -86,7 +87,7 @@ export const hostLimits: HostLimits = {
   memtableBytesMax: 1024 * 1024,
   entriesBetweenCheckpointsMax: 4_000,
   checkpointAgeMsMax: 30_000,
-  busySharesMax: 8,
+  activeSharesMax: 8,
   nodeSharesMax: 32,
   entriesRetained: 4_000,
   neededEntriesMax: 16_000_000,

@@ -349,10 +349,10 @@ export class Host implements Loop {
     this.background.stop()
     // There are no more turns, so run the pending completions now.
     for (const work of this.completions.splice(0)) work()
-    if (this.isBusy) await new Promise<void>(resolve => (this.onQuiet = resolve))
+    if (this.isWriting) await new Promise<void>(resolve => (this.onQuiet = resolve))
   }
 
-  private get isBusy(): boolean {
+  private get isWriting(): boolean {
     return this.journal.isWriting || this.checkpointer.isRunning
   }
 
@@ -363,7 +363,7 @@ export class Host implements Loop {
       return
     }
     work()
-    if (!this.isBusy) this.onQuiet?.()
+    if (!this.isWriting) this.onQuiet?.()
   }
 
   wake(): void {
@@ -401,7 +401,7 @@ export class Host implements Loop {
     const { isHolding: isHeld } = this
     const { freeSpace } = this.options
     for (const replica of dirty) {
-      replica.busyTick = this.ticks
+      replica.activeTick = this.ticks
       this.noticeLeadership(replica)
       if (isHeld && replica.hasQueued && freeSpace?.isOfUsers(replica.group) !== false) this.held.add(replica)
       else {
@@ -528,14 +528,14 @@ export class Host implements Loop {
     for (const replica of this.all()) {
       if (replica.halted !== null) continue
       if ((mayCampaign || replica.isLeader) && replica.raft.tick()) this.takeNow(replica)
-      if (!this.isIdle(replica)) this.tickBusy(replica, nowMs)
+      if (!this.isIdle(replica)) this.tickActive(replica, nowMs)
     }
     this.snapshotter.tick()
   }
 
-  private tickBusy(replica: Replica, nowMs: number): void {
+  private tickActive(replica: Replica, nowMs: number): void {
     if (replica.waitsForDeadlines) {
-      replica.busyTick = this.ticks
+      replica.activeTick = this.ticks
       replica.expire(nowMs)
     }
     if (replica.raft.hasReady()) this.dirty.add(replica)
@@ -546,7 +546,7 @@ export class Host implements Loop {
 
   /** The replica has had its tick for deferred work since it was last dirty. New work always makes it dirty. */
   private isIdle(replica: Replica): boolean {
-    return this.ticks - replica.busyTick > this.options.raft.heartbeatTicks
+    return this.ticks - replica.activeTick > this.options.raft.heartbeatTicks
   }
 
   /** A Ready that holds more than messages makes its replica dirty, at once or when its write is durable. */

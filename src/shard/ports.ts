@@ -1,5 +1,3 @@
-import type { Effects, Job } from '../commands/effects/job.ts'
-import type { RoundhouseError } from '../errors.ts'
 import type { RowStore } from '../keyspace/rows/row-store.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Entry, HardState, Message } from '../raft/types.ts'
@@ -186,25 +184,6 @@ export interface FreeSpace {
   isNearlyFull(node: string): boolean
   /** False for system groups. They keep running on a full disk: they write little, and may be needed to recover. */
   isOfUsers(group: number): boolean
-}
-
-// --- Long writes ----------------------------------------------------------------------------------------------------
-
-export interface LongRun {
-  readonly group: number
-  readonly replica: number
-  /** Until the run is done or canceled, no entry is applied to these rows. Checkpoints continue. */
-  readonly rows: ReplicaState
-  readonly job: Job
-}
-
-/** Runs the writes that take too long for the main thread. A replica has at most one such run at a time. */
-export interface LongRunner {
-  /**
-   * Calls `done` once, and not before it returns. An error, such as a timeout, becomes the write's rejection. Returns a
-   * function that cancels the run, after which `done` is ignored.
-   */
-  start(run: LongRun, done: (outcome: Effects | RoundhouseError) => void): () => void
 }
 
 // --- The peers ------------------------------------------------------------------------------------------------------

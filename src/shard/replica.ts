@@ -161,7 +161,7 @@ export class Replica {
   /** A hard state whose commit index has not been passed to the journal yet. */
   unwritten: HardState | null = null
   /** The host's last tick at which this replica was dirty or had a waiting request. */
-  busyTick = 0
+  activeTick = 0
   /** The time of the last local read that bypassed the leader, on the monotonic clock. */
   readAtMs = Number.NEGATIVE_INFINITY
 
@@ -637,7 +637,7 @@ export class Replica {
       throw new BrokenInvariant(`apply ${entry.index} after ${this.appliedIndex}`)
     let results = noResults
     try {
-      if (entry.kind === 'normal') results = this.machine.applyInBatch(entry.index, entry.data, entry.term)
+      if (entry.kind === 'normal') results = this.machine.applyEntry(entry.index, entry.data, entry.term)
       else this.applyChange(entry)
     } catch (error) {
       // A disk error stops the process, as a failed write does. The next start retries the read.

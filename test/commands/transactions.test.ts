@@ -403,7 +403,7 @@ describe('a large piece', () => {
     let pauses = 0
     for (const [i, entry] of entries.entries()) {
       const before = [ring.size, machine.revision]
-      for (machine.applyInBatch(i + 1, entry, 0); machine.isPartial; machine.applyInBatch(i + 1, entry, 0)) {
+      for (machine.applyEntry(i + 1, entry, 0); machine.isPartial; machine.applyEntry(i + 1, entry, 0)) {
         assert.deepEqual([ring.size, machine.revision], before)
         pauses++
       }
@@ -427,7 +427,7 @@ describe('a large piece', () => {
     const source = new Participant()
     source.commit(many(i => `SET key:${i} ${i}`))
     const shard = new Participant()
-    shard.machine.applyInBatch(1, source.entries[0]!, 0)
+    shard.machine.applyEntry(1, source.entries[0]!, 0)
     assert.equal(shard.machine.isPartial, true)
     shard.machine.reload()
     shard.call('SET', 'other', '1')
@@ -438,7 +438,7 @@ describe('a large piece', () => {
     const keys = Array.from({ length: limits.argumentsMax + 1 }, (_, i) => toBytes(`${i}`))
     const split = new Split([parseCall('MGET', keys)], 2)
     const echo = ({ args }: { readonly args: readonly Bytes[] }): Reply => {
-      assert.ok(args.length <= transactionLimits.stepItemsMax)
+      assert.ok(args.length <= transactionLimits.incrementItemsMax)
       return { kind: 'list', items: args.map(value => ({ value })) }
     }
     const [reply] = split.combine(

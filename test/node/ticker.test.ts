@@ -6,7 +6,7 @@ import { ManualClock } from '../lib/manual-clock.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 
 /** A ticker that has just ticked at 50 ms, and what it has passed to its host since. */
-async function create(isBusy = false) {
+async function create(hasWork = false) {
   const clock = new ManualClock()
   const events: string[] = []
   const stall = { ms: 0 }
@@ -17,7 +17,7 @@ async function create(isBusy = false) {
   }
   const intervals = new Intervals(stalled)
   const options = { clock: stalled, tickMs: 50, intervals, restMsMax: 250 }
-  const ticker = new Ticker({ ...options, host: () => host, isBusy: () => isBusy })
+  const ticker = new Ticker({ ...options, host: () => host, hasWork: () => hasWork })
   ticker.start()
   await clock.pass(50)
   events.length = 0
@@ -43,7 +43,7 @@ describe('a ticker', () => {
     assert.deepEqual(events, ['120: skip 1', '150: tick', '200: tick'])
   })
 
-  it('does not rest while the node is busy', async () => {
+  it('does not rest while the node has work', async () => {
     const { clock, ticker, events } = await create(true)
     ticker.rest(4)
     await clock.pass(50)

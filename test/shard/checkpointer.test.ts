@@ -64,7 +64,7 @@ describe('the checkpoints of a node', () => {
   })
 
   it('wait for several shares of one busy replica', async () => {
-    const host = await started({ entriesBetweenCheckpointsMax: 10, busySharesMax: 4 })
+    const host = await started({ entriesBetweenCheckpointsMax: 10, activeSharesMax: 4 })
     await put(host, [1], 35)
     assert.equal(host.host.checkpointer.count, 0)
     await put(host, [1], 5)
@@ -72,7 +72,7 @@ describe('the checkpoints of a node', () => {
   })
 
   it('wait for one share only while all replicas together have too many', async () => {
-    const host = await started({ entriesBetweenCheckpointsMax: 10, busySharesMax: 4, nodeSharesMax: 4 })
+    const host = await started({ entriesBetweenCheckpointsMax: 10, activeSharesMax: 4, nodeSharesMax: 4 })
     await put(host, replicas, 10)
     assert.equal(host.host.checkpointer.count, 1)
   })
@@ -81,7 +81,7 @@ describe('the checkpoints of a node', () => {
     const host = await started({
       entriesBetweenCheckpointsMax: 10,
       memtableBytesMax: 1_000,
-      busySharesMax: 4,
+      activeSharesMax: 4,
     })
     await put(host, [1], 10, 'v'.repeat(500))
     assert.equal(host.host.checkpointer.count, 1)

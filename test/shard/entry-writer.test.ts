@@ -88,7 +88,7 @@ describe('a batch', () => {
     const rows = new MemoryRows()
     const ring = new ChangeRing()
     const machine = new StateMachine(rows, commands, ring)
-    const results = entries.flatMap((entry, i) => machine.applyInBatch(i + 1, entry, 1))
+    const results = entries.flatMap((entry, i) => machine.applyEntry(i + 1, entry, 1))
     machine.flush()
     const { changes } = ring.read(0, machine.revision, { kind: 'prefix', prefix: '' }, 1e6)
     return {

@@ -115,7 +115,7 @@ describe('a write in chunks', () => {
   for (const moment of ['between them', 'while they are moved into place'])
     it(`is applied once if it is retried after a crash ${moment}`, async () => {
       const { host, replica, send, outcomeOf, session, hasChunks, ends } = await leader(host => {
-        host.limits = { entriesBetweenCheckpointsMax: 1, busySharesMax: 1 }
+        host.limits = { entriesBetweenCheckpointsMax: 1, activeSharesMax: 1 }
       })
       send([largeWrite], session)
       const isCheckpointed = () => hasChunks() && (replica().state.checkpointed?.index ?? 0) > 5

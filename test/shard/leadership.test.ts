@@ -285,9 +285,9 @@ describe('an idle cluster', () => {
     assert.ok(frames <= 6 * (intervals + 1), `${frames} frames`)
     assert.deepEqual(terms(), before)
     for (const machine of cluster.machines) {
-      const { busyTick } = replicaOf(machine)
+      const { activeTick } = replicaOf(machine)
       await run(cluster, 1_000)
-      assert.equal(replicaOf(machine).busyTick, busyTick, 'a heartbeat has made a replica dirty')
+      assert.equal(replicaOf(machine).activeTick, activeTick, 'a heartbeat has made a replica dirty')
     }
   })
 

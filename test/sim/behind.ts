@@ -83,13 +83,18 @@ export async function leaveBehind(
 function stopThrottling({ node }: SimMachine): () => void {
   if (node === null) return () => {}
   const { limits } = node.host as unknown as { readonly limits: HostLimits }
-  const { entriesBetweenCheckpointsMax, busySharesMax, entriesRetained, neededEntriesMax } = limits
+  const { entriesBetweenCheckpointsMax, activeSharesMax, entriesRetained, neededEntriesMax } = limits
   Object.assign(limits, {
     entriesBetweenCheckpointsMax: 1,
-    busySharesMax: 1,
+    activeSharesMax: 1,
     entriesRetained: 0,
     neededEntriesMax: 0,
   })
   return () =>
-    Object.assign(limits, { entriesBetweenCheckpointsMax, busySharesMax, entriesRetained, neededEntriesMax })
+    Object.assign(limits, {
+      entriesBetweenCheckpointsMax,
+      activeSharesMax,
+      entriesRetained,
+      neededEntriesMax,
+    })
 }

@@ -166,7 +166,7 @@ export class Bounds {
    */
   checkMemtables(node: Node, isDiskWell: boolean): void {
     const { limits } = node.host as unknown as HostInside
-    const memtableBytesMax = limits.busySharesMax * limits.memtableBytesMax
+    const memtableBytesMax = limits.activeSharesMax * limits.memtableBytesMax
     const nowMs = this.nowMs()
     for (const replica of node.host.all()) {
       const isOver = replica.state.memtableBytes > memtableBytesMax

@@ -135,8 +135,8 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(transactionLimits, timeLimits[swarm.transactions ?? 'usual'])
   // Simulated clusters have few shards.
   transactionLimits.checkedPiecesMin = 2
-  // Half of the runs apply nearly every piece in steps.
-  if (swarm.clients % 4 === 0) Object.assign(transactionLimits, { largePieceBytes: 1, stepItemsMax: 1 })
+  // Half of the runs apply nearly every piece in increments.
+  if (swarm.clients % 4 === 0) Object.assign(transactionLimits, { largePieceBytes: 1, incrementItemsMax: 1 })
   // Others prepare and finish one shard after another.
   if (swarm.clients % 4 === 1) transactionLimits.inFlightArgumentsMax = 1
   let result: RunResult

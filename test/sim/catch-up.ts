@@ -60,7 +60,7 @@ class Scene {
       hostLimits: {
         entriesRetained: 3,
         entriesBetweenCheckpointsMax: 8,
-        busySharesMax: 1,
+        activeSharesMax: 1,
         catchUpWindowBytes: 64 * kib,
       },
     })

@@ -361,8 +361,9 @@ class SimPeers implements Peers {
     return this.exchange('heartbeat', address, timeoutMs, service => service.heartbeat(heartbeat))
   }
 
-  execute(address: string, call: Call): Promise<CallResult> {
-    return this.exchange('execute', address, call.timeoutMs, service => service.execute(call))
+  execute(address: string, call: Call, graceMs = 0): Promise<CallResult> {
+    const timeoutMs = call.timeoutMs + graceMs
+    return this.exchange('execute', address, timeoutMs, service => service.execute(call))
   }
 
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {

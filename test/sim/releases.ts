@@ -54,8 +54,8 @@ export function teachNextVersion(node: Node, random: Random, isWriting: () => bo
     if (!taught.has(replica)) {
       taught.add(replica)
       const { machine } = replica as unknown as { machine: StateMachine }
-      const apply = machine.applyInBatch.bind(machine)
-      machine.applyInBatch = (index, bytes, term) => apply(index, asRead(bytes), term)
+      const apply = machine.applyEntry.bind(machine)
+      machine.applyEntry = (index, bytes, term) => apply(index, asRead(bytes), term)
       const { raft } = replica
       const written = (data: Bytes) =>
         isWriting() && random.next() < nextVersionRate ? withVersion(data, nextVersion) : data

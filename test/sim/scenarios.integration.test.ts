@@ -409,7 +409,7 @@ describe('a simulated cluster', () => {
   it('replaces a node’s meta shard replica that is found corrupt before the cluster metadata was read', async () => {
     const cluster = new SimCluster(265, {
       isWatched: true,
-      hostLimits: { entriesBetweenCheckpointsMax: 1, busySharesMax: 1 },
+      hostLimits: { entriesBetweenCheckpointsMax: 1, activeSharesMax: 1 },
     })
     const { world, invariants } = cluster
     assert.ok(await cluster.boot(3))

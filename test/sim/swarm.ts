@@ -178,7 +178,7 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
       ...(few(0.6) ? retaining(oneOf(0, 3, 50)) : {}),
       ...(few(0.3) ? { memtableBytesMax: oneOf(500, 5_000) } : {}),
       ...(few(0.3) ? { checkpointAgeMsMax: oneOf(300, 3_000) } : {}),
-      ...(few(0.3) ? { busySharesMax: 2, nodeSharesMax: 4 } : { busySharesMax: 1 }),
+      ...(few(0.3) ? { activeSharesMax: 2, nodeSharesMax: 4 } : { activeSharesMax: 1 }),
       ...(few(0.2) ? { inboxMax: oneOf(20, 100) } : {}),
     },
   }

@@ -55,8 +55,8 @@ export class LeaseMonitor {
 
   /** Pauses after an error that a failover or a retry can fix, and throws any other error. */
   async recover(error: unknown): Promise<void> {
-    const isBusy = error instanceof CallError && error.code === 'QUEUE_FULL'
-    if (!isBusy && !isTransient(error)) throw error
+    const isQueueFull = error instanceof CallError && error.code === 'QUEUE_FULL'
+    if (!isQueueFull && !isTransient(error)) throw error
     await this.wait(retryMs)
   }
 

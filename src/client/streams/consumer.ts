@@ -145,11 +145,11 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       await this.ready()
       reading: while (this.closed === null) {
         if (this.pending !== null) await this.inTurn(() => this.adopt())
-        let isBusy = false
+        let hasRecords = false
         for (const reader of this.readers.values()) {
           for (const record of reader.take() ?? []) {
             if (this.closed !== null) break reading
-            isBusy = true
+            hasRecords = true
             const next = Number(record.offset) + 1
             // The partition had not reached the start offset when the reader opened.
             if (next <= reader.from) continue
@@ -163,7 +163,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
             if (this.readers.get(reader.partition) !== reader) break
           }
         }
-        if (isBusy) continue
+        if (hasRecords) continue
         await this.check()
         const isAtEnd = [...this.readers.values()].every(reader => reader.isDone)
         if (

@@ -178,8 +178,8 @@ export class StateMachine {
    * are Raft's no-op. Throws UNSUPPORTED_ENTRY or CORRUPT.
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
-    let results = this.applyInBatch(index, bytes, term)
-    while (this.isPartial) results = this.applyInBatch(index, bytes, term)
+    let results = this.applyEntry(index, bytes, term)
+    while (this.isPartial) results = this.applyEntry(index, bytes, term)
     this.flush()
     return results.at(-1)!
   }
@@ -189,7 +189,7 @@ export class StateMachine {
    * `flush`. The rows must not be checkpointed until then. If `isPartial` is true afterward, it must be called again with
    * the same entry.
    */
-  applyInBatch(index: number, bytes: Bytes, term: number): readonly Applied[] {
+  applyEntry(index: number, bytes: Bytes, term: number): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
     if (this.paused !== null) return this.resume(this.paused)
@@ -257,7 +257,7 @@ export class StateMachine {
     yield* this.rows.commitIncrementally((row, value) => {
       this.noteRow(row, value)
       this.watched.add(row, value, this.events.of(row))
-    }, transactionLimits.stepItemsMax)
+    }, transactionLimits.incrementItemsMax)
     this.watched.record(revision, nowMs)
     this.clockMs = nowMs
     this.endEntry(index, 0)

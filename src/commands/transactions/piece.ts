@@ -216,7 +216,7 @@ export class PieceRunner {
   /** Counts an operation that has run, and returns whether it is time for a pause. */
   endsIncrement({ args }: Operation): boolean {
     this.incrementArguments += args.length
-    if (this.incrementArguments < transactionLimits.stepItemsMax) return false
+    if (this.incrementArguments < transactionLimits.incrementItemsMax) return false
     this.incrementArguments = 0
     return true
   }

@@ -28,7 +28,7 @@ export function keysByShard({ slots }: Statement, shardCount: number): Map<numbe
  * releases reject such a command, so no session holds the replies of another division.
  */
 function inIncrements(byShard: ReadonlyMap<number, number[]>): [shard: number, positions: number[]][] {
-  const { stepItemsMax: size } = transactionLimits
+  const { incrementItemsMax: size } = transactionLimits
   const groups: [number, number[]][] = []
   for (const [shard, positions] of byShard)
     for (let from = 0; from < positions.length; from += size)

@@ -14,7 +14,7 @@ export const transactionLimits = {
   pieceArgumentsMax: 200_000,
   /** Replicas apply a piece of this size in increments, each with this many arguments or rows, which take a few milliseconds. */
   largePieceBytes: 32 * 1024,
-  stepItemsMax: 512,
+  incrementItemsMax: 512,
   /**
    * A shard makes its writes wait while it applies a piece, and the shards of a node share one thread. A large transaction
    * therefore has pieces with about this many arguments in flight, and at least one. Each shard then waits only for its own.

@@ -22,7 +22,7 @@ const pollMs = 100
 
 /**
  * Keeps the shards that this node marked at a barrier available until the backup requests them, which can take as long
- * as the whole backup. A quiet shard just keeps its checkpoint. A busy one could not keep its later changes in memory for
+ * as the whole backup. A quiet shard just keeps its checkpoint. An active one could not keep its later changes in memory for
  * that long, so it is copied to the local disk early.
  */
 export class BarrierCopies {

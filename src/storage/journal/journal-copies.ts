@@ -84,7 +84,7 @@ export interface Overflow {
 
 /**
  * Chooses the replicas whose entries in `segment` are not worth relocating. The smallest ones stay, up to a quarter of the
- * segment, so that one busy shard does not cost the quiet ones the entries that an absent member needs.
+ * segment, so that one active shard does not cost the quiet ones the entries that an absent member needs.
  */
 export function overflowOf(
   { number: segment, bytes: segmentBytes }: Segment,

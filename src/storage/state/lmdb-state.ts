@@ -128,7 +128,7 @@ class LmdbBase implements StateBase {
   private readonly writer: StateWorker
   private readonly bulk: StateWorker
   /** Background work that must finish before a replica's databases are dropped. The promises never reject. */
-  private readonly busy = new Map<number, Set<Promise<unknown>>>()
+  private readonly inProgress = new Map<number, Set<Promise<unknown>>>()
   /** The part of that work that reads through a view. Even a replaced generation must outlive it. */
   private readonly viewers = new Map<number, Promise<unknown>>()
   /** The snapshots that another thread has not opened yet (`holdCommits`). */
@@ -624,7 +624,7 @@ class LmdbBase implements StateBase {
     this.isClosing = true
     this.bulk.stopThrottling()
     await this.swept
-    for (const replica of [...this.busy.keys()]) await this.quiet(replica)
+    for (const replica of [...this.inProgress.keys()]) await this.quiet(replica)
     await Promise.all([...this.tasks])
     await Promise.all([...this.stages].map(files => files.close()))
     if (this.failure === null) {
@@ -643,20 +643,20 @@ class LmdbBase implements StateBase {
   }
 
   private async during<T>(replica: number, work: Promise<T>): Promise<T> {
-    const works = this.busy.get(replica) ?? new Set()
-    this.busy.set(replica, works)
+    const works = this.inProgress.get(replica) ?? new Set()
+    this.inProgress.set(replica, works)
     const settled = work.catch(() => undefined)
     works.add(settled)
     try {
       return await work
     } finally {
       works.delete(settled)
-      if (works.size === 0) this.busy.delete(replica)
+      if (works.size === 0) this.inProgress.delete(replica)
     }
   }
 
   private async quiet(replica: number): Promise<void> {
-    for (let works = this.busy.get(replica); works !== undefined; works = this.busy.get(replica))
+    for (let works = this.inProgress.get(replica); works !== undefined; works = this.inProgress.get(replica))
       await Promise.all([...works])
   }
 

@@ -166,7 +166,7 @@ describe('effects', () => {
     }
     const seenRevision = replica.machine.revision
     const last = entries.at(-1)!
-    replica.machine.applyInBatch(replica.index + 1, last, term)
+    replica.machine.applyEntry(replica.index + 1, last, term)
     assert.deepEqual([replica.machine.isPartial, replica.rings[0].size], [true, 0])
     replica.apply(last)
     assert.deepEqual([replica.get('k1'), replica.get('k40')], ['1', '40'])

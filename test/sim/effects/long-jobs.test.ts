@@ -4,7 +4,7 @@ import { afterEach, before, describe, it } from 'node:test'
 import { shortRunLimits } from '../../../src/commands/scripts/supervision.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import type { Call, Peers } from '../../../src/node/ports.ts'
+import type { Call } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import type { LongRunner } from '../../../src/shard/long-runner.ts'
 import { keyIn } from '../fork.ts'
@@ -48,13 +48,6 @@ function slowShard(shard: number, ms = runMs) {
 
 before(async () => {
   assert.ok(await cluster.boot(3))
-  for (const { node } of cluster.machines) {
-    // As in production, a forwarded call may outlast its timeout while its shard is busy.
-    const { peers } = (node!.router.shards as unknown as { readonly options: { peers: Peers } }).options
-    const { execute } = peers
-    peers.execute = (address, call, graceMs = 0) =>
-      execute.call(peers, address, { ...call, timeoutMs: call.timeoutMs + graceMs })
-  }
   // The leaders move to their planned nodes.
   await pass(15_000)
 })
@@ -191,7 +184,12 @@ describe('a large transaction', () => {
   it('makes only one shard at a time wait for its piece, and lets small transactions pass', async t => {
     const usual = { ...transactionLimits }
     t.after(() => Object.assign(transactionLimits, usual))
-    const limits = { inFlightArgumentsMax: 100, runningKeysMax: 100, largePieceBytes: 100, stepItemsMax: 1 }
+    const limits = {
+      inFlightArgumentsMax: 100,
+      runningKeysMax: 100,
+      largePieceBytes: 100,
+      incrementItemsMax: 1,
+    }
     Object.assign(transactionLimits, limits)
     const { leader, keyOf, promptly } = slowShard(0)
     const keys = Array.from({ length: 400 }, (_, i) => `large:${i}`)

@@ -209,10 +209,10 @@ export class Feed {
 
   private heat(nowMs: number): string {
     const known = [...this.reports.values()].filter(({ atMs }) => nowMs - atMs < freshMs)
-    const busy = known.filter(({ metrics }) => metrics.heat !== '')
-    if (busy.length < 2) return busy[0]?.metrics.heat ?? ''
+    const active = known.filter(({ metrics }) => metrics.heat !== '')
+    if (active.length < 2) return active[0]?.metrics.heat ?? ''
     const rates = new Float32Array(slotCount)
-    for (const { metrics } of busy) addHeat(metrics.heat, rates)
+    for (const { metrics } of active) addHeat(metrics.heat, rates)
     return packHeat(rates)
   }
 

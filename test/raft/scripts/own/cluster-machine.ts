@@ -127,7 +127,7 @@ export class ClusterMachine implements Machine {
         entriesRetained,
         neededEntriesMax: entriesRetained,
         entriesBetweenCheckpointsMax: 2 * entriesRetained,
-        busySharesMax: 1,
+        activeSharesMax: 1,
       },
     })
     assert.ok(await this.cluster.boot(3), 'the cluster does not settle')
