@@ -54,7 +54,7 @@ export class OwnCluster {
       map: () => this.anywhere(admin => admin.map),
       stats: address => this.call(address, AdminClient, admin => admin.stats, {}).catch(() => null),
       createStream: async (name, partitions) => {
-        const request = { name, partitions, ifMissing: false }
+        const request = { name, partitions, ifMissing: false, kafkaConfigs: {} }
         const { stream } = await this.ofStreams(streams => streams.create, request)
         return stream?.slots ?? []
       },

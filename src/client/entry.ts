@@ -97,6 +97,7 @@ export type {
   StreamRecord,
 } from './streams/record.ts'
 export type {
+  ChangeOptions,
   CreateOptions,
   PartitionInfo,
   Retention,

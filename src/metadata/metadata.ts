@@ -130,6 +130,8 @@ export interface StreamRecord {
   readonly partitions: number
   /** The slot of each partition (partition-slots.ts). If absent, the slots follow from the name. */
   readonly slots?: readonly number[]
+  /** When the stream gained partitions, and how many it had before (partition-growth.ts). Oldest first. */
+  readonly growths?: readonly { readonly atMs: number; readonly from: number }[]
   /** Null disables retention by age. */
   readonly retentionMs: number | null
   /** The size limit per partition. Null disables retention by size. */

@@ -333,7 +333,8 @@ const extend = define<ExtendStreamRequest>(
     checkCapacity(catalog, catalog.isPaged ? 0 : 1, slots.length)
     const placement = known.slots ?? slotsByName(name, partitions)
     const extended = { ...known, partitions: partitions + slots.length, slots: [...placement, ...slots] }
-    return storeChanged(keyspace, cluster, extended)
+    const growths = [...(known.growths ?? []), { atMs: keyspace.nowMs, from: partitions }]
+    return storeChanged(keyspace, cluster, catalog.isPaged ? { ...extended, growths } : extended)
   },
 )
 

@@ -5,6 +5,7 @@ import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
 import { compressionField } from '../api/streams/compression.ts'
 import { partitionerField } from '../api/streams/partitioner.ts'
 import { BackupSchedule } from '../backup/dump/schedule.ts'
+import { kafkaConfigsField } from '../backup/format/manifest.ts'
 import type { Settings } from '../config/table.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 import { systemClock } from '../lib/clock.ts'
@@ -46,8 +47,10 @@ export function scheduleBackups(
         read: ({ node: at, id }, part, position, length) =>
           copies.read(at, { snapshot: id, part, position, length }),
         drop: ({ node: at, id }) => copies.drop(at, id),
-        streams: async () =>
-          streams
+        streams: async () => {
+          // A shard's copy may already have a partition that another node has added.
+          await streams.catchUp()
+          return streams
             .list()
             .map(
               ({
@@ -68,8 +71,10 @@ export function scheduleBackups(
                 compact_after_ms: compactAfterMs ?? null,
                 ...partitionerField(partitioner),
                 ...compressionField(compressionOf(rest)),
+                ...kafkaConfigsField(rest.configs),
               }),
-            ),
+            )
+        },
         revisionOf: async shard => {
           const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
           return (await node.execute(plainCall('GET', [key], settings.messageTimeoutMs))).revision

@@ -172,7 +172,7 @@ describe('a stream on real nodes', () => {
       const clients = cluster.nodes.map(({ address }) => new LogClient(address, credentials.createInsecure()))
       const streams = new StreamsClient(cluster.node(1).address, credentials.createInsecure())
       const create = (name: string) =>
-        promised(done => streams.create({ name, partitions: 1, ifMissing: false }, done))
+        promised(done => streams.create({ name, partitions: 1, ifMissing: false, kafkaConfigs: {} }, done))
       try {
         await create('pipe')
         const leader = await leaderOf(clients[0]!, 'pipe')

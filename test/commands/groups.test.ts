@@ -464,6 +464,16 @@ describe('limits of groups', () => {
     assert.equal(shard.beat('a', 1).assigned, '0 1 2 3')
   })
 
+  it('grow with their stream, and keep the added partitions if the member that reported them leaves', () => {
+    const shard = new Fixture()
+    shard.join('a', { reads: [[orders, 1]] })
+    shard.join('b', { reads: [[orders, 1]] })
+    for (const partitions of ['2', '2', '1']) shard.call('GROUP.EXTEND', 'billing', `${orders}`, partitions)
+    assert.deepEqual(shard.beat('b', 2), { generation: 3, assigned: '1', revoked: '' })
+    shard.call('GROUP.LEAVE', 'billing', 'b')
+    assert.equal(shard.beat('a', 3).assigned, '0 1')
+  })
+
   it('need feature level 6 for a Kafka request with more streams than an earlier release accepts', () => {
     const levelFor = (count: number) => {
       const request = JSON.stringify({ streams: new Array(count).fill(1) })

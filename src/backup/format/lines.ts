@@ -6,6 +6,7 @@ import { isPartitioner, type Partitioner, partitioners } from '../../api/streams
 import { RoundhouseError } from '../../errors.ts'
 import { parseItem } from '../../keyspace/redis-streams/items.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
+import { isTopicConfigs, type TopicConfigs } from '../../metadata/topic-configs.ts'
 
 /**
  * The lines of a backup, one JSON object each. `export` prints the same lines, and `import` reads them. Bytes are a string
@@ -58,6 +59,8 @@ export interface StreamLine {
   readonly compact_after_ms?: number
   /** Absent if the stream uses the default partitioner. */
   readonly partitioner?: Partitioner
+  /** Absent if there are none. */
+  readonly kafka_configs?: TopicConfigs
 }
 
 /** Precedes the records of a partition. */
@@ -172,6 +175,7 @@ const forms = {
     partitions: count,
     compact_after_ms: optional(count),
     partitioner: optional([isPartitioner, partitioners.join(' or ')]),
+    kafka_configs: optional([isTopicConfigs, 'an object of strings']),
   },
   partition: {
     stream: name,

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
+import type { TopicConfigs } from '../../metadata/topic-configs.ts'
 
 /**
  * The manifest lists the files of a backup directory and their checksums.
@@ -17,8 +18,8 @@ import { RoundhouseError } from '../../errors.ts'
  * A manifest starts with the checksum of its own content.
  */
 export interface Manifest {
-  /** A backup has format 3 or 4 only if its content needs it, so that earlier releases can restore all others. */
-  readonly format: 1 | 2 | 3 | 4
+  /** A backup has format 3 or higher only if its content needs it, so that earlier releases can restore all others. */
+  readonly format: 1 | 2 | 3 | 4 | 5
   /** The version of the program that wrote the backup. Present since format 2. */
   readonly version?: string
   readonly cluster_id: string
@@ -45,6 +46,12 @@ export interface StreamEntry {
   readonly partitioner?: Partitioner
   /** Absent for the default. Earlier releases ignore it, which changes no record. */
   readonly compression?: Compression
+  /** Absent if there are none. They need format 5. */
+  readonly kafka_configs?: TopicConfigs
+}
+
+export function kafkaConfigsField(configs: TopicConfigs = {}): Pick<StreamEntry, 'kafka_configs'> {
+  return Object.keys(configs).length === 0 ? {} : { kafka_configs: configs }
 }
 
 export interface FileEntry {
@@ -109,6 +116,7 @@ export async function writeManifest(directory: string, name: string, given: Mani
 }
 
 function formatOf({ format, streams, shards }: Manifest): number {
+  if (streams.some(({ kafka_configs }) => kafka_configs !== undefined)) return 5
   if (streams.some(({ partitioner }) => partitioner !== undefined)) return 4
   return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)
 }
@@ -140,10 +148,10 @@ export async function readManifest(directory: string, name: string): Promise<Man
   const backup = given?.backup
   if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
     throw corrupt('checksum mismatch')
-  if (![1, 2, 3, 4].includes(backup.format))
+  if (![1, 2, 3, 4, 5].includes(backup.format))
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to 4; use a newer release`,
+      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to 5; use a newer release`,
     })
   return backup
 }

@@ -4,6 +4,7 @@ import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
+import type { TopicConfigs } from '../../metadata/topic-configs.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
 import { databasesOf, type Manifest, type StreamEntry } from '../format/manifest.ts'
 import { readLines } from '../format/shard-file.ts'
@@ -12,6 +13,7 @@ import { type Selection, WriteBack, type WriteTarget, type WrittenCounts } from 
 export interface RestoreTarget extends WriteTarget {
   /** The names and current IDs of all streams. */
   streams(): Promise<ReadonlyMap<string, number>>
+  restoreRetention(stream: StreamEntry): Promise<void>
   /** Creates a stream without retention, so that old records are not deleted before they can be read. Returns its ID. */
   createStream(stream: StreamToRestore): Promise<number>
   deleteStream(name: string): Promise<void>
@@ -34,6 +36,7 @@ export interface StreamToRestore {
   readonly compactAfterMs: number | null
   readonly partitioner?: Partitioner | undefined
   readonly compression?: Compression | undefined
+  readonly kafkaConfigs?: TopicConfigs | undefined
   /** The lowest acceptable ID, so that readers with positions in the old stream cannot mistake the new one for it. */
   readonly leastId: number
 }
@@ -65,6 +68,8 @@ interface Note {
 }
 
 const filesAtOnce = 8
+/** The limit of a list in a request to the meta shard. */
+const replacedPerCallMax = 1_000
 /** Higher than any shard can sustain. Streams are assumed to be created at no more than one per second. */
 const entriesASecondMax = 100_000
 /** How far this machine's clock may be behind the clock that timed the backup. */
@@ -110,7 +115,9 @@ export async function restore(
     return target.writeNote(JSON.stringify(text), wanted.isAll, replaced)
   }
   // The cluster ignores the names of streams that it does not have.
-  await note(hasStreams ? [] : streams.map(({ name }) => wanted.streamName(name)!))
+  const replaced = hasStreams ? [] : streams.map(({ name }) => wanted.streamName(name)!)
+  do await note(replaced.splice(0, replacedPerCallMax))
+  while (replaced.length > 0)
   // Revisions are raised before the first write, so that no ETag or cursor that a client still holds can match.
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision))
   // The lost cluster kept running after the backup and issued more revisions.
@@ -163,8 +170,23 @@ export async function restore(
   if (failure !== null) throw failure
   for (const group of groups) await restoreGroup(group, target, ids, ends)
   await restoreFences(fences, target, true)
+  if (wanted.isAll)
+    for (const stream of streams)
+      if (regainsRetention(stream, manifest)) await target.restoreRetention(stream)
   await target.writeNote('', false)
   return counts
+}
+
+/**
+ * Whether the restore of a whole cluster turns the stream's retention back on. A topic's configs must read back as they were
+ * set. That deletes only what the original cluster would have deleted by now, unless that is every record of the backup.
+ */
+export function regainsRetention(
+  { kafka_configs: configs = {}, retention_ms, retention_bytes }: StreamEntry,
+  { started }: Manifest,
+): boolean {
+  if (!('retention.ms' in configs || 'retention.bytes' in configs)) return false
+  return retention_ms === null ? retention_bytes !== null : Date.now() < Date.parse(started) + retention_ms
 }
 
 async function* interruptible(lines: AsyncIterable<string>, signal: AbortSignal): AsyncGenerator<string> {
@@ -278,6 +300,7 @@ async function createStreams(
     partitions,
     partitioner,
     compression,
+    kafka_configs: kafkaConfigs,
     compact_after_ms: compactAfterMs,
   } of streams) {
     const name = wanted.streamName(old)!
@@ -288,7 +311,15 @@ async function createStreams(
       name,
       exists
         ? id
-        : await target.createStream({ name, partitions, partitioner, compression, compactAfterMs, leastId }),
+        : await target.createStream({
+            name,
+            partitions,
+            partitioner,
+            compression,
+            kafkaConfigs,
+            compactAfterMs,
+            leastId,
+          }),
     )
   }
   return ids

@@ -8,7 +8,13 @@ import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
-import { bytesOf, finishedManifest, type Manifest, type StreamEntry } from '../../backup/format/manifest.ts'
+import {
+  bytesOf,
+  finishedManifest,
+  kafkaConfigsField,
+  type Manifest,
+  type StreamEntry,
+} from '../../backup/format/manifest.ts'
 import { type ArchiveWriter, openArchive, unpack } from '../../backup/format/tar.ts'
 import { isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
@@ -272,7 +278,17 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
 export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
   const { streams } = await nodes.call('read', StreamsClient, each => each.list, {})
   return streams.map(
-    ({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs, partitioner, compression }) => ({
+    ({
+      name,
+      id,
+      partitions,
+      retentionMs,
+      retentionBytes,
+      compactAfterMs,
+      partitioner,
+      compression,
+      kafkaConfigs,
+    }) => ({
       name,
       id: Number(id),
       partitions,
@@ -281,6 +297,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
       compact_after_ms: compactAfterMs === undefined ? null : Number(compactAfterMs),
       ...partitionerField(partitioner),
       ...compressionField(compression),
+      ...kafkaConfigsField(kafkaConfigs),
     }),
   )
 }

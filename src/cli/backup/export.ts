@@ -9,6 +9,7 @@ import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
 import { Puller } from '../../backup/dump/pull.ts'
 import { ExportFile } from '../../backup/format/export-file.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
+import { kafkaConfigsField } from '../../backup/format/manifest.ts'
 import { connectionOptions, parseDatabase, withNodes } from '../core/connection.ts'
 import type { Output, Subcommand } from '../core/shell.ts'
 import { type OpenCopies, sourceOf } from './backup.ts'
@@ -66,12 +67,13 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
           const copy = await source.copy(shard, null)
           const streams = (await source.streams()).filter(({ name }) => isAll || names.includes(name))
           const fresh = streams.filter(({ name }) => reported.size < reported.add(name).size)
-          const heads = fresh.map(({ name, partitions, partitioner, compact_after_ms }) =>
+          const heads = fresh.map(({ name, partitions, partitioner, compact_after_ms, kafka_configs }) =>
             JSON.stringify({
               stream: name,
               partitions,
               ...(compact_after_ms === null ? {} : { compact_after_ms }),
               ...partitionerField(partitioner),
+              ...kafkaConfigsField(kafka_configs),
             } satisfies StreamLine),
           )
           await write(output, heads, shell.signal)

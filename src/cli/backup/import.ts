@@ -120,7 +120,13 @@ async function importLines(
         accepted: 'an earlier line that defines the stream, {"stream": …, "partitions": …}',
       })
     },
-    createStream: async ({ stream: name, partitions, partitioner, compact_after_ms = null }) => {
+    createStream: async ({
+      stream: name,
+      partitions,
+      partitioner,
+      compact_after_ms = null,
+      kafka_configs,
+    }) => {
       const id = existing.get(name)
       if (id !== undefined && fromLine > 1) {
         created.set(name, id)
@@ -134,6 +140,7 @@ async function importLines(
           name,
           partitions,
           partitioner,
+          kafkaConfigs: kafka_configs,
           compactAfterMs: compact_after_ms,
           leastId: 1,
         }),

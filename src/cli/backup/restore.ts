@@ -6,7 +6,12 @@ import { partitionerField } from '../../api/streams/partitioner.ts'
 import { verifyBackup } from '../../backup/dump/backup.ts'
 import { finishedManifest, type Manifest } from '../../backup/format/manifest.ts'
 import type { Staging } from '../../backup/restore/key-writer.ts'
-import { type RestoreOptions, type RestoreTarget, restore } from '../../backup/restore/restore.ts'
+import {
+  type RestoreOptions,
+  type RestoreTarget,
+  regainsRetention,
+  restore,
+} from '../../backup/restore/restore.ts'
 import type { TimedRecord, WrittenCounts } from '../../backup/restore/write-back.ts'
 import type { Client } from '../../client/client.ts'
 import type { AtomicCommand } from '../../client/commands/atomic.ts'
@@ -154,8 +159,9 @@ function report(
     `restored: ${countText(keys, 'key')}, ${geoObjects === 0 ? '' : `${countText(geoObjects, 'geo object')}, `}${countText(records, 'record')}${retainedText}${expiredText}\n`,
   )
   const limited = manifest.streams.filter(
-    ({ name, retention_ms, retention_bytes }) =>
-      (retention_ms !== null || retention_bytes !== null) && (chosen === null || chosen.includes(name)),
+    stream =>
+      (stream.retention_ms !== null || stream.retention_bytes !== null) &&
+      (chosen === null ? !regainsRetention(stream, manifest) : chosen.includes(stream.name)),
   )
   if (limited.length === 0) return
   stdout.write('These streams keep all records until you restore their retention settings:\n')
@@ -191,19 +197,31 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       return Array.from(letters.toString('latin1'), letter => outcomes[letter as keyof typeof outcomes])
     },
     streams: async () => new Map((await streamsOf(nodes)).map(({ name, id }) => [name, id])),
-    createStream: async ({ name, partitions, partitioner, compression, compactAfterMs, leastId }) => {
+    createStream: async ({
+      name,
+      partitions,
+      partitioner,
+      compression,
+      kafkaConfigs = {},
+      compactAfterMs,
+      leastId,
+    }) => {
       // No stream has this name, unless the response to an earlier attempt was lost.
       const request = CreateStreamRequest.fromPartial({
         name,
         partitions,
         leastId: BigInt(leastId),
         ifMissing: true,
+        kafkaConfigs,
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
         ...partitionerField(partitioner),
         ...compressionField(compression),
       })
       const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
       return Number(stream!.id)
+    },
+    restoreRetention: async ({ name, retention_ms: retentionMs, retention_bytes: retentionBytes }) => {
+      await client.streams.change(name, { retentionMs, retentionBytes })
     },
     deleteStream: name => client.streams.delete(name),
     keyCount: async () => {

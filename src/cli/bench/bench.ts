@@ -124,7 +124,7 @@ function clusterOf(nodes: Nodes, input: Input, shell: Shell): BenchCluster & { c
     map: () => nodes.call('read', ShardsClient, shards => shards.map, {}),
     stats: address => fetchStats(nodeAt(address)).catch(() => null),
     createStream: async (name, partitions) => {
-      const request = { name, partitions, ifMissing: false }
+      const request = { name, partitions, ifMissing: false, kafkaConfigs: {} }
       const { stream } = await nodes.call('write', StreamsClient, streams => streams.create, request)
       return stream?.slots ?? []
     },

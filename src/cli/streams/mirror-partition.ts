@@ -30,8 +30,6 @@ export interface PartitionOptions {
   readonly skipGaps: boolean
   /** The source is a single log without streams, such as Proglog, and knows only that protocol's fields. */
   readonly isPlainLog: boolean
-  /** The stream's offsets can have gaps. */
-  readonly isCompacted: boolean
 }
 
 export interface PartitionProgress {
@@ -68,6 +66,8 @@ export const recreatedText =
 
 export class PartitionMirror {
   readonly progress: PartitionProgress = { copied: 0, bytes: 0, next: 0, end: 0, skipped: 0 }
+  /** The existing records have been found to be a copy of the source's. */
+  isVerified = false
   private readonly options: PartitionOptions
   private readonly source: Nodes
   private readonly target: Nodes
@@ -102,7 +102,7 @@ export class PartitionMirror {
         const range = await this.rangeOf('target')
         this.progress.next = range.end
         if (!isTrusted) await this.compare(range)
-        isTrusted = true
+        isTrusted = this.isVerified = true
         if (await this.follow()) return
       } catch (error) {
         if (this.signal.aborted) return
@@ -142,7 +142,7 @@ export class PartitionMirror {
 
   /** Verifies the copy by its last record, and skips ahead if the source now starts after the copy's end. */
   private async compare(copy: { readonly start: number; readonly end: number }): Promise<void> {
-    const { isPlainLog, isCompacted } = this.options
+    const { isPlainLog } = this.options
     const source = isPlainLog ? null : await this.rangeOf('source')
     if (source !== null && source.end < copy.end)
       throw this.notACopy(`it ends at ${copy.end} here but at ${source.end} at the source`)
@@ -161,7 +161,7 @@ export class PartitionMirror {
       throw error
     })
     // The source has compacted this record away and returned a later one.
-    if (isCompacted && Number(theirs.offset) !== last) return
+    if (!isPlainLog && Number(theirs.offset) !== last) return
     const ours = await this.one(this.target, last)
     const isSame =
       Buffer.compare(theirs.value, ours.value) === 0 &&
@@ -265,12 +265,13 @@ export class PartitionMirror {
   }
 
   private async append(records: readonly Record[]): Promise<void> {
-    const { stream, partition, isCompacted } = this.options
+    const { stream, partition, isPlainLog } = this.options
     const { progress } = this
     let due = progress.next
     let hasGaps = false
     for (const { offset } of records) {
-      const isDue = isCompacted ? Number(offset) >= due : Number(offset) === due
+      // Any stream can have gaps, because its compaction can be turned on and off.
+      const isDue = isPlainLog ? Number(offset) === due : Number(offset) >= due
       if (!isDue) throw this.rejection(`the source sent record ${offset} instead of ${due}`)
       hasGaps ||= Number(offset) > due
       due = Number(offset) + 1

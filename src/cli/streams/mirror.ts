@@ -8,7 +8,7 @@ import { compressionField } from '../../api/streams/compression.ts'
 import { parsePartitioner, partitionerField } from '../../api/streams/partitioner.ts'
 import { authorizationOf } from '../../client/core/tls.ts'
 import { Glob } from '../../commands/shared/glob.ts'
-import { isTransient, RemoteError, RoundhouseError } from '../../errors.ts'
+import { hasCode, isTransient, RemoteError, RoundhouseError } from '../../errors.ts'
 import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { pause } from '../../lib/clock.ts'
@@ -22,8 +22,9 @@ import { StreamRanges } from './stream-ranges.ts'
 
 /** The most partitions that one mirror copies. They share one connection, on which a node accepts 1,000 concurrent calls. */
 const partitionsMax = 500
-/** The interval at which the source is polled for new streams. */
+/** The interval at which the source is polled for new streams and partitions. */
 const pollMs = 5_000
+const verifiedPollMs = 50
 const progressMs = 500
 const endingMsMax = 3_000
 
@@ -88,6 +89,14 @@ export const mirrorSubcommand: Subcommand = {
   },
 }
 
+interface Mirrored {
+  /** The ID at the source. A recreated stream has a different one. */
+  readonly id: bigint
+  readonly ranges: RangesOfBoth
+  /** The partitions that have started, in order. */
+  readonly parts: PartitionMirror[]
+}
+
 class Mirror {
   private readonly input: Input
   private readonly shell: Shell
@@ -98,8 +107,7 @@ class Mirror {
   private readonly stop = new AbortController()
   /** By `stream/partition`. */
   private readonly parts = new Map<string, PartitionMirror>()
-  /** The streams' IDs at the source when they were found. A recreated stream has a different ID. */
-  private readonly ids = new Map<string, bigint>()
+  private readonly streams = new Map<string, Mirrored>()
   private readonly running = new Set<Promise<void>>()
   private failure: unknown = null
 
@@ -161,21 +169,24 @@ class Mirror {
     const isPlainLog = found === null
     for (const stream of found ?? [plainLog]) {
       if (!this.wanted.some(glob => glob.matches(toLatin1(fromUtf8(stream.name))))) continue
-      const known = this.ids.get(stream.name)
-      if (known !== undefined && known !== stream.id)
-        throw new RoundhouseError('MIRROR', {
-          partition: stream.name,
-          why: recreatedText,
-        })
-      if (known !== undefined) continue
-      await this.create(stream)
-      this.ids.set(stream.name, stream.id)
-      const ranges = {
-        source: new StreamRanges(this.source, stream.name),
-        target: new StreamRanges(this.target, stream.name),
+      const { name, id } = stream
+      const startUpTo = (count: number, mirrored: Mirrored) => {
+        while (mirrored.parts.length < count) this.start(name, mirrored, isPlainLog)
       }
-      for (let partition = 0; partition < stream.partitions; partition++)
-        this.start(stream, partition, isPlainLog, ranges)
+      let mirrored = this.streams.get(name)
+      if (mirrored === undefined) {
+        const existing = await this.create(stream)
+        const ranges = {
+          source: new StreamRanges(this.source, name),
+          target: new StreamRanges(this.target, name),
+        }
+        mirrored = { id, ranges, parts: [] }
+        this.streams.set(name, mirrored)
+        startUpTo(existing, mirrored)
+      }
+      if (mirrored.id !== id) throw new RoundhouseError('MIRROR', { partition: name, why: recreatedText })
+      if (mirrored.parts.length < stream.partitions && (await this.extend(stream, mirrored)))
+        startUpTo(stream.partitions, mirrored)
     }
   }
 
@@ -190,7 +201,8 @@ class Mirror {
     }
   }
 
-  private async create(source: Stream): Promise<void> {
+  /** Returns the number of partitions that the copy has. */
+  private async create(source: Stream): Promise<number> {
     const request = {
       name: source.name,
       partitions: source.partitions,
@@ -201,35 +213,56 @@ class Mirror {
       ...partitionerField(source.partitioner),
       ...compressionField(source.compression),
     }
-    const { stream } = await this.target.call('write', StreamsClient, streams => streams.create, request)
-    if (stream !== undefined && stream.partitions !== source.partitions)
+    const create = (kafkaConfigs: Stream['kafkaConfigs']) =>
+      this.target.call('write', StreamsClient, streams => streams.create, { ...request, kafkaConfigs })
+    const { stream } = await create(source.kafkaConfigs).catch(error => {
+      // The records matter more than the configs, which a cluster below feature level 6 cannot store.
+      if (hasCode(error, 'LEVEL_TOO_LOW')) return create({})
+      throw error
+    })
+    if (stream !== undefined && stream.partitions > source.partitions)
       throw new RoundhouseError('MIRROR', {
         partition: source.name,
         why: `it has ${stream.partitions} partitions here but ${source.partitions} at the source`,
       })
     const atTarget = parsePartitioner(stream?.partitioner)
     const atSource = parsePartitioner(source.partitioner)
-    if (stream !== undefined && stream.partitions > 1 && atTarget !== atSource)
+    if (stream !== undefined && source.partitions > 1 && atTarget !== atSource)
       throw new RoundhouseError('MIRROR', {
         partition: source.name,
         why: `its partitioner is ${atTarget} here but ${atSource} at the source`,
       })
+    return stream?.partitions ?? source.partitions
   }
 
-  private start(
-    { name: stream, id, compactAfterMs }: Stream,
-    partition: number,
-    isPlainLog: boolean,
-    ranges: RangesOfBoth,
-  ): void {
+  /** Partitions cannot be removed again, so the copy gains some only after it has proved to be a copy. */
+  private async extend({ name, partitions }: Stream, { parts }: Mirrored): Promise<boolean> {
+    const { signal } = this.stop
+    while (!signal.aborted && !parts.every(({ isVerified }) => isVerified))
+      await pause(verifiedPollMs, signal)
+    if (signal.aborted) return false
+    const { stream } = await this.target.call('write', StreamsClient, streams => streams.change, {
+      name,
+      partitions,
+    })
+    if (stream?.partitions === partitions) return true
+    throw new RoundhouseError('MIRROR', {
+      partition: name,
+      why: `it has ${partitions} partitions at the source, and the release of this cluster cannot add any`,
+    })
+  }
+
+  /** Starts the stream's next partition. */
+  private start(stream: string, { id, ranges, parts }: Mirrored, isPlainLog: boolean): void {
+    const partition = parts.length
     if (this.parts.size >= partitionsMax)
       throw new UsageError([
         `more than ${partitionsMax} partitions: choose some of the streams with --streams`,
       ])
     const skipGaps = this.input.options['skip-gaps'] === true
-    const isCompacted = compactAfterMs !== undefined
-    const options = { stream, streamId: id, partition, once: this.once, skipGaps, isPlainLog, isCompacted }
+    const options = { stream, streamId: id, partition, once: this.once, skipGaps, isPlainLog }
     const mirror = new PartitionMirror(options, this.source, this.target, ranges, this.stop.signal)
+    parts.push(mirror)
     this.parts.set(`${stream}/${partition}`, mirror)
     const run = mirror.run().catch((error: unknown) => {
       this.failure ??= error
@@ -267,12 +300,19 @@ class Mirror {
     const copied = sum(parts.map(each => each.copied))
     const skipped = sum(parts.map(each => each.skipped))
     this.shell.stdout.write(
-      `${countText(copied, 'record')} copied, ${countText(this.ids.size, 'stream')}, ${countText(parts.length, 'partition')}${skipped === 0 ? '' : `, ${countText(skipped, 'offset')} skipped`}\n`,
+      `${countText(copied, 'record')} copied, ${countText(this.streams.size, 'stream')}, ${countText(parts.length, 'partition')}${skipped === 0 ? '' : `, ${countText(skipped, 'offset')} skipped`}\n`,
     )
   }
 }
 
 /** The stream that represents a plain log. */
-const plainLog: Stream = { name: 'default', id: 0n, partitions: 1, createdMs: 0n, slots: [] }
+const plainLog: Stream = {
+  name: 'default',
+  id: 0n,
+  partitions: 1,
+  createdMs: 0n,
+  slots: [],
+  kafkaConfigs: {},
+}
 
 const sum = (values: readonly number[]) => values.reduce((all, each) => all + each, 0)

@@ -5,6 +5,7 @@
 import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
 import { type GivenRecord, headerInputs } from '../../api/json/record.ts'
+import type { Partitioning } from '../../api/streams/partitioner.ts'
 import type { Client } from '../../client/client.ts'
 import { Partitions } from '../../client/streams/partitions.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
@@ -122,13 +123,17 @@ class ProduceRun {
     const late = delayedSignal(signal, limits.endingMs)
     const client = (await this.nodes.connected()).with({ signal: late })
     const partitions = new Partitions(this.nodes.engine)
-    const partitioning =
-      only === null
-        ? await partitions.lookUp(this.stream, { timeoutMs: this.nodes.timeoutMs, signal })
-        : { partitions: 1 }
-    const count = partitioning.partitions
+    const deadline = { timeoutMs: this.nodes.timeoutMs, signal }
+    let partitioning: Partitioning =
+      only === null ? await partitions.lookUp(this.stream, deadline, 'current') : { partitions: 1 }
     const targetOf = ({ key }: GivenRecord) =>
-      only ?? (count === 1 ? 0 : key === undefined ? anyPartition : partitions.ofKey(key, partitioning))
+      only ??
+      (partitioning.partitions === 1
+        ? 0
+        : key === undefined
+          ? anyPartition
+          : partitions.ofKey(key, partitioning))
+    const flush = (target: number) => this.flush(client, target, partitioning.partitions)
     // Ctrl-C ends the input. Complete lines that were already read are still sent.
     const stop = () => (source as { destroy?: () => void }).destroy?.()
     signal.addEventListener('abort', stop, { once: true })
@@ -137,14 +142,17 @@ class ProduceRun {
     let problem: unknown = null
     try {
       for await (const lines of linesOf(untilEnd(source, signal), options)) {
+        // The input may go on for days, and the stream can gain partitions. A failed lookup keeps the earlier result.
+        if (only === null && partitions.cached(this.stream) === null)
+          partitioning = await partitions.lookUp(this.stream, deadline).catch(() => partitioning)
         for (const bytes of lines) {
           const record = read(bytes, ++line)
           if (record === null) continue
           const target = targetOf(record)
-          if (this.add(record, target, bytes.length + 1)) await this.flush(client, target, count)
+          if (this.add(record, target, bytes.length + 1)) await flush(target)
         }
         // Typed input, or input from a growing file, is sent at once.
-        for (const target of [...this.filling.keys()]) await this.flush(client, target, count)
+        for (const target of [...this.filling.keys()]) await flush(target)
       }
     } catch (error) {
       problem = error
@@ -153,7 +161,7 @@ class ProduceRun {
     }
     try {
       // The records before an invalid line are sent too, so that it is clear where to resume.
-      for (const target of [...this.filling.keys()]) await this.flush(client, target, count)
+      for (const target of [...this.filling.keys()]) await flush(target)
     } catch (error) {
       problem ??= error
     }

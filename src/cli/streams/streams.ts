@@ -45,7 +45,7 @@ const create: Subcommand = {
     partitions: {
       kind: 'text',
       alias: 'p',
-      describe: 'Number of partitions; cannot be changed later',
+      describe: 'Number of partitions',
       fallback: '1',
     },
     partitioner: {
@@ -138,19 +138,31 @@ const describe: Subcommand = {
 
 const change: Subcommand = {
   path: ['stream', 'change'],
-  summary: 'Change the settings of a stream',
+  summary: 'Change the settings of a stream, or add partitions',
   group,
   isWrite: true,
   positionals: [name],
-  options: { ...retentionOptions, compression, ...outputOption, ...connectionOptions },
+  options: {
+    partitions: { kind: 'text', alias: 'p', describe: 'New number of partitions, which can only grow' },
+    ...retentionOptions,
+    compression,
+    ...outputOption,
+    ...connectionOptions,
+  },
   examples: [
     ['stream change audit --retention 30d --retention-bytes none', 'an omitted limit stays unchanged'],
+    ['stream change orders --partitions 16', 'keys then map to other partitions'],
   ],
   run: (input, shell) =>
     withStreams(input, shell, async streams => {
-      const settings = { ...retentionOf(input), ...compressionIn(input) }
+      const { partitions } = input.options
+      const settings = {
+        ...(partitions === undefined ? {} : { partitions: integerOf(partitions, '--partitions', 1, 1024) }),
+        ...retentionOf(input),
+        ...compressionIn(input),
+      }
       if (Object.keys(settings).length === 0)
-        throw new UsageError(['--retention, --retention-bytes or --compression is required'])
+        throw new UsageError(['--partitions, --retention, --retention-bytes or --compression is required'])
       showChanged(input, shell, await streams.change(streamOf(input), settings))
     }),
 }

@@ -50,16 +50,20 @@ export class GroupMember {
   private readonly id = `${hostname()}-${process.pid}-${randomBytes(4).toString('hex')}`
   /** The last accepted generation, which commits are made under. */
   generation = 0
+  private partitions: number
 
   constructor(engine: Engine, options: MemberOptions) {
     this.engine = engine
     this.options = options
+    this.partitions = options.partitions
   }
 
   /** An existing member starts over. */
   async join(): Promise<Membership> {
-    const { assign, streamId, partitions } = this.options
-    const joined = membershipIn(await this.send('JOIN', this.id, silentMsMax, assign, streamId, partitions))
+    const { assign, streamId } = this.options
+    const joined = membershipIn(
+      await this.send('JOIN', this.id, silentMsMax, assign, streamId, this.partitions),
+    )
     this.generation = joined.generation
     return joined
   }
@@ -67,6 +71,15 @@ export class GroupMember {
   /** Returns the current assignment. Call `accept` to acknowledge a new generation once the revoked partitions are committed. */
   async beat(): Promise<Membership> {
     return membershipIn(await this.send('HEARTBEAT', this.id, this.generation))
+  }
+
+  /** Reports that the stream has gained partitions. A later heartbeat returns this member's share of them. */
+  async extend(partitions: number): Promise<void> {
+    this.partitions = partitions
+    await this.send('EXTEND', this.options.streamId, partitions).catch(error => {
+      // Only a fence adds partitions below feature level 6. They are assigned when a member joins.
+      if (!hasCode(error, 'LEVEL_TOO_LOW', 'UNKNOWN_COMMAND')) throw error
+    })
   }
 
   accept({ generation }: Membership): void {

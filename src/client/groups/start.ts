@@ -17,7 +17,6 @@ export interface GroupStartOptions extends Deadline {
   readonly member: GroupMember
   readonly stream: string
   readonly streamId: number
-  readonly partitionCount: number
   /** The start that the application has requested. */
   readonly startOf: (partition: number) => Start | { readonly kind: 'latest' }
   /** Describes the partitions, and waits until the range of each required one is known. */
@@ -33,9 +32,9 @@ export class GroupStart {
     this.options = options
   }
 
-  /** Makes the start of every partition durable. Call it before joining. */
-  async record(): Promise<void> {
-    const all = Array.from({ length: this.options.partitionCount }, (_, partition) => partition)
+  /** Makes the start of every partition durable. Call it before joining, and before reporting added partitions. */
+  async record(partitionCount: number): Promise<void> {
+    const all = Array.from({ length: partitionCount }, (_, partition) => partition)
     await this.recordMissing(all, await this.options.member.committed())
   }
 

@@ -5,6 +5,8 @@
  * In a group, a record counts as processed when the loop requests the next one, and that position is committed every second
  * unless the application commits manually. A rebalance takes partitions away only between two records and after a final
  * commit, so no two members process the same record at the same time.
+ *
+ * A consumer that follows all partitions also reads those that the stream gains, from their first record.
  */
 
 import { isTransient } from '../../errors.ts'
@@ -58,6 +60,8 @@ const heartbeatMs = 1_000
 /** How long closing waits for the loop to finish its current record. */
 const lastRecordMsMax = 1_000
 const pollMs = 100
+/** How often a consumer that follows a stream checks it for added partitions. */
+const growthPollMs = 5_000
 /** Readers wake the loop when records arrive; this timer covers a node that stops responding. */
 const idleMsMax = 5_000
 
@@ -76,6 +80,9 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private readonly offsets: Record<number, number> = {}
   private readers = new Map<number, PartitionReader>()
   private streamId = 0
+  /** The number of partitions when the consumer started. */
+  private initialCount = Infinity
+  private growing: NodeJS.Timeout | undefined
   private started: Promise<void> | null = null
   private closed: Promise<void> | null = null
   private isIterated = false
@@ -195,6 +202,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   private async end(): Promise<void> {
     const { engine, signal } = this.options
+    clearTimeout(this.growing)
     for (const reader of this.readers.values()) reader.close()
     this.wake()
     signal?.removeEventListener('abort', this.onAbort)
@@ -208,14 +216,17 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     if (this.closed !== null || !engine.watching(this))
       throw rejectionOf(name, 'CLOSED', 'the client is closed')
     signal?.addEventListener('abort', this.onAbort)
+    if (partition !== undefined) return this.read([partition])
     if (group === undefined) {
-      const count =
-        partition === undefined ? (await partitions.lookUp(stream, { timeoutMs, signal })).partitions : null
-      await this.read(count === null ? [partition!] : Array.from({ length: count }, (_, i) => i))
+      const { id, partitions: count } = await partitions.lookUp(stream, { timeoutMs, signal }, 'current')
+      this.initialCount = count
+      await this.read(range(0, count))
+      this.growSoon(id, count)
       return
     }
     const { id, parts } = await streams.describe(stream)
     this.streamId = id
+    this.initialCount = parts.length
     const member = new GroupMember(engine, {
       group,
       assign,
@@ -224,19 +235,20 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       timeoutMs,
       signal,
     })
-    const { from } = this.requested
     this.groupStart = new GroupStart({
       engine,
       member,
       stream,
       streamId: id,
-      partitionCount: parts.length,
       timeoutMs,
       signal,
-      startOf: each => (from === 'latest' ? { kind: 'latest' } : startOf(from, each)),
+      startOf: each => {
+        const from = this.fromOf(each)
+        return from === 'latest' ? { kind: 'latest' } : startOf(from, each)
+      },
       describe: required => this.rangesOf(required),
     })
-    await this.groupStart.record()
+    await this.groupStart.record(parts.length)
     const { assigned } = await member.join()
     if (this.closed !== null) {
       await member.leave()
@@ -245,14 +257,46 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     this.member = member
     await this.read(assigned)
     this.beatSoon()
+    this.growSoon(id, parts.length)
   }
 
   // --- Partitions -----------------------------------------------------------------------------------------------------
 
+  /** `latest` and an offset are positions in the partitions of that time. Every record of an added one comes after them. */
+  private fromOf(partition: number): ConsumeOptions['from'] {
+    const { from } = this.requested
+    return partition >= this.initialCount && typeof from !== 'object' ? 'earliest' : from
+  }
+
+  private growSoon(id: number, count: number): void {
+    if (this.closed !== null || this.requested.follow !== true) return
+    this.growing = setTimeout(async () => this.growSoon(id, await this.grow(id, count)), growthPollMs)
+  }
+
+  /** Starts on the partitions beyond `count`, and returns how many are covered now. Never rejects. */
+  private async grow(id: number, count: number): Promise<number> {
+    const { partitions, stream, timeoutMs, signal } = this.options
+    try {
+      const found = await partitions.lookUp(stream, { timeoutMs, signal })
+      // The readers report a stream that was deleted or created again.
+      if (found.id !== id || found.partitions <= count || this.closed !== null) return count
+      await this.groupStart?.record(found.partitions)
+      await (this.member?.extend(found.partitions) ?? this.read(range(count, found.partitions)))
+      return found.partitions
+    } catch (error) {
+      // The next check repeats this one. A lasting failure of the cluster also ends the readers.
+      if (!isTransient(error) && this.closed === null) this.failure ??= error
+      this.wake()
+      return count
+    }
+  }
+
   private async read(partitions: readonly number[]): Promise<void> {
     const committed: Offsets = (await this.groupStart?.offsets(partitions)) ?? new Map()
-    const fresh = partitions.filter(partition => !committed.has(partition))
+    const fresh = partitions.filter(partition => !committed.has(partition) && partition < this.initialCount)
     const starts = fresh.length > 0 ? await this.startsOf(fresh) : new Map<number, Start>()
+    for (const each of partitions)
+      if (each >= this.initialCount) starts.set(each, startOf(this.fromOf(each), each))
     for (const partition of partitions) {
       const offset = committed.get(partition) ?? null
       const start = offset === null ? starts.get(partition) : ({ kind: 'offset', offset } as const)
@@ -264,6 +308,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   /** A null `start` means that there is nothing to read. */
   private open(partition: number, start: Start | null, committed: number | null): void {
     const { engine, partitions, stream, timeoutMs } = this.options
+    const from = this.fromOf(partition)
     if (start?.kind === 'offset') this.offsets[partition] = start.offset
     const reader = new PartitionReader({
       engine,
@@ -274,7 +319,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
       streamId: this.streamId,
       timeoutMs,
       committed,
-      from: committed === null && typeof this.requested.from === 'number' ? this.requested.from : 0,
+      from: committed === null && typeof from === 'number' ? from : 0,
       isFollowing: this.requested.follow === true,
       wake: () => this.wake(),
     })
@@ -537,6 +582,8 @@ function checked(requested: ConsumeOptions) {
     throw new TypeError(`${name}: autoCommit and onRevoke require a group`)
   return options
 }
+
+const range = (from: number, to: number) => Array.from({ length: to - from }, (_, i) => from + i)
 
 function startOf(from: ConsumeOptions['from'], partition: number): Start {
   if (typeof from === 'number') return { kind: 'offset', offset: from }

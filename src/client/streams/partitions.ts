@@ -1,6 +1,6 @@
 /**
- * Caches the partitions of streams, and selects the partition for a record. A stream that is recreated under the same
- * name can have a different number of partitions, so entries are refreshed periodically.
+ * Caches the partitions of streams, and selects the partition for a record. A stream can gain partitions, or be
+ * recreated with another number of them, so entries are refreshed periodically.
  */
 import xxhash from 'xxhash-wasm'
 import { tagOfSlot } from '../../api/slot.ts'
@@ -10,7 +10,7 @@ import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
 
-const ageMsMax = 60_000
+const ageMsMax = 10_000
 /** The maximum number of cached streams. Beyond it, the oldest entry is dropped. */
 const knownMax = 10_000
 const defaultStream = 'default'
@@ -25,7 +25,15 @@ export function nameOf(stream: string): string {
   return stream === '' ? defaultStream : stream
 }
 
-interface Known extends Partitioning {
+export interface FoundStream extends Partitioning {
+  /** 0 for a stream that is created on first use. */
+  readonly id: number
+}
+
+/** `current` includes every change that was acknowledged before, which costs the node a call to the meta shard. */
+type Freshness = 'recent' | 'current'
+
+interface Known extends FoundStream {
   /** The slot of each partition. If the list is empty, the slots follow from the partitions' names. */
   readonly slots: readonly number[]
   readonly atMs: number
@@ -63,12 +71,13 @@ export class Partitions {
   }
 
   /** Looks up a stream. Rejects with CallError, for example NO_SUCH_STREAM. */
-  async lookUp(stream: string, deadline: Deadline): Promise<Partitioning> {
-    const found = (await this.listed(stream, deadline)) ?? (await this.described(stream, deadline))
+  async lookUp(stream: string, deadline: Deadline, freshness: Freshness = 'recent'): Promise<FoundStream> {
+    const found = (await this.listed(stream, deadline, freshness)) ?? (await this.described(stream, deadline))
     const { partitions, slots } = found ?? { partitions: 1, slots: [] }
     this.hash64 ??= (await xxhash()).h64
     if (this.known.size >= knownMax) this.known.delete(this.known.keys().next().value!)
     const known = {
+      id: Number(found?.id ?? 0),
       partitions,
       partitioner: parsePartitioner(found?.partitioner),
       slots,
@@ -79,12 +88,13 @@ export class Partitions {
   }
 
   /** Queries any node's copy of the catalog. Returns null if that node does not know the stream yet. */
-  private async listed(stream: string, deadline: Deadline): Promise<Stream | null> {
+  private async listed(stream: string, deadline: Deadline, freshness: Freshness): Promise<Stream | null> {
     const { streams } = await sendRequest(
       this.engine,
       { ...facts, ...deadline },
-      unary(StreamsClient, each => each.list, {}),
+      unary(StreamsClient, each => each.list, { name: nameOf(stream), allowStale: freshness === 'recent' }),
     )
+    // An earlier release returns all streams.
     return streams.find(({ name }) => name === nameOf(stream)) ?? null
   }
 

@@ -12,6 +12,7 @@ import {
   StreamsClient,
 } from '../../gen/roundhouse/v1/streams.ts'
 import type { Duration } from '../commands/table.ts'
+import { rejectionOf } from '../core/call.ts'
 import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import type { UnaryMethod } from '../core/node-connection.ts'
@@ -29,6 +30,11 @@ export interface Retention {
 export interface StreamSettings extends Retention {
   /** `gzip` or `snappy` stores new records compressed. The default, `producer`, keeps only the compression of Kafka producers. */
   readonly compression?: Compression | undefined
+}
+
+export interface ChangeOptions extends StreamSettings {
+  /** Adds partitions until the stream has this many. Keys then map to other partitions. */
+  readonly partitions?: number | undefined
 }
 
 export interface CreateOptions extends StreamSettings {
@@ -120,6 +126,7 @@ export class Streams {
       name,
       partitions,
       ifMissing,
+      kafkaConfigs: {},
       ...protoRetention(retained, undefined),
       ...(compactAfterMs == null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
       ...partitionerField(partitioner),
@@ -150,17 +157,25 @@ export class Streams {
   }
 
   /** Changes the given settings and keeps the others. */
-  async change(name: string, options: StreamSettings): Promise<StreamInfo> {
-    const { compression, ...retained } = optionsOf(
+  async change(name: string, options: ChangeOptions): Promise<StreamInfo> {
+    const { compression, partitions, ...retained } = optionsOf(
       options,
-      { ...retention, compression: oneOf(...compressions) },
+      { ...retention, compression: oneOf(...compressions), partitions: integer(1) },
       change,
     )
     const { stream } = await this.write(change, each => each.change, {
       name,
+      partitions,
       ...protoRetention(retained, 0n),
       ...(compression === undefined ? {} : { compression }),
     })
+    this.partitions.forget(name)
+    if (partitions !== undefined && infoOf(stream).partitions < partitions)
+      throw rejectionOf(
+        change,
+        'LEVEL_TOO_LOW',
+        'the node runs a release that cannot add partitions: upgrade the cluster',
+      )
     return infoOf(stream)
   }
 

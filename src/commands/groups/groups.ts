@@ -1,5 +1,6 @@
 /** Consumer group commands. */
 
+import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { allGroupStreams, groupMember, groupStreams } from '../rights.ts'
@@ -10,6 +11,7 @@ import {
   isWord,
   membershipReply,
   parseGeneration,
+  parseNumber,
   parseOffset,
   parseOffsets,
   parseStream,
@@ -60,6 +62,30 @@ const groupLeave = write({
     ),
   }),
 })
+
+const groupExtend = write({
+  name: 'GROUP.EXTEND',
+  summary: 'Reports that a stream has more partitions, which the group then assigns to its members',
+  usage: 'group stream partitions',
+  since: 6,
+  rights: args => groupStreams(args, 1, 2),
+  check([group, ...args]) {
+    checkGroup(groupExtend, group!)
+    parseSubscription(args)
+  },
+  run(keyspace, [group, ...args]) {
+    keyspace.groups.extend(group!, parseSubscription(args))
+    return done
+  },
+})
+
+/** Throws INVALID_ARGUMENT. */
+function parseSubscription([stream, partitions]: readonly Bytes[]) {
+  return {
+    stream: parseStream(stream!),
+    partitions: parseNumber('number of partitions', partitions!, 1, limits.groupPartitionsMax),
+  }
+}
 
 /** Commits all of the offsets or none. An offset below the committed one is a late request and changes nothing. */
 const groupCommit = write({
@@ -168,6 +194,7 @@ export const groupCommands = [
   groupJoin,
   groupHeartbeat,
   groupLeave,
+  groupExtend,
   groupStart,
   groupCommit,
   groupOffsets,

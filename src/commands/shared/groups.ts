@@ -14,6 +14,7 @@ import { parseSafeInteger } from './integer.ts'
  *  GROUP.JOIN group member timeoutMs range|sticky stream partitions [stream partitions …]   write → membership
  *  GROUP.HEARTBEAT group member generation                                                 write → membership
  *  GROUP.LEAVE group member [generation]                                                   write → success
+ *  GROUP.EXTEND group stream partitions                                                    write → success
  *  GROUP.START group stream partition offset [stream partition offset …]                   write → success
  *  GROUP.COMMIT group member generation stream partition offset [stream partition offset …]  write → success
  *  GROUP.RESET group [FORCE] stream partition offset|NONE [stream partition offset|NONE …] write → success

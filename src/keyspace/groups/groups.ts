@@ -171,6 +171,26 @@ export class Groups {
   }
 
   /**
+   * Assigns the partitions that a stream has gained. It raises the count of every member that reads the stream, so that they
+   * stay assigned whichever member leaves. Throws GROUP_FULL.
+   */
+  extend(group: Bytes, grown: Subscription): void {
+    const name = toLatin1(group)
+    const row = this.store.load(name)
+    const members = this.store.loadMembers(name)
+    const isOutdated = ({ stream, partitions }: Subscription) =>
+      stream === grown.stream && partitions < grown.partitions
+    if (row === undefined || members.size === 0) return
+    for (const member of members.values())
+      member.reads = member.reads.map(read => (isOutdated(read) ? grown : read))
+    if (row.streams.some(isOutdated)) {
+      this.rebalance(name, row, members)
+      this.store.save(name, row)
+    }
+    this.store.saveMembers(name, members)
+  }
+
+  /**
    * Removes a member and frees its partitions immediately. A null `generation` evicts it unconditionally. Returns false
    * if there is no such member. Throws STALE_GENERATION.
    */

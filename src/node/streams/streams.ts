@@ -13,6 +13,7 @@ import { type Packed, unpack } from '../../lib/packed.ts'
 import { rejectWhileRestoring } from '../../metadata/backups.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../metadata/metadata.ts'
+import { partitionsFor } from '../../metadata/partition-growth.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import { argsOf, partitionKey } from '../../metadata/partition-slots.ts'
 import { newProducerId } from '../../metadata/producer-ids.ts'
@@ -430,9 +431,13 @@ export class Streams implements StreamService {
   }
 
   private partitionOf({ records, session }: Batch, stream: StreamRecord): number {
-    const { partitions } = stream
+    const partitions = partitionsFor(stream, session)
     if (partitions === 1) return 0
-    const found = partitionOfKeys(this.options.hash64, records, stream)
+    const found = partitionOfKeys(
+      this.options.hash64,
+      records,
+      partitions === stream.partitions ? stream : { ...stream, partitions },
+    )
     if (found !== null) return found
     if (session === null) return this.turn++ % partitions
     const id = Buffer.from(session.id.buffer, session.id.byteOffset, session.id.length).toString('hex')

@@ -65,7 +65,8 @@ export async function readAtomic(
           accepted: 'no options on an operation; set the session and the database on the atomic request',
         })
       operations.push({ command, args })
-    } else if (operation?.$case === 'append') operations.push(...(await appendOf(operation.value, service)))
+    } else if (operation?.$case === 'append')
+      operations.push(...(await appendOf(operation.value, service, readSession(request))))
     else
       throw new RoundhouseError('INVALID_ARGUMENT', { what: 'operation', accepted: 'a command or an append' })
   }
@@ -87,12 +88,16 @@ export async function readAtomic(
 }
 
 /** Returns one operation per partition, starting with that of the first record. */
-async function appendOf(append: ProtoAppend, { streams }: Service): Promise<Operation[]> {
+async function appendOf(
+  append: ProtoAppend,
+  { streams }: Service,
+  session: Session | null,
+): Promise<Operation[]> {
   const { partition, byKey } = append
   const stream = append.stream === '' ? 'default' : append.stream
   const records = append.records.map(producedRecordOf)
   if (byKey !== true || records.length === 0) return [await streams.operationOf(stream, partition, records)]
-  const { ofKey } = await partitionerOf(streams, stream)
+  const { ofKey } = await partitionerOf(streams, stream, session)
   const groups = groupByPartition(records, ({ key }) => (key === null ? partition : ofKey(key)))
   return Promise.all([...groups].map(([each, group]) => streams.operationOf(stream, each, group)))
 }

@@ -22,7 +22,7 @@ import {
   TruncateStreamResponse,
 } from '../../gen/roundhouse/v1/streams.ts'
 import { checkedPartitioner } from '../../metadata/streams.ts'
-import { compressionOf, withCompression } from '../../metadata/topic-configs.ts'
+import { compressionOf, configsField, withCompression } from '../../metadata/topic-configs.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { PartitionStatus, StreamService } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -48,7 +48,17 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
   return {
     create: unary<CreateStreamRequest>(
       async (
-        { name, partitions, ifMissing, compactAfterMs, leastId, partitioner, compression, ...retention },
+        {
+          name,
+          partitions,
+          ifMissing,
+          compactAfterMs,
+          leastId,
+          partitioner,
+          compression,
+          kafkaConfigs: configs,
+          ...retention
+        },
         { streams },
       ) => {
         const stream = await streams.create({
@@ -61,32 +71,38 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
             : { compactAfterMs: toSafeInteger(compactAfterMs, 'compact_after_ms') }),
           ...(leastId === undefined ? {} : { leastId: toSafeInteger(leastId, 'least_id') }),
           ...checkedPartitioner(partitioner),
-          ...(compression === undefined ? {} : { configs: withCompression({}, compression) }),
+          ...configsField(compression === undefined ? configs : withCompression({ configs }, compression)),
           ifMissing,
         })
         return encodeMessage(CreateStreamResponse, { stream: writeStream(stream) })
       },
     ),
-    list: unary<ListStreamsRequest>((_, { streams }) =>
-      encodeMessage(ListStreamsResponse, { streams: streams.list().map(writeStream) }),
-    ),
+    list: unary<ListStreamsRequest>(async ({ name, allowStale }, { streams }) => {
+      if (!allowStale) await streams.catchUp()
+      const found = name === undefined ? streams.list() : [streams.known(name) ?? []].flat()
+      return encodeMessage(ListStreamsResponse, { streams: found.map(writeStream) })
+    }),
     describe: unary<DescribeStreamRequest>(async ({ name }, { streams }) => {
+      await streams.catchUp()
       const { stream, partitions } = await streams.describe(name)
       return encodeMessage(DescribeStreamResponse, {
         stream: writeStream(stream),
         partitions: partitions.map(writePartition),
       })
     }),
-    change: unary<ChangeStreamRequest>(async ({ name, compression, ...retention }, { streams }) => {
-      const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
-      const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
-      const stream = await streams.change(name, {
-        ...(retentionMs === undefined ? {} : { retentionMs }),
-        ...(retentionBytes === undefined ? {} : { retentionBytes }),
-        ...(compression === undefined ? {} : { compression }),
-      })
-      return encodeMessage(ChangeStreamResponse, { stream: writeStream(stream) })
-    }),
+    change: unary<ChangeStreamRequest>(
+      async ({ name, compression, partitions, ...retention }, { streams }) => {
+        const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
+        const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
+        const stream = await streams.change(name, {
+          ...(retentionMs === undefined ? {} : { retentionMs }),
+          ...(retentionBytes === undefined ? {} : { retentionBytes }),
+          ...(compression === undefined ? {} : { compression }),
+          ...(partitions === undefined ? {} : { partitions }),
+        })
+        return encodeMessage(ChangeStreamResponse, { stream: writeStream(stream) })
+      },
+    ),
     delete: unary<DeleteStreamRequest>(({ name }, { streams }) =>
       streams.delete(name).then(() => encodeMessage(DeleteStreamResponse, {})),
     ),
@@ -134,6 +150,7 @@ function writeStream({
     partitions,
     createdMs: BigInt(Math.round(createdMs)),
     slots: [...slots],
+    kafkaConfigs: { ...retention.configs },
     ...partitionerField(partitioner),
     ...compressionField(compressionOf(retention)),
     ...(retentionMs === null ? {} : { retentionMs: BigInt(retentionMs) }),

@@ -11,13 +11,12 @@ import { RoundhouseError } from '../../errors.ts'
 import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
 import { toUtf8 } from '../../lib/bytes.ts'
-import type { StreamService } from '../../node/ports.ts'
 import { encodeResponse } from '../../peer/call-codec.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
 import { commandBodyBytesMax, wordsOf } from './command.ts'
-import { json } from './exchange.ts'
+import { type HttpRequest, json } from './exchange.ts'
 import { databaseOf, databaseQuery } from './query.ts'
-import { idempotency, type Run } from './run.ts'
+import { idempotency, type Run, sessionOf } from './run.ts'
 import type { Route } from './service.ts'
 
 export function atomicRoute(run: Run): Route {
@@ -35,8 +34,7 @@ export function atomicRoute(run: Run): Route {
       for (const [i, given] of parse(await request.body(commandBodyBytesMax)).entries()) {
         const where = `operation ${i + 1}`
         const isAppend = typeof given === 'object' && given !== null && !Array.isArray(given)
-        const { streams } = request.principal.service
-        operations.push(isAppend ? await appendOf(given, where, streams) : commandOf(given, where))
+        operations.push(isAppend ? await appendOf(given, where, request) : commandOf(given, where))
       }
       const { command, args } = operations[0]!
       const checked = withoutLongKeys(command, args, commands)
@@ -74,14 +72,15 @@ function commandOf(given: unknown, where: string): Operation {
   return { command: toUtf8(name), args }
 }
 
-async function appendOf(given: object, where: string, streams: StreamService): Promise<Operation> {
+async function appendOf(given: object, where: string, request: HttpRequest): Promise<Operation> {
+  const { streams } = request.principal.service
   const { stream, partition, ...fields } = given as Readonly<Record<string, unknown>>
   if (typeof stream !== 'string' || stream === '') throw invalid(`stream in ${where}`, 'a name')
   if (partition !== undefined && !(Number.isSafeInteger(partition) && (partition as number) >= 0))
     throw invalid(`partition in ${where}`, 'an integer of at least 0')
   try {
     const { key = null, ...record } = recordOf(fields)
-    const chosen = (partition as number | undefined) ?? (await partitionOf(streams, stream, key, where))
+    const chosen = (partition as number | undefined) ?? (await partitionOf(request, stream, key, where))
     return await streams.operationOf(stream, chosen, [{ ...record, key }])
   } catch (error) {
     throw error instanceof NoRecord ? invalid(`${where} (${error.reason})`, recordForm) : error
@@ -90,12 +89,16 @@ async function appendOf(given: object, where: string, streams: StreamService): P
 
 /** A retry must choose the same partition, so there is no round-robin. */
 async function partitionOf(
-  streams: StreamService,
+  request: HttpRequest,
   stream: string,
   key: Uint8Array | null,
   where: string,
 ): Promise<number> {
-  const { partitions: count, ofKey } = await partitionerOf(streams, stream)
+  const { partitions: count, ofKey } = await partitionerOf(
+    request.principal.service.streams,
+    stream,
+    sessionOf(request),
+  )
   if (count === 1) return 0
   if (key === null)
     throw invalid(where, `a "key" or a "partition", because the stream has ${count} partitions`)

@@ -10,6 +10,7 @@ import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { pause } from '../../lib/clock.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import { offsetAt } from '../../node/ports.ts'
 import { type FollowOptions, follow, type Position, startOf } from '../shared/follow.ts'
@@ -29,6 +30,8 @@ const consumeLimits = {
   readBytes: 512 * 1024,
   /** The read budget shared by all partitions of one event stream. */
   followedBytes: 4 * 1024 * 1024,
+  /** How often an event stream checks this node's copy of the catalog for added partitions. */
+  growthPollMs: 1_000,
 } as const
 
 interface Start {
@@ -64,7 +67,11 @@ export function consumeRoute(options: ProtocolOptions): Route {
         async events => {
           setMaxListeners(0, events.signal)
           const reading = { streams, signal: events.signal, bytesMax, timeoutMs: options.messageTimeoutMs }
-          await Promise.all(starts.map(start => sendRecords(reading, start, events, cursor)))
+          const send = (start: Start) => sendRecords(reading, start, events, cursor)
+          const added = request.query.has('partition')
+            ? []
+            : [followAdded(reading, starts[0]!.location, starts.length, send)]
+          await Promise.all([...starts.map(send), ...added])
         },
       )
     },
@@ -105,6 +112,26 @@ async function page(
   }
 }
 
+/** Waits until the stream has more than `count` partitions, and then sends the new ones from their first record. */
+async function followAdded(
+  reading: FollowOptions,
+  first: PartitionLocation,
+  count: number,
+  send: (start: Start) => Promise<void>,
+): Promise<void> {
+  const { streams, signal } = reading
+  let partitions = count
+  while (partitions <= count) {
+    await pause(consumeLimits.growthPollMs, signal)
+    if (signal.aborted) return
+    partitions = streams.known(first.id)?.partitions ?? count
+  }
+  const added = Array.from({ length: partitions - count }, async (_, i) =>
+    send({ location: await streams.find(first.stream, count + i, first.id), offset: 0 }),
+  )
+  await Promise.all([...added, followAdded(reading, first, partitions, send)])
+}
+
 /** Sends the records of one partition until the signal aborts. `cursor` has the next offset of each partition. */
 async function sendRecords(
   reading: FollowOptions,
@@ -142,8 +169,10 @@ async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: 
   const text = resumedFrom(request)
   const cursor = text !== null && /^[^T-]*:[^T]*$/.test(text) ? parseCursor(text) : null
   const position = cursor === null ? positionOf(text ?? 'earliest', clock.wall()) : null
+  // Partitions that were added through another node must be read too.
+  if (only === null) await streams.catchUp()
   const first = await streams.find(name, only ?? 0)
-  const count = only === null ? (streams.list().find(each => each.name === first.stream)?.partitions ?? 1) : 1
+  const count = only === null ? (streams.known(first.id)?.partitions ?? 1) : 1
   const locations = [first]
   for (let partition = 1; partition < count; partition++)
     locations.push(await streams.find(name, partition, first.id))

@@ -7,7 +7,7 @@ import { type GivenRecord, NoRecord, recordForm, recordOfJson } from '../../api/
 import { groupByPartition } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { isBlank } from '../../lib/saved-text.ts'
-import type { Produced, StreamService } from '../../node/ports.ts'
+import type { Produced, Session, StreamService } from '../../node/ports.ts'
 import { packBatch, produceLimits } from '../../node/streams/batch.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { partitionerOf } from '../shared/partitioner.ts'
@@ -46,7 +46,9 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
       const session = sessionOf(request)
       const records = await recordsOf(request)
       const groups: Groups =
-        partition === null ? await grouped(streams, stream, records) : new Map([[partition, records]])
+        partition === null
+          ? await grouped(streams, stream, records, session)
+          : new Map([[partition, records]])
       // Validate every batch before appending any.
       if (groups.size > 1) for (const group of groups.values()) packBatch(group.map(bodyOf))
       const settled = await Promise.allSettled(
@@ -140,9 +142,10 @@ async function grouped(
   streams: StreamService,
   stream: string,
   records: readonly GivenRecord[],
+  session: Session | null,
 ): Promise<Groups> {
   if (records.every(({ key }) => key === undefined)) return new Map([[null, records]])
-  const { partitions, ofKey } = await partitionerOf(streams, stream)
+  const { partitions, ofKey } = await partitionerOf(streams, stream, session)
   if (partitions === 1) return new Map([[0, records]])
   return groupByPartition(records, ({ key }) => (key === undefined ? null : ofKey(key)))
 }

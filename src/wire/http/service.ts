@@ -16,7 +16,7 @@ import {
 } from './preconditions.ts'
 
 export interface Route {
-  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
+  readonly method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE'
   /** A pattern such as `/streams/:name/records`. A trailing `*` matches the rest of the path. */
   readonly path: string
   readonly summary: string

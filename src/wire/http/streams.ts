@@ -4,7 +4,7 @@ import { partitionJson, streamJson } from '../../api/json/stream.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { parseAge, parseSize } from '../../lib/units.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
-import { checkedPartitioner } from '../../metadata/streams.ts'
+import { checkedPartitioner, streamLimits } from '../../metadata/streams.ts'
 import { compressionOf, withCompression } from '../../metadata/topic-configs.ts'
 import type { StreamOptions } from '../../node/ports.ts'
 import { type HttpRequest, json } from './exchange.ts'
@@ -29,6 +29,7 @@ export function streamRoutes(): readonly Route[] {
       produces: ['application/json'],
       need: 'client',
       async serve({ principal }, [part]) {
+        await principal.service.streams.catchUp()
         const { stream, partitions } = await principal.service.streams.describe(nameOf(part!))
         const parts = partitions.map(({ timestampMs, ...each }) => {
           const isKnown = each.error === null
@@ -43,7 +44,7 @@ export function streamRoutes(): readonly Route[] {
       path: '/streams/:name',
       summary: 'Creates a stream if it does not exist',
       query: {
-        partitions: 'Number of partitions, 1 by default; cannot be changed later',
+        partitions: 'Number of partitions, 1 by default',
         partitioner: 'Hash that maps keys to partitions: xxhash64 (the default) or murmur2',
         compression: 'How records are stored: producer (the default), uncompressed, gzip or snappy',
         retention: 'How long records are retained, such as 7d; unlimited by default',
@@ -67,11 +68,44 @@ export function streamRoutes(): readonly Route[] {
           ...(compactAfterMs === null ? {} : { compactAfterMs }),
           ...checkedPartitioner(query.get('partitioner') ?? undefined),
           name: nameOf(part!),
-          partitions: integerOf(query, 'partitions', 1, 1, 1024),
-          retentionMs: amountOf(query, 'retention', parseAge, 'a duration such as 36h or 7d'),
-          retentionBytes: amountOf(query, 'retention_bytes', parseSize, 'a size such as 512MiB or 1GiB'),
+          partitions: integerOf(query, 'partitions', 1, 1, streamLimits.partitionsMax),
+          retentionMs: retentionMsOf(query),
+          retentionBytes: retentionBytesOf(query),
         })
         return stream === null ? preconditionFailed() : json({ outcome: 'applied', ...jsonOf(stream) })
+      },
+    },
+    {
+      method: 'PATCH',
+      path: '/streams/:name',
+      summary: 'Changes the given settings of a stream, or adds partitions',
+      query: {
+        partitions: 'New number of partitions, which cannot be less than the current one',
+        compression: 'How new records are stored: producer, uncompressed, gzip or snappy',
+        retention: 'How long records are retained, such as 7d, or none',
+        retention_bytes: 'Size limit per partition, such as 1GiB, or none',
+      },
+      locate: locateStream,
+      produces: ['application/json'],
+      need: 'client',
+      async serve({ principal, query }, [part]) {
+        const partitions = integerOf(query, 'partitions', null, 1, streamLimits.partitionsMax)
+        const compression = query.get('compression')
+        const changes = {
+          ...(partitions === null ? {} : { partitions }),
+          ...(compression === null ? {} : { compression }),
+          ...(query.has('retention') ? { retentionMs: retentionMsOf(query) } : {}),
+          ...(query.has('retention_bytes') ? { retentionBytes: retentionBytesOf(query) } : {}),
+        }
+        if (Object.keys(changes).length === 0)
+          throw new RoundhouseError('INVALID_ARGUMENT', {
+            what: 'change of a stream',
+            accepted: 'partitions, compression, retention or retention_bytes in the query',
+          })
+        return json({
+          outcome: 'applied',
+          ...jsonOf(await principal.service.streams.change(nameOf(part!), changes)),
+        })
       },
     },
     {
@@ -121,6 +155,11 @@ export function nameOf(part: string): string {
   if (Buffer.from(name).equals(bytes)) return name
   throw new RoundhouseError('INVALID_ARGUMENT', { what: 'stream name', accepted: 'UTF-8' })
 }
+
+const retentionMsOf = (query: HttpRequest['query']) =>
+  amountOf(query, 'retention', parseAge, 'a duration such as 36h or 7d')
+const retentionBytesOf = (query: HttpRequest['query']) =>
+  amountOf(query, 'retention_bytes', parseSize, 'a size such as 512MiB or 1GiB')
 
 /** Returns null for no limit. */
 function amountOf(

@@ -1,7 +1,8 @@
 import xxhash from 'xxhash-wasm'
 import { partitionOfKey } from '../../api/streams/partitioner.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { StreamService } from '../../node/ports.ts'
+import { partitionsFor } from '../../metadata/partition-growth.ts'
+import type { Session, StreamService } from '../../node/ports.ts'
 
 export interface Partitioner {
   readonly partitions: number
@@ -11,10 +12,15 @@ export interface Partitioner {
 let hasher: ReturnType<typeof xxhash> | null = null
 
 /** Throws NO_SUCH_STREAM. */
-export async function partitionerOf(streams: StreamService, name: string): Promise<Partitioner> {
+export async function partitionerOf(
+  streams: StreamService,
+  name: string,
+  session: Session | null,
+): Promise<Partitioner> {
   // If this node does not know the stream yet, `find` queries the meta shard.
   await streams.find(name, 0)
-  const stream = streams.known(name) ?? { partitions: 1 }
+  const known = streams.known(name) ?? { partitions: 1 }
+  const stream = { ...known, partitions: partitionsFor(known, session) }
   hasher ??= xxhash()
   const { h64 } = await hasher
   return { partitions: stream.partitions, ofKey: key => partitionOfKey(h64, key, stream) }

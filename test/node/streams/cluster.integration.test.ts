@@ -40,7 +40,9 @@ class StreamClient {
   }
 
   create(name: string, partitions = 1): Promise<{ stream?: Stream | undefined }> {
-    return promised(done => this.streams.create({ name, partitions, ifMissing: false }, done))
+    return promised(done =>
+      this.streams.create({ name, partitions, ifMissing: false, kafkaConfigs: {} }, done),
+    )
   }
 
   produce(request: Parameters<typeof ProduceRequest.fromPartial>[0]): Promise<ProduceResponse> {
@@ -260,7 +262,7 @@ describe('streams on a cluster', () => {
       { name: 'a', partitions: 5_000 },
       { name: 'a', retentionBytes: 1n },
     ]) {
-      const request = { partitions: 1, ifMissing: false, ...wrong }
+      const request = { partitions: 1, ifMissing: false, kafkaConfigs: {}, ...wrong }
       const error = await rejection(promised(done => clients[0]!.streams.create(request, done)))
       assert.equal(error.code, status.INVALID_ARGUMENT)
     }

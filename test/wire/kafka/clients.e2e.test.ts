@@ -25,8 +25,11 @@ const pythonClients = [
   ['aiokafka', 'python-aiokafka', 'aiokafka', 'with_aiokafka.py'],
 ] as const
 
-const [noKcat, ...noPython] = await Promise.all([
+const saramaSource = '/usr/share/gocode/src/github.com/Shopify/sarama'
+
+const [noKcat, noSarama, ...noPython] = await Promise.all([
   missing('kcat', '-V'),
+  missing('ls', '/usr/bin/go', saramaSource),
   ...pythonClients.map(([, python, modules]) => missing(python, '-c', `import ${modules}`)),
 ])
 
@@ -41,6 +44,13 @@ describe('Kafka clients', { concurrency: 4 }, () => {
 
   const kcat = (args: string, input?: string) => run('kcat', ['-b', address, ...args.split(' ')], input)
   const openKafkajs = () => new kafkajs.Kafka({ brokers: [address], logLevel: kafkajs.logLevel.NOTHING })
+
+  it('Debian’s sarama produces, commits in a group and administers', { skip: noSarama }, async () => {
+    const go = 'GO111MODULE=off GOPATH=/usr/share/gocode GOFLAGS= /usr/bin/go run'.split(' ')
+    const output = await run('env', [...go, join(import.meta.dirname, 'go/main.go'), address, 'sarama'])
+    const records = ['gzip', 'snappy', 'lz4', 'none'].map(codec => `record ${codec}`)
+    assert.deepEqual(output.trim().split('\n'), ['topic 2 1 86400000', ...records, 'offset 4'])
+  })
 
   for (const [i, [name, python, , script]] of pythonClients.entries())
     it(`${name} produces, consumes in a group and administers`, { skip: noPython[i] }, async () => {

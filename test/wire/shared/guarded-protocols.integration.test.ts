@@ -141,7 +141,11 @@ describe('access rules', () => {
     consume: (metadata, done) =>
       clients.log.consume(ConsumeRequest.fromPartial({ stream: 'orders' }), metadata, done),
     'create stream': (metadata, done) =>
-      clients.streams.create({ name: 'orders', partitions: 1, ifMissing: true }, metadata, done),
+      clients.streams.create(
+        { name: 'orders', partitions: 1, ifMissing: true, kafkaConfigs: {} },
+        metadata,
+        done,
+      ),
     status: (metadata, done) => clients.admin.status({}, metadata, done),
     leave: (metadata, done) =>
       clients.admin.leave({ nodeId: 'n9', allowUnderReplicated: false }, metadata, done),

@@ -223,6 +223,7 @@ export const commandFacts = {
   'GROUP.JOIN': { access: 'write', keys: 'first' },
   'GROUP.HEARTBEAT': { access: 'write', keys: 'first' },
   'GROUP.LEAVE': { access: 'write', keys: 'first' },
+  'GROUP.EXTEND': { access: 'write', keys: 'first' },
   'GROUP.START': { access: 'write', keys: 'first' },
   'GROUP.COMMIT': { access: 'write', keys: 'first' },
   'GROUP.OFFSETS': { access: 'read', keys: 'first' },

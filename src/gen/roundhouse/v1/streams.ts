@@ -46,7 +46,16 @@ export interface Stream {
     | string
     | undefined;
   /** How records are stored. If absent, it is `producer`. */
-  compression?: string | undefined;
+  compression?:
+    | string
+    | undefined;
+  /** The topic configs that Kafka clients have set. */
+  kafkaConfigs: { [key: string]: string };
+}
+
+export interface Stream_KafkaConfigsEntry {
+  key: string;
+  value: string;
 }
 
 export interface StreamPartition {
@@ -99,7 +108,16 @@ export interface CreateStreamRequest {
    * `gzip` or `snappy` stores records compressed. `producer` (the default) keeps only the compression of Kafka producers,
    * and `uncompressed` not even that.
    */
-  compression?: string | undefined;
+  compression?:
+    | string
+    | undefined;
+  /** The topic configs of a stream that this one copies. Retention and compaction follow only from the fields above. */
+  kafkaConfigs: { [key: string]: string };
+}
+
+export interface CreateStreamRequest_KafkaConfigsEntry {
+  key: string;
+  value: string;
 }
 
 export interface CreateStreamResponse {
@@ -107,6 +125,12 @@ export interface CreateStreamResponse {
 }
 
 export interface ListStreamsRequest {
+  /** Returns only the stream with this name, if it exists. */
+  name?:
+    | string
+    | undefined;
+  /** Lets the node respond from its copy of the catalog, without first fetching the changes made through other nodes. */
+  allowStale?: boolean | undefined;
 }
 
 export interface ListStreamsResponse {
@@ -132,6 +156,10 @@ export interface ChangeStreamRequest {
   /** 0 removes the size limit. */
   retentionBytes?:
     | bigint
+    | undefined;
+  /** Adds partitions until the stream has this many. It fails if the stream has more. */
+  partitions?:
+    | number
     | undefined;
   /** As in CreateStreamRequest. It applies to new records. */
   compression?: string | undefined;
@@ -186,6 +214,7 @@ function createBaseStream(): Stream {
     compactAfterMs: undefined,
     partitioner: undefined,
     compression: undefined,
+    kafkaConfigs: {},
   };
 }
 
@@ -240,6 +269,9 @@ export const Stream: MessageFns<Stream> = {
     if (message.compression !== undefined) {
       writer.uint32(82).string(message.compression);
     }
+    globalThis.Object.entries(message.kafkaConfigs).forEach(([key, value]: [string, string]) => {
+      Stream_KafkaConfigsEntry.encode({ key: key as any, value }, writer.uint32(90).fork()).join();
+    });
     return writer;
   },
 
@@ -346,6 +378,17 @@ export const Stream: MessageFns<Stream> = {
             message.compression = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            const entry11 = Stream_KafkaConfigsEntry.decode(reader, reader.uint32());
+            if (entry11.value !== undefined) {
+              message.kafkaConfigs[entry11.key] = entry11.value;
+            }
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -379,6 +422,82 @@ export const Stream: MessageFns<Stream> = {
       : undefined;
     message.partitioner = object.partitioner ?? undefined;
     message.compression = object.compression ?? undefined;
+    message.kafkaConfigs = (globalThis.Object.entries(object.kafkaConfigs ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseStream_KafkaConfigsEntry(): Stream_KafkaConfigsEntry {
+  return { key: "", value: "" };
+}
+
+export const Stream_KafkaConfigsEntry: MessageFns<Stream_KafkaConfigsEntry> = {
+  encode(message: Stream_KafkaConfigsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Stream_KafkaConfigsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStream_KafkaConfigsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Stream_KafkaConfigsEntry>): Stream_KafkaConfigsEntry {
+    return Stream_KafkaConfigsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Stream_KafkaConfigsEntry>): Stream_KafkaConfigsEntry {
+    const message = createBaseStream_KafkaConfigsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -587,6 +706,7 @@ function createBaseCreateStreamRequest(): CreateStreamRequest {
     leastId: undefined,
     partitioner: undefined,
     compression: undefined,
+    kafkaConfigs: {},
   };
 }
 
@@ -631,6 +751,9 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
     if (message.compression !== undefined) {
       writer.uint32(74).string(message.compression);
     }
+    globalThis.Object.entries(message.kafkaConfigs).forEach(([key, value]: [string, string]) => {
+      CreateStreamRequest_KafkaConfigsEntry.encode({ key: key as any, value }, writer.uint32(82).fork()).join();
+    });
     return writer;
   },
 
@@ -719,6 +842,17 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
             message.compression = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            const entry10 = CreateStreamRequest_KafkaConfigsEntry.decode(reader, reader.uint32());
+            if (entry10.value !== undefined) {
+              message.kafkaConfigs[entry10.key] = entry10.value;
+            }
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -751,6 +885,82 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
     message.leastId = (object.leastId !== undefined && object.leastId !== null) ? BigInt(object.leastId) : undefined;
     message.partitioner = object.partitioner ?? undefined;
     message.compression = object.compression ?? undefined;
+    message.kafkaConfigs = (globalThis.Object.entries(object.kafkaConfigs ?? {}) as [string, string][]).reduce(
+      (acc: { [key: string]: string }, [key, value]: [string, string]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.String(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseCreateStreamRequest_KafkaConfigsEntry(): CreateStreamRequest_KafkaConfigsEntry {
+  return { key: "", value: "" };
+}
+
+export const CreateStreamRequest_KafkaConfigsEntry: MessageFns<CreateStreamRequest_KafkaConfigsEntry> = {
+  encode(message: CreateStreamRequest_KafkaConfigsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== "") {
+      writer.uint32(18).string(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreateStreamRequest_KafkaConfigsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreateStreamRequest_KafkaConfigsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<CreateStreamRequest_KafkaConfigsEntry>): CreateStreamRequest_KafkaConfigsEntry {
+    return CreateStreamRequest_KafkaConfigsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CreateStreamRequest_KafkaConfigsEntry>): CreateStreamRequest_KafkaConfigsEntry {
+    const message = createBaseCreateStreamRequest_KafkaConfigsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? "";
     return message;
   },
 };
@@ -813,11 +1023,17 @@ export const CreateStreamResponse: MessageFns<CreateStreamResponse> = {
 };
 
 function createBaseListStreamsRequest(): ListStreamsRequest {
-  return {};
+  return { name: undefined, allowStale: undefined };
 }
 
 export const ListStreamsRequest: MessageFns<ListStreamsRequest> = {
-  encode(_: ListStreamsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: ListStreamsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== undefined) {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.allowStale !== undefined) {
+      writer.uint32(16).bool(message.allowStale);
+    }
     return writer;
   },
 
@@ -834,6 +1050,22 @@ export const ListStreamsRequest: MessageFns<ListStreamsRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.allowStale = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -849,8 +1081,10 @@ export const ListStreamsRequest: MessageFns<ListStreamsRequest> = {
   create(base?: DeepPartial<ListStreamsRequest>): ListStreamsRequest {
     return ListStreamsRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<ListStreamsRequest>): ListStreamsRequest {
+  fromPartial(object: DeepPartial<ListStreamsRequest>): ListStreamsRequest {
     const message = createBaseListStreamsRequest();
+    message.name = object.name ?? undefined;
+    message.allowStale = object.allowStale ?? undefined;
     return message;
   },
 };
@@ -1035,7 +1269,7 @@ export const DescribeStreamResponse: MessageFns<DescribeStreamResponse> = {
 };
 
 function createBaseChangeStreamRequest(): ChangeStreamRequest {
-  return { name: "", retentionMs: undefined, retentionBytes: undefined, compression: undefined };
+  return { name: "", retentionMs: undefined, retentionBytes: undefined, partitions: undefined, compression: undefined };
 }
 
 export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
@@ -1054,6 +1288,9 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
         throw new globalThis.Error("value provided for field message.retentionBytes of type uint64 too large");
       }
       writer.uint32(24).uint64(message.retentionBytes);
+    }
+    if (message.partitions !== undefined) {
+      writer.uint32(32).uint32(message.partitions);
     }
     if (message.compression !== undefined) {
       writer.uint32(42).string(message.compression);
@@ -1098,6 +1335,14 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
             message.retentionBytes = reader.uint64() as bigint;
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.partitions = reader.uint32();
+            continue;
+          }
           case 5: {
             if (tag !== 42) {
               break;
@@ -1130,6 +1375,7 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
     message.retentionBytes = (object.retentionBytes !== undefined && object.retentionBytes !== null)
       ? BigInt(object.retentionBytes)
       : undefined;
+    message.partitions = object.partitions ?? undefined;
     message.compression = object.compression ?? undefined;
     return message;
   },

@@ -71,6 +71,7 @@ export const defaultCompactAfterMs = 60_000
 /** These change how a topic behaves. */
 const applied = {
   'cleanup.policy': listOf('delete', /^(compact|delete)$/, 'delete, compact or both'),
+  'compression.type': oneOf('producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'),
   'delete.retention.ms': long(maintenanceLimits.deletionMs, 0),
   'max.message.bytes': int(
     produceLimits.recordBytesMax,
@@ -88,7 +89,6 @@ const applied = {
 const stored = {
   'compression.gzip.level': int(-1, -1, 9),
   'compression.lz4.level': int(9, 1, 17),
-  'compression.type': oneOf('producer', 'uncompressed', 'gzip', 'snappy', 'lz4', 'zstd'),
   'compression.zstd.level': int(3, -131_072, 22),
   'file.delete.delay.ms': long(60_000, 0),
   'flush.messages': long(longMax, 1),
