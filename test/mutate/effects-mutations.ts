@@ -128,4 +128,25 @@ export const effectsMutations: readonly Mutation[] = [
     find: ' && !hasBatch(this.phase)',
     replace: '',
   },
+  {
+    name: 'packed-write-without-session',
+    reason: 'The retry of a packed write is applied again.',
+    file: 'src/node/routing/packed-writes.ts',
+    find: 'changedCall(call, {})',
+    replace: '{ ...call, session: null }',
+  },
+  {
+    name: 'packed-write-in-database-0',
+    reason: 'A packed write for another database is applied to database 0.',
+    file: 'src/node/routing/packed-writes.ts',
+    find: 'changedCall(call, {})',
+    replace: '{ ...call, database: 0 }',
+  },
+  {
+    name: 'packed-write-overtakes',
+    reason: 'A packed write is applied before an earlier write of its connection that is being retried.',
+    file: 'src/node/routing/packed-writes.ts',
+    find: 'await ticket?.previous',
+    replace: '',
+  },
 ]

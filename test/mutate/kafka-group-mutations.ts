@@ -48,4 +48,32 @@ export const kafkaGroupMutations: readonly Mutation[] = [
     find: 'rows.assignments.put(assignment, member.id)',
     replace: 'void assignment',
   },
+  {
+    name: 'kafka-heartbeat-ignored',
+    reason: 'A heartbeat does not restart the session, and a healthy member is removed.',
+    file: `${folder}/groups.ts`,
+    find: 'this.store.beat(name, id, sessionMs)',
+    replace: 'void [id, sessionMs]',
+  },
+  {
+    name: 'kafka-rebalance-never-times-out',
+    reason: 'A rebalance waits forever for a member that has crashed.',
+    file: `${folder}/groups.ts`,
+    find: 'if (row.isGraced !== true) group.expire()',
+    replace: 'row.resumedMs = nowMs; group.completeJoinIfReady()',
+  },
+  {
+    name: 'kafka-stall-counts',
+    reason: 'The first heartbeat after a long script removes the members whose heartbeats wait behind it.',
+    file: `${folder}/groups.ts`,
+    find: 'if (stalledMs > 0) group.extendTimeouts(stalledMs)',
+    replace: '',
+  },
+  {
+    name: 'kafka-sweep-overtakes',
+    reason: 'A sweep after a long script removes the members whose heartbeats are still queued.',
+    file: `${folder}/groups.ts`,
+    find: 'mayOvertake && !row.isGraced && group.isOverdue',
+    replace: 'false',
+  },
 ]

@@ -1,3 +1,4 @@
+import { shortRunLimits } from '../../src/commands/scripts/supervision.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { transactionLimits } from '../../src/keyspace/transactions/limits.ts'
 import { changeLimits } from '../../src/keyspace/watch/changes.ts'
@@ -11,6 +12,7 @@ import type { CallCounters } from './client.ts'
 import { checkEffects } from './effects/races.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
+import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { probeReads } from './probes.ts'
 import { nextRelease } from './releases.ts'
@@ -19,6 +21,7 @@ import { returnLeader } from './return.ts'
 import { rollBack } from './rollback.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 import type { Sometimes } from './sometimes.ts'
+import { runStall } from './stall/stall.ts'
 import {
   drawSwarm,
   type Fault,
@@ -102,6 +105,9 @@ const seedsPerAccident = 4
 /** Every fourth seed about transactions also takes the quorum from some shards of a larger cluster (outage.ts). */
 const seedsPerOutage = 32
 const firstOutageSeed = 9
+/** One seed in this many also stalls a shard of a cluster without faults (stall/stall.ts). */
+const seedsPerStall = 8
+const firstStallSeed = 3
 /** One seed in this many also returns a node to large shards (catch-up.ts). */
 const seedsPerCatchUp = 8
 const firstCatchUpSeed = 2
@@ -128,6 +134,9 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   const clocks = { ...clockLimits }
   const usualTransactions = { ...transactionLimits }
   Object.assign(limits, { sessionSequencesMax: sequences, sessionsPerOriginMax: sessions })
+  const { steps } = shortRunLimits
+  Object.assign(shortRunLimits, { steps: shortRunSteps })
+  Object.assign(limits, largeWriteLimits)
   Object.assign(limits, { receiptsMax: Math.ceil(sessions / 12) })
   if (swarm.isSessionShort && areClocksRight(faults)) Object.assign(limits, shortSessions)
   Object.assign(changeLimits, { changesMax: swarm.changesMax })
@@ -149,6 +158,7 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
     if (wrong !== null) return { ...result, violations: [wrong] }
   } finally {
     Object.assign(limits, defaultLimits)
+    Object.assign(shortRunLimits, { steps })
     Object.assign(changeLimits, { changesMax })
     Object.assign(clockLimits, clocks)
     Object.assign(transactionLimits, usualTransactions)
@@ -157,14 +167,19 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
     const wrong = await runCatchUp(Math.floor(seed / seedsPerCatchUp))
     if (wrong !== null) return { ...result, violations: [wrong] }
   }
-  const wrong =
-    isPlain(options, result) && seed % seedsPerOutage === firstOutageSeed ? await runOutage(seed) : null
+  const wrong = isPlain(options, result) ? await runWithUsualLimits(seed) : null
   return wrong === null ? result : { ...result, violations: [wrong] }
 }
 
-/** Whether a seed has passed with its own faults, so that its separate scenarios run too. */
-function isPlain({ only, faults }: RunOptions, { violations }: RunResult): boolean {
-  return only === undefined && faults === undefined && violations.length === 0
+/** Runs the seed's scenario about availability, if it has one. Returns what went wrong, or null. */
+async function runWithUsualLimits(seed: number): Promise<string | null> {
+  if (seed % seedsPerOutage === firstOutageSeed) return runOutage(seed)
+  return seed % seedsPerStall === firstStallSeed ? runStall(seed) : null
+}
+
+/** Whether a seed has passed with its own faults and duration, so that its separate scenarios run too. */
+function isPlain({ only, faults, chaosMs }: RunOptions, { violations }: RunResult): boolean {
+  return only === undefined && faults === undefined && chaosMs === undefined && violations.length === 0
 }
 
 const pulledBytes = ({ machines }: SimCluster) =>
@@ -263,6 +278,7 @@ async function run(
   }
   injector.end()
   coordinators?.end()
+  cluster.longRuns.end()
   const isHealthy = () => {
     const left = cluster.machines.filter(each => each.ended === 'left').length
     if (injector.isMending || cluster.levelEverywhere !== injector.newest.level) return false

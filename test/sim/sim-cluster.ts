@@ -23,11 +23,13 @@ import { Caches } from './caches.ts'
 import { ClockSteps } from './clock-steps.ts'
 import { CorruptibleDisk } from './corrupt-rows.ts'
 import { Invariants } from './invariants.ts'
+import { LongRuns } from './long-runs.ts'
 import { MachineLog } from './machine-log.ts'
 import { type Endpoint, SimNetwork } from './network.ts'
 import { teachNextVersion } from './releases.ts'
 import { wrongSessionRow } from './session-rows.ts'
 import { Coverage, type Sometimes } from './sometimes.ts'
+import { wrongPreparedRow } from './transactions/prepared-rows.ts'
 import { watchJournal, watchStates } from './watched.ts'
 import { type ClockFaults, goodClock, ProcessClock, World } from './world.ts'
 
@@ -252,7 +254,7 @@ export class SimMachine {
         this.state,
         read => stateDisk.inspect(read),
         (key, value, before) => {
-          const wrong = wrongSessionRow(key, value, before)
+          const wrong = wrongSessionRow(key, value, before) ?? wrongPreparedRow(key, value, before)
           if (wrong !== null) invariants.violated(`${this.nodeId}: ${wrong}`)
         },
         wrong => invariants.violated(`${this.nodeId}: ${wrong}`),
@@ -334,6 +336,7 @@ export class SimMachine {
     const { options: ofHost } = node.host as unknown as { options: HostOptions }
     Object.assign(ofHost, {
       uncommittedBytesMax: settings.uncommittedBytesMax,
+      longRunner: this.cluster.longRuns.runnerOf(clock, this.release.commands),
     } satisfies Partial<HostOptions>)
     const { cluster } = this
     if (cluster.knowsNextVersion && !this.lacksNextVersion)
@@ -540,6 +543,7 @@ export class SimCluster {
   readonly violations: string[] = []
   readonly coverage = new Coverage()
   readonly clockSteps = new ClockSteps()
+  readonly longRuns = new LongRuns()
   readonly invariants: Invariants | null
   private readonly logs: ((node: string) => Logger) | null
   /** Whether all but a few machines read and write envelopes of another version. */

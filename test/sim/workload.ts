@@ -20,6 +20,7 @@ import { Databases } from './databases.ts'
 import { GeoObjects } from './geo-objects.ts'
 import { ConsumerGroups } from './groups.ts'
 import { KafkaGroup } from './kafka-groups.ts'
+import { LargeWrites } from './large-writes.ts'
 import { Pipelines } from './pipelines.ts'
 import { Producers } from './producers.ts'
 import { StreamKey } from './redis-streams.ts'
@@ -63,6 +64,8 @@ const searchStepsMax = 20_000
 
 /** The weights of all other families add up to about 8. */
 const transactionsWeight = 50
+/** Every run about transactions also has long scripts. */
+const largeWritesWeight = 2
 
 /** A key that expires, as its owner knows it. */
 interface Lease {
@@ -99,6 +102,7 @@ export class Workload {
   private readonly backups: Backups
   private readonly groups: ConsumerGroups
   private readonly kafkaGroup: KafkaGroup
+  private readonly largeWrites: LargeWrites
   private readonly objects: GeoObjects
   private readonly watchers: Watchers
   private readonly databases = new Databases(text => this.violated(text))
@@ -121,6 +125,7 @@ export class Workload {
     this.backups = new Backups(cluster, text => this.violated(text))
     this.groups = new ConsumerGroups(cluster, options.isTimely, text => this.violated(text))
     this.kafkaGroup = new KafkaGroup(cluster, options.isTimely, text => this.violated(text))
+    this.largeWrites = new LargeWrites(cluster, text => this.violated(text))
     this.objects = new GeoObjects(cluster, options.isTimely, text => this.violated(text))
     this.watchers = new Watchers(cluster, text => this.violated(text))
     const pipelines = new Pipelines(cluster, text => this.violated(text))
@@ -146,6 +151,7 @@ export class Workload {
       client => this.streamKey.act(client),
       client => this.databases.act(client),
       client => this.producers.act(client),
+      client => this.largeWrites.act(client),
     ]
     // Each run has its own mix and omits some families. Registers and counters are always included.
     this.families = all.map(
@@ -157,7 +163,10 @@ export class Workload {
         ? new Transactions(cluster, options.coordinators, text => this.violated(text))
         : null
     if (options.coordinators !== null)
-      this.families.push([transactionsWeight, client => this.transactions!.act(client)])
+      this.families.push(
+        [transactionsWeight, client => this.transactions!.act(client)],
+        [largeWritesWeight, client => this.largeWrites.act(client)],
+      )
     this.weights = this.families.reduce((sum, [weight]) => sum + weight, 0)
     let session: Session | null = null
     for (let i = 0; i < options.clients; i++) {
@@ -700,6 +709,7 @@ export class Workload {
       await this.producers.finish(client)
       await this.streamKey.finish(client)
       await this.databases.finish(client)
+      await this.largeWrites.finish(client)
       await this.compacted.finish(client)
       await this.objects.finish(client)
       await this.groups.finish(client)

@@ -4,7 +4,8 @@
  */
 import { runsScript } from '../../../src/commands/scripts/run.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
-import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { limits } from '../../../src/keyspace/limits.ts'
+import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { Prng } from '../../../src/lib/prng.ts'
 import type { Peers } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
@@ -32,6 +33,7 @@ export const plays = {
   repeatWithoutWrite,
   overtakeFirstCopy,
   loseBatchResponse,
+  packInPipeline,
   seeExpiry,
   renewSlowly,
   watchLargeWrite,
@@ -201,6 +203,27 @@ async function loseBatchResponse(scene: Scene): Promise<string | null> {
   peers.execute = execute
   const read = await run(callOf('GET', key))
   return areDone(...sent, read) && read.text !== 'a' ? `a script has run after the next one on ${key}` : null
+}
+
+/** A packed write keeps its position in a pipeline, although the write in front of it is retried. */
+async function packInPipeline(scene: Scene): Promise<string | null> {
+  const { leader, replica, key, run } = scene
+  const enqueue = replica.enqueueWrite.bind(replica)
+  replica.enqueueWrite = write => {
+    if (!write.operations.some(({ command, args }) => command === 'SETRANGE' && toUtf8(args[0]!) === key))
+      return enqueue(write)
+    replica.enqueueWrite = enqueue
+    write.settle({ ok: false, error: replica.notLeader(), isDefinite: true })
+  }
+  const padding = Array(limits.operationsMax).fill(['PERSIST', '1', key]).flat()
+  const sent = await sendPipeline(scene, leader, [
+    callOf('SETRANGE', key, '0', 'a'),
+    callOf('ATOMIC', key, 'APPEND', '2', key, 'b', ...padding),
+    callOf('APPEND', key, 'c'),
+  ])
+  replica.enqueueWrite = enqueue
+  const read = await run(callOf('GET', key))
+  return areDone(...sent, read) && read.text !== 'abc' ? `${key} has the writes ${read.text}` : null
 }
 
 async function checkUnchanged({ run, key }: Scene): Promise<string | null> {

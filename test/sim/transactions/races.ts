@@ -8,6 +8,7 @@ import { callOf, send, settle } from '../scripted-calls.ts'
 import type { SimCluster } from '../sim-cluster.ts'
 import { valuesOf } from './calls.ts'
 import { failAfterWriting } from './failed-commands.ts'
+import { delayEarlierStep } from './late-steps.ts'
 import { overtakeReads } from './overtaken-reads.ts'
 import { repliesIn, type Scene, sceneOn } from './scene.ts'
 import { timeLimits } from './transactions.ts'
@@ -23,6 +24,7 @@ export async function checkRaces(cluster: SimCluster): Promise<string | null> {
     failAfterWriting,
     commitLate,
     loseCommitResponse,
+    delayEarlierStep,
   ]) {
     const scene = sceneOn(cluster)
     const wrong = scene === null ? null : await play(scene)

@@ -1,0 +1,14 @@
+import { prefixes } from '../../../src/keyspace/rows/rows.ts'
+import { decodePrepared } from '../../../src/keyspace/transactions/rows.ts'
+import type { Bytes } from '../../../src/lib/bytes.ts'
+
+/**
+ * Only a later step may replace a prepared piece. A delayed copy that does so may have no visible effect, for example if its
+ * transaction aborts, so this checks the row itself. Returns what is wrong, or null.
+ */
+export function wrongPreparedRow(key: string, value: Bytes, before: () => Bytes | undefined): string | null {
+  const old = key[0] === prefixes.prepared ? before() : undefined
+  if (old === undefined) return null
+  const [held, { step }] = [decodePrepared(old).step, decodePrepared(value)]
+  return step > held ? null : `step ${step} of a transaction takes effect after step ${held}`
+}
