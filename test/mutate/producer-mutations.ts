@@ -1,4 +1,4 @@
-/** One mutation for each safety rule of idempotent producers. */
+/** One mutation for each safety rule of idempotent producers, compressed batches and fetches. */
 import type { Mutation } from './mutations.ts'
 
 const file = 'src/keyspace/streams/producers.ts'
@@ -38,5 +38,34 @@ export const producerMutations: readonly Mutation[] = [
     file,
     find: 'if (epoch < current)',
     replace: 'if (epoch < 0)',
+  },
+  {
+    name: 'batch-read-from-its-start',
+    reason: 'A read at an offset inside a compressed batch returns the first records of the batch.',
+    file: 'src/keyspace/streams/expand.ts',
+    find: 'for (let i = 0; i < first; i++) walk.skip()',
+    replace: '',
+  },
+  {
+    name: 'batch-trimmed-whole',
+    reason:
+      'Trimming inside a compressed batch that is still in memory moves the log past the start of the batch.',
+    file: 'src/storage/records/record-logs.ts',
+    find: 'log.start > writtenTo(log) ? unwrittenStartOf(log, log.start) : log.start',
+    replace: 'log.start',
+  },
+  {
+    name: 'fetch-misses-change',
+    reason: 'A replica does not report a changed partition, so a fetch misses acknowledged records.',
+    file: 'src/commands/machine/machine.ts',
+    find: 'this.keyspace.partitions.changed.note(row)',
+    replace: 'void row',
+  },
+  {
+    name: 'fetch-unconfirmed',
+    reason: 'A fetch trusts the local replica although its linearizable read has failed.',
+    file: 'src/node/streams/partition-watch.ts',
+    find: 'result?.ok === true && this',
+    replace: 'result !== null && this',
   },
 ]

@@ -105,7 +105,7 @@ export class BatchWalk {
       next = copyBytes(input, this.pass(bytes), this.at, out, writeVarint(out, next, Math.max(0, bytes)))
     }
     next = copyBytes(input, value, value + Math.max(0, this.valueBytes), out, next)
-    const checksum = crc32Part(out, from + sumBytes, next)
+    const checksum = crc32Part(out, from + sumBytes, next) | 0
     for (let byte = 0; byte < sumBytes; byte++) out[from + byte] = checksum >>> (8 * byte)
     return next
   }

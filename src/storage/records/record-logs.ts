@@ -484,7 +484,7 @@ function addTo(
       memoryBytes += last.capacity
     }
     const tailBytes = Math.max(0, walk.to - walk.from - sumBytes)
-    last.add(stamp, bytes, walk.from, walk.to, tailBytes, sumAt(bytes, walk.from), span)
+    last.add(stamp, bytes, walk.from, walk.to, tailBytes, sumAt(bytes, walk.from) | 0, span)
     left -= needed
     dataBytes += needed - overheadBytes(span)
   }

@@ -91,17 +91,21 @@ async function compressed(
   }
 }
 
+async function byKafka(context: Context, cluster: OwnCluster, python: string) {
+  const { name } = await BenchStream.create(cluster.bench, shape.partitions)
+  const measured = await withKafka(context, cluster, python, 'end-to-end', name)
+  await cluster.bench.deleteStream(name)
+  return measured
+}
+
+const byGrpc = (context: Context, cluster: OwnCluster) => withGrpc(context, cluster, 'end-to-end')
+
 async function singleRecords(
   context: Context,
   cluster: OwnCluster,
   python: string,
   figures: Figures,
 ): Promise<void> {
-  const byKafka = async () => {
-    const { name } = await BenchStream.create(cluster.bench, shape.partitions)
-    return withKafka(context, cluster, python, 'end-to-end', name)
-  }
-  const byGrpc = () => withGrpc(context, cluster, 'end-to-end')
   const bySet = async () =>
     (
       await measure(context, cluster, {
@@ -111,12 +115,15 @@ async function singleRecords(
         valueBytes: shape.valueBytes,
       })
     )[0]!
-  for (const warmUp of [byKafka, byGrpc, bySet]) await warmUp()
+  for (const warmUp of [byKafka, byGrpc, bySet, byKafka]) await warmUp(context, cluster, python)
   const set = await bySet()
   const rate = `${endToEndRate.toLocaleString('en')}/s`
   figures.set(`SET at ${rate}: CPU µs`, [nodesCpuOf(set), ''])
   figures.set(`SET at ${rate}: p50 ms`, [set.latencyMs.p50, ''])
-  for (const { client, nodesCpuUs, p50 } of [await byKafka(), await byGrpc()]) {
+  for (const { client, nodesCpuUs, p50 } of [
+    await byKafka(context, cluster, python),
+    await byGrpc(context, cluster),
+  ]) {
     const name = `${client.split(' ')[0]} at ${rate}`
     figures.set(`${name}: CPU µs/record`, [nodesCpuUs, '≤ 0.5 × 0.5.0'])
     figures.set(`${name}: p50 ms, end to end`, [p50!, '≤ 3 × SET'])
@@ -139,6 +146,9 @@ async function manyPartitions(
   }
   const rest = () => sleep(options.durationMs, null, { signal })
   try {
+    // The compiler's work would otherwise count toward the first consumer.
+    for (let round = 0; round < 2; round++) await byKafka(context, cluster, python)
+    await byGrpc(context, cluster)
     for (const consumer of consumers)
       for (const { topics, partitions } of [narrow, wide]) {
         const width = `${(topics * partitions).toLocaleString('en')} partitions`
@@ -172,7 +182,7 @@ async function manyPartitions(
           await follower.stop()
         }
         if (topics > 1) {
-          await sleep(1_000, null, { signal })
+          await sleep(2_000, null, { signal })
           figures.set(`${consumer}, ${width}, idle: % of a core more than without it`, [
             idle - (await load(rest)),
             '< 3',

@@ -60,7 +60,8 @@ export class AppendLine {
           keepsCompression: streams.keepsCompression(stream),
         })
         this.run(streams, { ...target, ...decoded, stream, streamId: id, order: this.connection.order }).then(
-          appended => resolve(usesAppendTime(topic) ? appended : { ...appended, timestampMs: undefined }),
+          appended =>
+            resolve(usesAppendTime(topic) ? appended : { offset: appended.offset, start: appended.start }),
           reject,
         )
       }

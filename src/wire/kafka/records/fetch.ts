@@ -127,10 +127,15 @@ type PartitionResponse = ResponseOf<typeof fetchSchema>['topics'][number]['parti
 
 function topicsOf(cursors: readonly FetchCursor[]) {
   const topics = new Map<SessionTopic, PartitionResponse[]>()
+  let topic: SessionTopic | null = null
+  let partitions: PartitionResponse[] = []
   for (const cursor of cursors) {
-    const partitions = topics.get(cursor.topic)
-    if (partitions === undefined) topics.set(cursor.topic, [responseOf(cursor)])
-    else partitions.push(responseOf(cursor))
+    if (cursor.topic !== topic) {
+      topic = cursor.topic
+      partitions = topics.get(topic) ?? []
+      topics.set(topic, partitions)
+    }
+    partitions.push(responseOf(cursor))
   }
   return Array.from(topics, ([{ name, topicId }, partitions]) => ({ name, topicId, partitions }))
 }

@@ -98,7 +98,8 @@ export const produce = defineApi(produceSchema, {
     }
     const topics = await Promise.all(
       request.topics.map(async topic => ({
-        ...topic,
+        name: topic.name,
+        topicId: topic.topicId,
         partitions: await Promise.all(topic.partitions.map(partition => append(topic, partition))),
       })),
     )

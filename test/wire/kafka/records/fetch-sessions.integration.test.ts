@@ -1,15 +1,22 @@
 /** Fetch sessions, topic IDs and compressed batches on three real nodes. */
 
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { gzipSync } from 'node:zlib'
 import { connect } from '../../../../src/client/entry.ts'
+import { Prng } from '../../../../src/lib/prng.ts'
 import { type Cluster, startCluster } from '../../../../src/testing.ts'
 import type { Encodable } from '../../../../src/wire/kafka/codec/schema.ts'
 import { errorCodes } from '../../../../src/wire/kafka/errors.ts'
+import { decodeBatch } from '../../../../src/wire/kafka/records/decode-batch.ts'
 import { fetchSchema } from '../../../../src/wire/kafka/records/fetch.ts'
 import { produceSchema } from '../../../../src/wire/kafka/records/produce.ts'
+import { noTopicId } from '../../../../src/wire/kafka/topics/lookup.ts'
 import { metadataSchema } from '../../../../src/wire/kafka/topics/metadata.ts'
+import { scale } from '../../../lib/scale.ts'
 import { until } from '../../grpc/harness.ts'
 import { RawKafkaClient } from '../raw-client.ts'
 import { batchOf, recordsOf } from './batches.ts'
@@ -138,6 +145,72 @@ describe('a fetch session', () => {
     assert.equal(await session.fetch({}, next), errorCodes.FETCH_SESSION_ID_NOT_FOUND)
   })
 
+  it('gives a client the true state of its partitions after any sequence of requests', async () => {
+    const [name, partitions] = ['random', 6]
+    await own.streams.create(name, { partitions })
+    const random = new Prng(59)
+    const ends = range(partitions).map(() => 0)
+    const session = await Session.open(name, 12)
+    /** By partition: the offset that the client has requested, and the end that it was told. */
+    const known = new Map<number, { offset: number; end: number }>()
+    const some = () =>
+      range(partitions + 1).filter(partition => random.next() < (partition < partitions ? 0.3 : 0.03))
+    let isFull = true
+    for (let step = 0; step < scale(150, 2_000); step++) {
+      const written = random.below(2 * partitions)
+      if (written < partitions) await own.produce(name, `${ends[written]!++}`, { partition: written })
+      const [listed, forgotten] = [some(), isFull ? [] : some()]
+      if (isFull) known.clear()
+      if (isFull) session.epoch = 0
+      for (const partition of listed) {
+        const offset = (ends[partition] ?? 0) + (random.next() < 0.03 ? 1 : -random.below(2))
+        known.set(partition, { end: -1, ...known.get(partition), offset })
+      }
+      const offsets = Object.fromEntries(listed.map(partition => [partition, known.get(partition)!.offset]))
+      for (const partition of forgotten) known.delete(partition)
+      const expected = [...known].flatMap(([partition, { offset, end: told }]): unknown[][] => {
+        const end = ends[partition]
+        if (end === undefined) return [[partition, errorCodes.UNKNOWN_TOPIC_OR_PARTITION]]
+        if (offset < 0 || offset > end) return [[partition, errorCodes.OFFSET_OUT_OF_RANGE]]
+        known.get(partition)!.end = end
+        return offset === end && told === end
+          ? []
+          : [[partition, 0, end, ...range(end).slice(offset).map(String)]]
+      })
+      const found = (await session.fetch(offsets, {}, forgotten)) as unknown[][]
+      assert.deepEqual(found.sort(), expected.sort(), `step ${step}`)
+      const hasFailed = found.some(({ length }) => length === 2)
+      if (hasFailed) assert.equal(await session.fetch(), errorCodes.FETCH_SESSION_ID_NOT_FOUND)
+      isFull = hasFailed || random.next() < 0.05
+    }
+  })
+
+  it('fails while it waits if its client loses the right to consume', async t => {
+    const directory = mkdtempSync(join(tmpdir(), 'roundhouse-fetch-'))
+    const [rules, secret] = [join(directory, 'policy.csv'), join(directory, 'secret')]
+    const administration = 'p, anonymous, cluster, read\np, anonymous, stream:*, admin\n'
+    writeFileSync(rules, `${administration}p, anonymous, stream:*, consume\n`)
+    writeFileSync(secret, 'a secret that only nodes know')
+    const guarded = await startCluster({
+      nodes: 1,
+      shardCount: 1,
+      settings: { acl_policy_file: rules, peer_secret_file: secret },
+    })
+    t.after(() => guarded.stop().then(() => rmSync(directory, { recursive: true })))
+    const admin = await connect({ addresses: guarded.addresses })
+    await admin.streams.create('secrets')
+    await admin.close()
+    const session = new Session(
+      await RawKafkaClient.connect(guarded.addresses[0]!),
+      { name: 'secrets', topicId: noTopicId },
+      12,
+    )
+    assert.deepEqual(await session.fetch({ 0: 0 }), [[0, 0, 0]])
+    const waiting = session.fetch({}, { maxWaitMs: 60_000 })
+    writeFileSync(rules, administration)
+    assert.deepEqual(await waiting, [[0, errorCodes.TOPIC_AUTHORIZATION_FAILED]])
+  })
+
   it('lets the partitions take turns when a response has space for only one', async () => {
     await own.streams.create('turns', { partitions: 3 })
     for (const partition of range(3)) await own.produce('turns', `${partition}`, { partition })
@@ -202,6 +275,28 @@ describe('a compressed batch', () => {
       rest,
       records.slice(40).map((each, i) => ({ ...each, headers: [], offset: 140 + i })),
     )
+  })
+
+  it('is stored as records below feature level 6, which an earlier release can read', async t => {
+    const held = await startCluster({ nodes: 1, shardCount: 1, settings: { feature_level_max: '5' } })
+    const [admin, client] = [
+      await connect({ addresses: held.addresses }),
+      await RawKafkaClient.connect(held.addresses[0]!),
+    ]
+    t.after(() => admin.close().then(() => held.stop()))
+    await assert.rejects(admin.streams.create('early', { compression: 'gzip' }), { code: 'LEVEL_TOO_LOW' })
+    await admin.streams.create('early')
+    await produce(client, 'early', batch)
+    assert.ok((await admin.streams.describe('early')).parts[0]!.bytes! > 10 * batch.length)
+    assert.equal((await fetchFrom(client, 'early', 0)).records.length, records.length)
+  })
+
+  it('cannot be sent by a client as a command, which would skip its validation', async () => {
+    const { bytes } = decodeBatch(batch, { keepsCompression: true }).records
+    const send = (command: string) => own.run(command, 'forged/0', '999', '0', Buffer.from(bytes))
+    await assert.rejects(send('STREAM.BATCH'), { code: 'INVALID_ARGUMENT' })
+    for (const command of ['STREAM.COMPRESSED', 'STREAM.PRODUCE'])
+      await assert.rejects(send(command), { code: 'UNKNOWN_COMMAND' })
   })
 
   it('is built by the node if the stream has a codec, and taken apart if it says so', async () => {
