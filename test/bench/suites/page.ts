@@ -97,6 +97,11 @@ export const sections: readonly Section[] = [
     ),
   },
   {
+    suite: 'kafka-cost',
+    page,
+    columns: { Measure: 'measure', Result: 'result', Target: 'target' },
+  },
+  {
     suite: 'kafka',
     page,
     columns: {
@@ -172,6 +177,6 @@ export function writeSections(root: string, facts: Facts, suite: string, table: 
 
 /** Writes `set` as SET, and starts other names with a capital, except for those of products. */
 function nameOf(cell: Cell): Cell {
-  if (typeof cell !== 'string' || /^(gRPC|librdkafka)/.test(cell)) return cell
+  if (typeof cell !== 'string' || /^(gRPC|librdkafka|kafka-python|zstd)/.test(cell)) return cell
   return /^[gs]et$/.test(cell) ? cell.toUpperCase() : cell.charAt(0).toUpperCase() + cell.slice(1)
 }
