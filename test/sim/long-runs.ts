@@ -9,8 +9,6 @@ import type { ProcessClock } from './world.ts'
 export const longScript = (body: string) => `for i = 1, ${1.2 * shortRunLimits.steps} do end ${body}`
 
 export class LongRuns {
-  /** Called when a run that was given a duration has ended. */
-  onEnd = (_shard: number) => {}
   private readonly durationsMs = new Map<number, number[]>()
   private hasEnded = false
 
@@ -29,10 +27,7 @@ export class LongRuns {
     return {
       start: (run, done) => {
         const ms = this.durationsMs.get(run.group)?.shift() ?? 0
-        return localLongRunner(table, work => clock.soon(ms, work)).start(run, outcome => {
-          done(outcome)
-          if (ms > 0) this.onEnd(run.group)
-        })
+        return localLongRunner(table, work => clock.soon(ms, work)).start(run, done)
       },
     }
   }

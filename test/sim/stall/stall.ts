@@ -21,6 +21,7 @@ const stallMs = { min: 9_000, max: 14_000 }
 const promptMs = 1_000
 /** A transaction that waits for the stalled shard must have released its keys in other shards by then. */
 const releaseMs = 3_000
+const sweepRows = 100
 
 /** A script that changes nothing, or fails, leaves no trace of its stall in the log. */
 const endings = ["return redis.call('incrby', KEYS[1], 1)", 'return 1', "error('failed')"]
@@ -68,10 +69,7 @@ class Stall {
     await this.wait(sessionMs * (1 + random.next()))
     crashing.crash()
 
-    // The leader's sweep overtakes the heartbeats that have waited.
-    cluster.longRuns.onEnd = () => {
-      for (const { node } of cluster.machines) node!.host.sweep()
-    }
+    if (random.next() < 0.7) this.sweepBeforeQueuedWrites()
     const durationMs = stallMs.min + (stallMs.max - stallMs.min) * random.next()
     const endMs = cluster.world.nowMs + durationMs
     cluster.longRuns.prolongNext(stalled, durationMs)
@@ -93,6 +91,19 @@ class Stall {
     await cluster.world.run(endMs + 2 * sessionMs)
     const failure = members.find(each => each.failure !== null)?.failure
     return failure ?? (await this.checkGroup()) ?? (await this.checkAtomic(mixed))
+  }
+
+  /** Makes a sweep overtake the heartbeats that will have waited, as one does that the script's writes have made due. */
+  private sweepBeforeQueuedWrites(): void {
+    const replicas = this.cluster.machines.map(({ node }) => node!.host.group(this.stalled))
+    const leader = replicas.find(each => each?.isLeader === true)!
+    const { proposeQueued } = leader
+    const afterMs = this.cluster.world.nowMs + stallMs.min
+    leader.proposeQueued = budget => {
+      if (this.cluster.world.nowMs >= afterMs && leader.proposeSweep(sweepRows))
+        leader.proposeQueued = proposeQueued
+      proposeQueued.call(leader, budget)
+    }
   }
 
   private member(kind: typeof KafkaMember | typeof NativeMember, group: string, id: string): Member {
