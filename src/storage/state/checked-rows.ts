@@ -1,20 +1,12 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
-import {
-  checkedValue,
-  directoryKey,
-  openRows,
-  type Root,
-  type Rows,
-  rowSalt,
-  rowsName,
-  storedChecksum,
-} from './lmdb-env.ts'
+import { directoryKey, type Root, type Rows, rowSalt, rowsName } from './lmdb-env.ts'
+import { BlockReader } from './row-blocks.ts'
 import { RowDigest } from './row-codec.ts'
 
-/** Called for every row of a checkpoint in key order, with its `rowChecksum`. */
-export type RowVisitor = (key: string, value: Bytes, checksum: number) => void
+/** Called for every block of a checkpoint's packed rows, in key order. The block is valid only during the call. */
+export type BlockVisitor = (block: Bytes) => void
 
 /**
  * Reads and verifies a whole checkpoint in one read transaction. Every row must match its checksum, and the row count
@@ -25,7 +17,7 @@ export function readCheckpoint(
   root: Root,
   directory: Rows,
   replica: number,
-  start: (record: CheckpointRecord) => RowVisitor,
+  start: (record: CheckpointRecord) => BlockVisitor,
 ): CheckpointRecord {
   const where = `replica ${replica}'s state`
   const recordBytes = () => {
@@ -36,22 +28,16 @@ export function readCheckpoint(
   root.resetReadTxn()
   const { generation } = recordBytes()
   // Opening a database ends the read transaction, so the record is read again in the next one.
-  const rows = openRows(root, rowsName(replica, generation))
+  const rows = new BlockReader(root, rowsName(replica, generation))
   const transaction = root.useReadTransaction()
   try {
     const record = decodeRecord(replica, directory.get(directoryKey(replica), { transaction })!)
-    const salt = rowSalt(replica, generation)
-    const visit = start(record)
     const digest = new RowDigest()
-    for (const { key, value: stored } of rows.getRange({ start: '\x00', transaction })) {
-      const value = checkedValue(stored, key, replica, salt)
-      const checksum = (storedChecksum(stored) ^ salt) >>> 0
-      digest.add(checksum)
-      visit(key, value, checksum)
-    }
+    const fail = (what: string) => new RoundhouseError('CORRUPT', { where, what })
+    rows.read(transaction, rowSalt(replica, generation), digest, fail, start(record))
     if (!digest.equals(record)) {
       const what = `found ${digest.count} rows, expected ${record.count}${digest.count === record.count ? ', but their digest differs' : ''}`
-      throw new RoundhouseError('CORRUPT', { where, what })
+      throw fail(what)
     }
     return record
   } finally {

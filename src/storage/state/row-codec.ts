@@ -12,7 +12,7 @@ import { crc32, crc32Latin1 } from '../../lib/crc.ts'
  * them. LMDB has no page checksums, so this one is stored before the value and verified on every read.
  */
 const tombstone = 0xffff_ffff
-const headBytes = 8
+export const headBytes = 8
 
 /** The maximum row key length of RowStore. LMDB allows 1,978 bytes. */
 export const keyBytesMax = 1_900

@@ -78,18 +78,22 @@ export class SnapshotWriter {
   }
 
   private flush(): void {
+    this.addBlock(this.block.subarray(0, this.blockLength))
+    this.blockLength = 0
+  }
+
+  /** Writes rows that are already packed. Do not mix it with `add`. */
+  addBlock(payload: Bytes): void {
     if (this.partLength >= this.partBytes) {
       this.part++
       this.startPart()
     }
-    const payload = this.block.subarray(0, this.blockLength)
     const head = Buffer.alloc(blockHeadBytes)
     head.writeUInt32LE(payload.length, 0)
     head.writeUInt32LE(crc32(payload), 4)
     this.sink.write(head)
     this.sink.write(payload)
     this.partLength += blockHeadBytes + payload.length
-    this.blockLength = 0
   }
 
   private startPart(): void {

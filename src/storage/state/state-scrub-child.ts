@@ -19,6 +19,7 @@ import {
   rowSalt,
   rowsName,
 } from './lmdb-env.ts'
+import { unpackRows } from './row-codec.ts'
 import type { ScrubLine, ScrubTask } from './state-scrub.ts'
 
 /** The child process of state-scrub.ts. It opens the environment read-only, so it cannot cause further damage. */
@@ -59,9 +60,11 @@ for (const replica of task.replicas) {
     generation = generationOf(replica)
     if (generation !== null) {
       const partitions = new Map<string, Uint8Array>()
-      readCheckpoint(root, directory, replica, () => (key, value) => {
-        bytes += key.length + value.length
-        if (key.startsWith(prefixes.partition)) partitions.set(key, Uint8Array.from(value))
+      readCheckpoint(root, directory, replica, () => block => {
+        for (const { key, value } of unpackRows(block, what => new Error(what))) {
+          bytes += key.length + value.length
+          if (key.startsWith(prefixes.partition)) partitions.set(key, Uint8Array.from(value))
+        }
       })
       const baseDir = generationDirectory(replica, generation)
       for (const [row, value] of partitions)

@@ -45,6 +45,7 @@ import {
   rowsName,
 } from './lmdb-env.ts'
 import { reading, workerMarks } from './read-marks.ts'
+import { BlockAppender } from './row-blocks.ts'
 import { type PackedRow, RowDigest, rowChecksum, unpackRows } from './row-codec.ts'
 import {
   isRowsPart,
@@ -181,13 +182,10 @@ class Writer {
     mkdirSync(directory, { recursive: true })
     const sink = new FileSink(directory, this.rests)
     try {
-      let writer: SnapshotWriter | undefined
       const record = readCheckpoint(this.root, this.directory, replica, totals => {
-        const started = new SnapshotWriter(sink, totals, partBytes)
-        writer = started
-        return (key, value, checksum) => started.add(key, value, checksum)
+        const writer = new SnapshotWriter(sink, totals, partBytes)
+        return block => writer.addBlock(block)
       })
-      writer!.end()
       return { record, parts: sink.end() }
     } finally {
       sink.close()
@@ -205,14 +203,8 @@ class Writer {
     let bytes = 0
     const load = () =>
       this.root.transactionSync(() => {
-        const rows = openRows(this.root, rowsName(replica, generation))
-        for (const block of blocks) {
-          for (const row of unpackRows(block, fail)) {
-            if (row.deleted || rowChecksum(row.key, row.value) !== row.checksum)
-              throw fail('row checksum mismatch')
-            this.put(rows, row, row.checksum, salt, digest)
-          }
-        }
+        const rows = new BlockAppender(this.root, rowsName(replica, generation))
+        for (const block of blocks) rows.append(block, salt, digest, fail)
         blocks = []
         bytes = 0
       })
