@@ -187,6 +187,7 @@ export class Node implements Service, PeerService {
       level: () => this.controller.metadata?.level ?? 1,
       fetch: (node, request) => this.fetch(node, request),
       fetchBytesPerSecond: options.rebalanceBytesPerSecond,
+      isQuiet: () => this.view.isQuiet(),
       isHurried: group => this.view.isHurried(group),
       reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
       freeSpace: {
@@ -285,6 +286,7 @@ export class Node implements Service, PeerService {
       membership: this.membership,
       clusterClock: this.clusterClock,
       view: this.view,
+      operations: () => this.router.counters.calls + this.streams.counters.reads,
       overdueLocks: () => this.router.transactions.resolver.overdueLocks(),
     })
     this.administration = new Administration(options, this.controller, nodes, this.verifier)

@@ -438,7 +438,7 @@ export class Host implements Loop {
     this.compactor.retry()
     this.snapshotReceiver.discardLeftovers()
     const isSending = this.catchUp.lags.some(({ state, isHurried }) => state === 'snapshot' && isHurried)
-    this.options.state.hurry(isSending || this.snapshotReceiver.isHurried)
+    this.options.state.hurry(isSending || this.snapshotReceiver.isHurried || this.options.isQuiet())
   }
 
   /** The number of following ticks that would only advance timers, if no replica gets any work meanwhile. */

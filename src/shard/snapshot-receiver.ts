@@ -36,6 +36,8 @@ interface SnapshotReceiverOptions {
   readonly fetchBytesPerSecond: number
   /** Whether the group's download is exempt from that limit, and from all pauses. */
   readonly isHurried: (group: number) => boolean
+  /** Whether only the limit applies, because the cluster has no clients to yield to. */
+  readonly isQuiet: () => boolean
   /** Returns the current journal write latency. */
   readonly syncMs: () => number
   /** Notifies the node that offered a snapshot that the download failed. */
@@ -221,7 +223,8 @@ export class SnapshotReceiver {
         if (incoming.isCanceled) return
         staged.write(next.part, next.position, bytes)
         this.counters.bytesReceived += bytes.length
-        this.pace.note(Math.max(this.options.clock.now() - sentMs, this.options.syncMs()))
+        const { clock, isQuiet, syncMs } = this.options
+        this.pace.note(isQuiet() ? 0 : Math.max(clock.now() - sentMs, syncMs()))
         failures = 0
       } catch (error) {
         if (++failures >= fetchAttemptsMax || isGoneAtSender(error)) throw error

@@ -112,6 +112,7 @@ export class SingleHost {
       fetch: () => Promise.reject(new Error('there is nobody to fetch from')),
       fetchBytesPerSecond: 1e9,
       isHurried: () => false,
+      isQuiet: () => false,
       reportFailure: () => {},
       ...(this.freeSpace === null ? {} : { freeSpace: this.freeSpace }),
       onFatal: error => void fatal.push(error),

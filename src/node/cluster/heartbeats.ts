@@ -31,6 +31,8 @@ interface HeartbeatsOptions {
   readonly processGuard: ProcessGuard
   readonly clusterClock: ClusterClock
   readonly view: ClusterView
+  /** The calls and reads of records that this node has served since it started. */
+  readonly operations: () => number
   readonly overdueLocks: () => readonly OverdueLocks[]
 }
 
@@ -42,6 +44,8 @@ interface HeartbeatsOptions {
 export class Heartbeats {
   private readonly options: HeartbeatsOptions
   private isSearching = false
+  /** As of the last round. */
+  private operations = 0
   /** The state that was last logged. */
   private isPartitioned = false
 
@@ -204,12 +208,14 @@ export class Heartbeats {
   private load(): Load {
     const { host, node } = this.options
     const replicas = [...host.all()].filter(replica => replica.group !== metaGroup)
+    const before = this.operations
+    this.operations = this.options.operations()
     return {
       replicas: replicas.length,
       leaders: replicas.filter(replica => replica.isLeader).length,
       storedBytes: node.storedBytes(),
       freeBytes: node.disk?.freeBytes ?? 0,
-      operationsPerSecond: 0,
+      operationsPerSecond: Math.round((1_000 * (this.operations - before)) / node.heartbeatIntervalMs),
     }
   }
 }

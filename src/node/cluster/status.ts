@@ -17,6 +17,10 @@ const releaseOfLevel: Readonly<Record<number, string>> = { 2: '0.2', 3: '0.3', 4
 const silentHeartbeatsMax = 3
 /** Heartbeats of a stopped node that gossip may still deliver through other nodes. */
 const lateHeartbeatsMax = 3
+/** A node that serves no more than this has only probes and idle consumers as clients. */
+const quietOperationsPerSecondMax = 10
+/** Releases before this feature level report no operations, however busy they are. */
+const operationsLevel = 6
 /** The limit of the uint32 that carries the duration. */
 const leaderlessMsMax = 2 ** 32 - 1
 
@@ -151,6 +155,15 @@ export class ClusterView {
       }),
     )
     return lagging.sort((a, b) => a.shard - b.shard)
+  }
+
+  /** Whether no node has clients that a snapshot could delay. A new node has none itself, but the senders may. */
+  isQuiet(): boolean {
+    const isBusy = ({ state, load }: MemberRecord) =>
+      state !== 'dead' && state !== 'left' && load.operationsPerSecond > quietOperationsPerSecondMax
+    return (
+      (this.controller.metadata?.level ?? 0) >= operationsLevel && !this.detector.view.records().some(isBusy)
+    )
   }
 
   /** Whether the group's leader has reported that this node's snapshot must not be paced. */
