@@ -23,6 +23,8 @@ export interface MaintenanceOptions extends Pick<NodeContext, 'timeMs' | 'log' |
 export const maintenanceLimits = {
   /** Interval between checks of retention. */
   retainMs: 10_000,
+  /** The partitions that one round checks, for retention and for compaction. A node that leads more takes turns. */
+  partitionsPerRoundMax: 1_000,
   /** How long a tombstone is retained, unless its stream asks for longer. A consumer of a compacted stream must read it within this time. */
   deletionMs: 24 * 3_600_000,
   /** Interval between searches for partitions of deleted streams; a deletion triggers one at once. */
@@ -49,6 +51,8 @@ export class StreamMaintenance {
   private readonly inProgress = new Set<string>()
   /** The last truncation offset of each partition, so that it is not proposed again. */
   private readonly trimOffsets = new Map<string, number>()
+  /** The position among the led partitions at which the next round starts. */
+  private readonly turns = { retention: 0, compaction: 0 }
 
   constructor(options: MaintenanceOptions) {
     this.options = options
@@ -58,7 +62,7 @@ export class StreamMaintenance {
   retain(): Promise<void> {
     return this.alone('retention', async metadata => {
       const isLimited = (each: StreamRecord) => each.retentionMs !== null || each.retentionBytes !== null
-      for (const { stream, partition, key } of this.ledOf(metadata, isLimited))
+      for (const { stream, partition, key } of this.inTurn('retention', [...this.ledOf(metadata, isLimited)]))
         await this.trim(stream, partition, key)
     })
   }
@@ -72,6 +76,13 @@ export class StreamMaintenance {
         const key = partitionKey(stream, partition)
         if (led.has(this.options.shardOf(key))) yield { stream, partition, key }
       }
+  }
+
+  /** Returns this round's share of the partitions, so that an idle node's cost does not grow with their number. */
+  private inTurn<Partition>(work: keyof typeof this.turns, all: readonly Partition[]): Partition[] {
+    const from = this.turns[work] < all.length ? this.turns[work] : 0
+    this.turns[work] = from + maintenanceLimits.partitionsPerRoundMax
+    return all.slice(from, this.turns[work])
   }
 
   private async trim(stream: StreamRecord, partition: number, key: Uint8Array): Promise<void> {
@@ -93,7 +104,8 @@ export class StreamMaintenance {
   /** Compacts the partitions that this node leads, one step each in turn, so that a large one does not delay the others. */
   compact(): Promise<void> {
     return this.alone('compaction', async metadata => {
-      let left = [...this.ledOf(metadata, ({ compactAfterMs }) => compactAfterMs !== undefined)]
+      const compacted = this.ledOf(metadata, ({ compactAfterMs }) => compactAfterMs !== undefined)
+      let left = this.inTurn('compaction', [...compacted])
       while (left.length > 0) {
         const unfinished: typeof left = []
         for (const each of left) {

@@ -5,7 +5,7 @@ import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { Call, CallResult } from '../../../src/node/ports.ts'
-import { goneOf, StreamMaintenance } from '../../../src/node/streams/maintenance.ts'
+import { goneOf, maintenanceLimits, StreamMaintenance } from '../../../src/node/streams/maintenance.ts'
 
 const clusterMs = 1_000_000
 const stream = (id: number, changed: Partial<StreamRecord> = {}): StreamRecord => ({
@@ -64,6 +64,20 @@ class Bench {
 }
 
 describe('retention', () => {
+  it('takes turns if the node leads more partitions than a round checks', async () => {
+    const bench = new Bench()
+    const { partitionsPerRoundMax } = maintenanceLimits
+    bench.streams = Array.from({ length: partitionsPerRoundMax / 2 + 1 }, (_, i) =>
+      stream(i + 1, { retentionMs: 1_000 }),
+    )
+    const counts: number[] = []
+    for (let round = 0; round < 3; round++) {
+      await bench.maintenance.retain()
+      counts.push(bench.calls.splice(0).length)
+    }
+    assert.deepEqual(counts, [partitionsPerRoundMax, 2, partitionsPerRoundMax])
+  })
+
   it('finds the retention point of each locally led partition, and truncates there once', async () => {
     const bench = new Bench()
     bench.led = [1]

@@ -156,6 +156,7 @@ async function lookUp(
       context,
     )
   } catch (error) {
+    if (hasCode(error, 'STREAMS_FULL')) context.connection.report('Metadata', error.message)
     const isTemporary = isTransient(error) || hasCode(error, 'LEVEL_TOO_LOW')
     return {
       name,
