@@ -138,13 +138,19 @@ async function manyPartitions(
 ): Promise<void> {
   const { options, print, signal } = context
   const db = await connect(cluster.nodes.map(({ address }) => address).join(','))
-  /** The share of a core, in percent, while `work` runs. */
+  /** The share of a core in percent while `work` runs. It is the median second, so that one full garbage collection does not decide. */
   const load = async (work: () => Promise<unknown>) => {
-    const [beforeS, startedMs] = [await nodesCpuS(cluster), performance.now()]
-    await work()
-    return (((await nodesCpuS(cluster)) - beforeS) * 100_000) / (performance.now() - startedMs)
+    const shares: number[] = []
+    const isDone = work().then(() => true)
+    let before = { cpuS: await nodesCpuS(cluster), atMs: performance.now() }
+    while (!(await Promise.race([isDone, sleep(1_000, false)]))) {
+      const now = { cpuS: await nodesCpuS(cluster), atMs: performance.now() }
+      shares.push(((now.cpuS - before.cpuS) * 100_000) / (now.atMs - before.atMs))
+      before = now
+    }
+    return shares.sort((a, b) => a - b)[shares.length >> 1]!
   }
-  const rest = () => sleep(options.durationMs, null, { signal })
+  const rest = () => sleep(1.6 * options.durationMs, null, { signal })
   try {
     // The compiler's work would otherwise count toward the first consumer.
     for (let round = 0; round < 2; round++) await byKafka(context, cluster, python)
@@ -182,7 +188,6 @@ async function manyPartitions(
           await follower.stop()
         }
         if (topics > 1) {
-          await sleep(2_000, null, { signal })
           figures.set(`${consumer}, ${width}, idle: % of a core more than without it`, [
             idle - (await load(rest)),
             '< 3',

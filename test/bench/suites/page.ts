@@ -99,7 +99,7 @@ export const sections: readonly Section[] = [
   {
     suite: 'kafka-cost',
     page,
-    columns: { Measure: 'measure', Result: 'result', Target: 'target' },
+    columns: { Measure: 'measure', Result: 'result', Baseline: 'baseline', Target: 'target' },
   },
   {
     suite: 'kafka',
