@@ -1,8 +1,7 @@
 /** Builds the benchmark plan from the flags. */
 import type { BenchPlan, CallKind, Route, StreamWorkload, WorkloadName } from '../../bench/ports.ts'
-import { parseSize } from '../../lib/units.ts'
+import { bytesText, parseSize } from '../../lib/units.ts'
 import { produceLimits } from '../../node/streams/batch.ts'
-import { bytesText } from '../core/print.ts'
 import { type Input, type OptionSpec, UsageError } from '../core/shell.ts'
 import { BenchFlags } from './flags.ts'
 

@@ -2,8 +2,8 @@
 
 import { snakeJson } from '../../api/json/snake.ts'
 import type { BenchPlan, CaseResult } from '../../bench/ports.ts'
+import { bytesText } from '../../lib/units.ts'
 import type { Colors } from '../core/colors.ts'
-import { bytesText } from '../core/print.ts'
 import { table } from '../core/table.ts'
 import { isOfStreams } from './plan.ts'
 

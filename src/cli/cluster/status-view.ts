@@ -12,8 +12,8 @@ import type {
 } from '../../gen/roundhouse/v1/admin.ts'
 import { amount } from '../../lib/plural.ts'
 import { shellWords } from '../../lib/shell-words.ts'
+import { bytesText } from '../../lib/units.ts'
 import type { Colors } from '../core/colors.ts'
-import { bytesText } from '../core/print.ts'
 import { detailOf } from '../core/progress.ts'
 import { table } from '../core/table.ts'
 

@@ -5,7 +5,6 @@ import { keyOf } from '../../api/json/reply.ts'
 import { jsonText } from '../../api/json/text.ts'
 import { convertNested, type NestedForm } from '../../api/nested.ts'
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
-import { bytesText, secondsText } from '../../lib/units.ts'
 import type { Input, Output, Shell } from './shell.ts'
 
 /**
@@ -146,5 +145,3 @@ export function printResult(input: Input, { stdout }: Shell, json: unknown, text
 export function countText(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
-
-export { bytesText, secondsText }

@@ -1,7 +1,7 @@
 /** Shows progress as a bar in a terminal, or as one line per change in a pipe. */
 import { SingleBar } from 'cli-progress'
 import type { RebalanceStatus } from '../../gen/roundhouse/v1/admin.ts'
-import { bytesText, secondsText } from './print.ts'
+import { bytesText, secondsText } from '../../lib/units.ts'
 import type { Output } from './shell.ts'
 
 export interface Step {

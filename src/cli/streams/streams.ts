@@ -9,10 +9,10 @@ import {
   partitioners,
 } from '../../api/streams/partitioner.ts'
 import type { StreamInfo, Streams } from '../../client/streams/streams.ts'
-import { formatDuration, formatSize, parseAge, parseSize } from '../../lib/units.ts'
+import { bytesText, formatDuration, formatSize, parseAge, parseSize } from '../../lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
-import { bytesText, printResult } from '../core/print.ts'
+import { printResult } from '../core/print.ts'
 import { type Input, type OptionSpec, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 

@@ -4,9 +4,10 @@ import fc from 'fast-check'
 import { jsonOf } from '../../../src/api/json/bytes.ts'
 import { replyJson } from '../../../src/api/json/reply.ts'
 import { colorsFor } from '../../../src/cli/core/colors.ts'
-import { bytesText, printReply, printValue, quoted, secondsText } from '../../../src/cli/core/print.ts'
+import { printReply, printValue, quoted } from '../../../src/cli/core/print.ts'
 import { table } from '../../../src/cli/core/table.ts'
 import type { CommandResponse, KeyValue } from '../../../src/gen/clusterpb/cluster.ts'
+import { bytesText, secondsText } from '../../../src/lib/units.ts'
 import { count, fakeShell, nil, success, value } from '../fake-cluster.ts'
 
 const shown = (response: CommandResponse): string => {
