@@ -33,10 +33,12 @@ export function decodeLz4(input: Bytes, bytesMax: number): Bytes | null {
 
 /** Whether valid input is one frame of independent blocks, which is all that Kafka's Java client reads. */
 export function isPortableLz4(input: Buffer): boolean {
+  // Valid input can also be empty, or start with a skippable frame.
+  if (input.length < 4 || input.readUInt32LE(0) !== magic) return false
   const flags = input[4]!
   const sumBytes = (flag: number) => ((flags & flag) === 0 ? 0 : 4)
   let at = (flags & frameFlags.contentSize) === 0 ? 7 : 15
-  while (input.readUInt32LE(at) !== 0)
+  while (at + 4 <= input.length && input.readUInt32LE(at) !== 0)
     at += 4 + (input.readUInt32LE(at) % 2 ** 31) + sumBytes(frameFlags.blockChecksums)
   return (
     (flags & frameFlags.independentBlocks) !== 0 &&
