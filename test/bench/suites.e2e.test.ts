@@ -265,9 +265,9 @@ describe('npm run bench', () => {
     try {
       const small = [
         '--duration',
-        '500ms',
+        '2s',
         '--warm-up',
-        '50ms',
+        '500ms',
         '--nodes',
         '1',
         '--simulated',

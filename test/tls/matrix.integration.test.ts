@@ -458,7 +458,9 @@ describe('a port with TLS, a CA and rules', () => {
 
   const rowWithRules = (method: Method) => {
     if (method.path.startsWith('/grpc.health.')) return 'health'
-    return /^\/roundhouse\.v1\.Admin\/(Status|Map|Stats)$/.test(method.path) ? 'reading' : rowOf(method)
+    return /^\/roundhouse\.v1\.Admin\/(Status|Map|Stats|CheckStop)$/.test(method.path)
+      ? 'reading'
+      : rowOf(method)
   }
   const marksOf = async (method: Method, metadata?: Metadata) =>
     (await Promise.all(callers.map(name => call(clients.get(name)!, method, metadata)))).map(({ code }) =>

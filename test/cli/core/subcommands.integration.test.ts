@@ -436,6 +436,7 @@ describe('status', () => {
       cluster_id: 'c1',
       epoch: 5,
       feature_level: 1,
+      lagging: [],
       nodes: [
         {
           node_id: 'n1',
@@ -460,6 +461,7 @@ describe('status', () => {
       meta: { shard_id: 0, slots: [0, 0], ...shard },
       rebalance: {
         state: 'running',
+        moves_blocked: 0,
         moves_done: 0,
         moves_total: 4,
         bytes_done: 9,
