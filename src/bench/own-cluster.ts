@@ -4,7 +4,10 @@
  * Stopping the cluster deletes its data.
  */
 
+import { execFile } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import { expectedReplicas, unsettledReason } from '../api/cluster-readiness.ts'
 import type { Stub, UnaryMethod } from '../client/core/node-connection.ts'
 import { NodeLink } from '../client/core/node-link.ts'
@@ -31,6 +34,8 @@ export interface OwnClusterOptions {
   readonly flags?: readonly string[]
   /** Extra `serve` flags for one node, by ID. */
   readonly flagsOf?: (id: string) => readonly string[]
+  /** The data directory of a stopped single node. The first node starts from a copy of it, which needs GNU cp. */
+  readonly copyOf?: string
   readonly signal: AbortSignal
 }
 
@@ -162,13 +167,22 @@ export class OwnCluster {
   }
 
   private async spawn(number: number): Promise<OwnNode> {
-    const id = `node${number}`
+    const { copyOf } = this.options
+    const id = number === 1 && copyOf !== undefined ? await this.copyNode(copyOf) : `node${number}`
     const address = `127.0.0.1:${await ownPort()}`
     const seeds = this.running().map(each => each.address)
     const location = seeds.length === 0 ? ['--bootstrap'] : ['--seed', seeds.join(',')]
     const node = { id, address, process: this.process(id, address, location) }
     this.members.push(node)
     return node
+  }
+
+  /** Returns the node's ID. */
+  private async copyNode(source: string): Promise<string> {
+    const { nodeId } = JSON.parse(readFileSync(join(source, 'node.json'), 'utf8')) as { nodeId: string }
+    const { signal } = this.options
+    await promisify(execFile)('cp', ['-a', '--sparse=always', source, this.dataDirectory(nodeId)], { signal })
+    return nodeId
   }
 
   private process(id: string, address: string, location: readonly string[]): OwnProcess {

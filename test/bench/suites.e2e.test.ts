@@ -238,7 +238,7 @@ describe('npm run bench', () => {
   it('lists its suites and reports unknown arguments', () => {
     const help = bench('--help')
     assert.equal(help.status, 0)
-    for (const name of ['quick', 'etcd', 'growth', 'idle', 'move', 'all'])
+    for (const name of ['quick', 'etcd', 'growth', 'idle', 'move', 'large', 'all'])
       assert.ok(help.stdout.includes(`  ${name} `))
     const wrong = bench('speed', '--keys', 'many')
     assert.equal(wrong.status, 2)

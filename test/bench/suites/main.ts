@@ -22,6 +22,7 @@ import { keys, nodes, shards, values } from './growth.ts'
 import { idle, move } from './idle-and-move.ts'
 import { kafka } from './kafka.ts'
 import { kafkaCost, kafkaParts } from './kafka-cost.ts'
+import { large, largeRows } from './large.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { memoryLimit } from './memory-limit.ts'
 import { nats } from './nats.ts'
@@ -63,6 +64,7 @@ const suites: readonly Suite[] = [
     floor,
     areas,
     backup,
+    large,
   ],
 ]
 const groups: Readonly<Record<string, readonly Suite[]>> = {
@@ -96,15 +98,19 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --disk 32MiB                  data for each data type and value size in the disk suite
   --shrink 1GiB                 data to write before deleting 90% of it; --shrink-values 1KiB,16KiB
   --move 100MiB                 data moved to a joining node, at --move-rate 500 writes per second; --move-quiet 10s before and after
+  --large-keys 5000000,50000000 keys in the large suite; --large-records 5GiB; 0 skips either; --large-memory 512MiB or none
+  --large-from DIR,DIR          copies these data directories of a stopped single node instead of loading keys
+  --large-rows ${largeRows.join(',')}
+                                its measurements; latency uses --move-rate and --move-quiet, and peer adds Redis or cp
   --queue-parts rate,rate-sharded,failover,failover-redis
                                 parts of the queues suite; failover-sharded adds failovers in database 0
   --queue-duration 4s           duration of each of the --rounds runs for a rate; --queue-jobs 10000 in the failover parts
   --kafka-parts compressed,records,partitions
                                 parts of the kafka-cost suite; --baseline PATH also measures another build's main.js
-  --limit 30m                   time limit for each suite
+  --limit 30m                   time limit for each suite; the default for large is 4h
   --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-The areas, queues, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
+The areas, queues, large, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
 The etcd, failover and backup
 suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
 The nats suite needs nats-server 2.10 or later.
@@ -150,14 +156,21 @@ const { values: flags, positionals } = parseArgs({
     move: { type: 'string', default: '100MiB' },
     'move-rate': { type: 'string', default: '500' },
     'move-quiet': { type: 'string', default: '10s' },
+    'large-keys': { type: 'string', default: '5000000,50000000' },
+    'large-from': { type: 'string', default: '' },
+    'large-records': { type: 'string', default: '5GiB' },
+    'large-rows': { type: 'string', default: largeRows.join(',') },
+    'large-memory': { type: 'string', default: '512MiB' },
     'kafka-parts': { type: 'string', default: kafkaParts.join(',') },
     baseline: { type: 'string', default: '' },
-    limit: { type: 'string', default: '30m' },
+    limit: { type: 'string', default: '' },
     out: { type: 'string', default: 'docs/plots' },
     help: { type: 'boolean', default: false },
   },
 })
 type Flag = Exclude<keyof typeof flags, 'help' | 'out'>
+
+const limitMsDefault = 30 * 60_000
 
 const violations: string[] = []
 
@@ -206,6 +219,11 @@ function optionsOf(): SuiteOptions {
     moveBytes: one('move', size),
     moveRate: one('move-rate'),
     moveQuietMs: one('move-quiet', parseDuration),
+    largeKeys: flags['large-from'] !== '' || flags['large-keys'] === '0' ? [] : list('large-keys'),
+    largeFrom: flags['large-from'] === '' ? [] : flags['large-from'].split(',').map(path => resolve(path)),
+    largeRecordBytes: one('large-records', size, 0),
+    largeRows: flags['large-rows'].split(','),
+    largeMemory: flags['large-memory'],
     queueParts: flags['queue-parts'].split(','),
     queueMs: one('queue-duration', parseDuration),
     queueJobs: one('queue-jobs', integer, 10),
@@ -226,7 +244,11 @@ async function main(): Promise<number> {
     violations.push(`--kafka-parts: expected ${kafkaParts.join(', ')}, got ${JSON.stringify(part)}`)
   if (options.baselinePath !== null && !existsSync(options.baselinePath))
     violations.push(`--baseline: ${options.baselinePath} does not exist`)
-  const limitMs = one('limit', parseDuration)
+  for (const row of options.largeRows.filter(row => !largeRows.includes(row)))
+    violations.push(`--large-rows: expected ${largeRows.join(', ')}, got ${JSON.stringify(row)}`)
+  for (const path of options.largeFrom.filter(path => !existsSync(join(path, 'node.json'))))
+    violations.push(`--large-from: ${path} is not a data directory`)
+  const givenLimitMs = flags.limit === '' ? null : one('limit', parseDuration)
   const given = isForPage && positionals.length > 1 ? positionals.slice(1) : positionals
   const named = given.length === 0 ? ['quick'] : given
   const chosen = suites.filter(suite =>
@@ -274,6 +296,7 @@ async function main(): Promise<number> {
     let result: SuiteResult | null = null
     let error: string | null = null
     try {
+      const limitMs = givenLimitMs ?? suite.limitMs ?? limitMsDefault
       result = await guarded(suite, { options, program, print, signal: controller.signal }, limitMs)
       if (isForPage && (result.missing ?? []).length === 0)
         writeSections(root, facts, name, result.tables[0]!)

@@ -13,13 +13,13 @@ export interface Memory {
 
 /** Returns the maximum of each value over all nodes, or null if the system does not report them. */
 export async function memoryOf(cluster: OwnCluster): Promise<Memory | null> {
-  const all = cluster.nodes.map(({ process }) => read(process.pid))
+  const all = cluster.nodes.map(({ process }) => memoryOfProcess(process.pid))
   if (all.some(each => each === null)) return null
   const max = (name: keyof Memory) => Math.max(...all.map(each => each![name]))
   return { privateMib: max('privateMib'), filesMib: max('filesMib'), mostMib: max('mostMib') }
 }
 
-function read(pid: number): Memory | null {
+export function memoryOfProcess(pid: number): Memory | null {
   try {
     return memoryIn(readFileSync(`/proc/${pid}/status`, 'utf8'))
   } catch {

@@ -11,6 +11,8 @@ export interface Suite {
   readonly summary: string
   /** Peak disk usage in bytes. A suite runs one cluster at a time, plus at most one etcd cluster. */
   spaceNeeded(options: SuiteOptions): number
+  /** Replaces the default of `--limit`. */
+  readonly limitMs?: number
   run(context: Context): Promise<SuiteResult>
 }
 
@@ -57,6 +59,14 @@ export interface SuiteOptions {
   readonly moveQuietMs: number
   /** Writes per second while data moves. */
   readonly moveRate: number
+  /** Numbers of keys that the large suite loads. */
+  readonly largeKeys: readonly number[]
+  /** Data directories that it copies instead. */
+  readonly largeFrom: readonly string[]
+  readonly largeRecordBytes: number
+  readonly largeRows: readonly string[]
+  /** The nodes' `--memory`, or "none". */
+  readonly largeMemory: string
   /** The parts of the queues suite to run. */
   readonly queueParts: readonly string[]
   /** Duration of each run that measures jobs per second. */
