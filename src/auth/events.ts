@@ -1,4 +1,7 @@
-/** Reports logins, rejections and administrative calls to the log and the audit stream, with rate limits. */
+/**
+ * Reports logins, rejections and administrative calls to the log and the audit stream, with rate limits. Each audit event
+ * is a durable write. Unknown user names are omitted, because a mistyped name may be a password.
+ */
 import { LRUCache } from 'lru-cache'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'

@@ -3,6 +3,8 @@
  * I/O. Addresses take turns, and so do the user names of one address, so wrong passwords delay mainly their own user at their
  * own address. Identical logins share one computation. HTTP sends the password with every request, so a keyed hash of each
  * verified password is cached.
+ *
+ * Failed attempts never lock an account.
  */
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { Worker } from 'node:worker_threads'

@@ -14,6 +14,9 @@ import { dueKey, emptyRow, prefixes, readNumber, writeNumber } from './rows/rows
  * Invariant: if a key has a marker and no header, the key has not existed since the marker's revision. `Keys` maintains
  * this by dropping the marker whenever it removes a header, which keeps the cost off plain writes. Markers are rows, so
  * they are replicated and survive leader changes, snapshots and restarts. Only KEY.WATCH (feature level 4) creates them.
+ *
+ * Tombstones for all deleted keys would slow down every delete, and a counter per shard would abort unrelated
+ * transactions.
  */
 export class Absences {
   private readonly rows: RowStore

@@ -10,6 +10,9 @@
  *
  * Invariant: the rows after a flush do not depend on when earlier flushes happened. Replicas may therefore flush at
  * different times, as long as each flushes before a checkpoint. After a crash, the journal rebuilds the cache.
+ *
+ * A leader's own writes need a session too, because the reply cannot be recovered from its log once a snapshot has
+ * replaced the entry.
  */
 import { ByteReader } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'

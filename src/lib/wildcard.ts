@@ -4,6 +4,9 @@
  *
  * A request for many names, such as `key:*`, matches only if the pattern has a `*` in that position, so the pattern then
  * matches each of those names.
+ *
+ * Casbin's matchers do not fit: `keyMatch` lets `key:*:mail` match `key:u1:password`, and `globMatch` treats slashes and
+ * braces specially.
  */
 export function matcherOf(pattern: string): (name: string) => boolean {
   const parts = pattern.split('*')

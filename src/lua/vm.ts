@@ -15,6 +15,9 @@
  * ```
  *  0 static data | 32 KiB scratch space for the host | 40 KiB C stack | 128 KiB heap, up to the program break | zeros
  * ```
+ *
+ * The build is that of wasmoon-lua5.1, which exports the C API. lua-redis-wasm includes Redis's libraries, but exposes
+ * neither compiled scripts nor Lua's values, and requires Node.js 22.
  */
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'

@@ -8,6 +8,17 @@
  * on disk. A replica's responses to itself take the same path: a leader's own log counts toward the quorum only once it
  * is durable.
  *
+ * It is stricter than etcd's library in six ways:
+ * 1. A candidate leads only once its own vote is durable. Otherwise it could crash and lead the same term twice.
+ * 2. A vote echoes the log position in the request, so a candidate cannot crash and win with votes for entries it lost.
+ * 3. A rejected vote carries the voter's commit position, so former voters with longer logs cannot block elections.
+ * 4. A sole voter serves reads only after its first commit in the term, like any other leader.
+ * 5. At startup, the commit index is at least the applied index, because the journal can lag behind the checkpoint.
+ * 6. A leader rejects proposals once its own removal is appended, and configuration changes are void while a snapshot
+ *    is pending.
+ *
+ * Production does not forward proposals, because the router forwards calls and tracks their outcomes.
+ *
  * The sections are: fields, ticks, incoming messages, roles from follower to leader, replication, configuration, reads.
  */
 import { assert } from '../lib/assert.ts'

@@ -14,6 +14,8 @@ const copiedMemtables = 4
 /**
  * Chooses the next replica to checkpoint, and has the journal compacted after each checkpoint. One checkpoint runs at a
  * time. Waiting is safe: the entries are in the journal and the rows are in memory.
+ *
+ * Checkpointing all replicas at a short interval would rewrite many more pages per update.
  */
 export class Checkpointer {
   private readonly options: HostOptions

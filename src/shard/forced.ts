@@ -2,6 +2,9 @@
  * Forced recovery after a group has permanently lost its majority. An operator makes one surviving replica the sole
  * voter, with its entire log. This deliberately breaks Raft's guarantees: acknowledged entries that never reached the
  * survivor are lost, and its unacknowledged entries are committed. The caller writes the result to the journal.
+ *
+ * The configuration is placed past the end of the log, where no existing entry can override it. The new leader then
+ * updates the metadata, because a group's own configuration is authoritative.
  */
 import { RoundhouseError } from '../errors.ts'
 import type { Random } from '../lib/prng.ts'

@@ -4,6 +4,9 @@
  * A replica has one batch at a time. It starts when every entry of the log is applied, and all later writes wait until it
  * has ended. A batch is therefore computed from the rows that it will be applied to, and the writes keep their order.
  * phases.ts has the states that a batch goes through.
+ *
+ * Building the next batch on uncommitted effects would save up to a round trip, but the leader would have to predict every
+ * sweep, lock and session. Waiting also makes batches grow with the load.
  */
 import { read } from '../commands/command.ts'
 import { chunksMax, entriesOf, withPassed } from '../commands/effects/entry.ts'

@@ -8,6 +8,9 @@
  * follower gets it as a *confirmation* in the leader's response, so with three voters it needs only that one response.
  *
  * Rounds are not retransmitted. Reads that a round fails to confirm fall back to Raft or to forwarding (reads.ts).
+ *
+ * Rounds are not paced, because pipelines and area queries need several in flight. A follower does not commit up to the
+ * index in a confirmation, so only Raft's messages change a log.
  */
 import { appended } from '../lib/short-list.ts'
 import { isJointQuorum } from '../raft/quorum.ts'

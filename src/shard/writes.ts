@@ -49,6 +49,10 @@ const leadingWritesMax = 32
  * The writes of one replica. A write moves from queued → proposed (its entry has an index) → applied, in order of
  * arrival, and is settled exactly once. Writes that share an entry commit together but have their own results.
  * A write that the leader runs by itself (leader-runs.ts) keeps all later ones in the queue until it is applied.
+ *
+ * The writes of one turn share an entry or an append, because much of a busy leader's cost is per message. Each write has
+ * its own revision, or watches would see only the last value of a key. Writes are not paced: a journal sync already
+ * batches whatever arrives during it.
  */
 export class Writes {
   private readonly replica: ReplicaView

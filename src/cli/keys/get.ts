@@ -31,6 +31,7 @@ export const getSubcommand: Subcommand = {
         const value = response.response?.$case === 'value' ? jsonOf(response.response.value) : null
         printJson(shell.stdout, { key: input.positionals[0], value, revision: Number(response.revision) })
       } else if (input.options.raw === true) {
+        // Raw output cannot otherwise distinguish a missing key from an empty value.
         if (response.response?.$case !== 'value') return exitCodes.failed
         shell.stdout.write(response.response.value)
       } else {

@@ -24,6 +24,8 @@ import {
  * avoid an allocation per change.
  *
  * Invariant: the ring holds every applied change after `start` and no unapplied one. The latest entry is never trimmed.
+ *
+ * The ring records even without a watcher, so that a watch can resume on any replica.
  */
 export interface Change {
   /** The revision of the write, in the key's shard. */

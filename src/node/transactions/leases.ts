@@ -1,6 +1,9 @@
 /**
  * Tells the nodes that hold the pieces of slow attempts that their coordinator is still at work, so that they do not abort
  * them (resolver.ts). An attempt that ends within `renewalMs` costs no message. Only progress depends on a lease.
+ *
+ * A fixed age for abandoned locks would abort live transactions on an overloaded cluster, and the caller's timeout would
+ * keep the locks of a crashed coordinator for too long.
  */
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { callPeer } from '../peer-methods.ts'

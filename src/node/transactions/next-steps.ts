@@ -1,6 +1,6 @@
 /**
  * The coordinator's side of two-phase commit, as a pure function from a state and the outcomes of its requests to the next
- * steps. attempt.ts sends the requests, and docs/internals/transactions.md has the same table in words.
+ * steps. attempt.ts sends the requests, and docs/internals/transactions.md explains the protocol.
  *
  * Invariant: a piece is dropped only if no COMMIT can take effect, because none was sent or because the primary shard has
  * recorded the outcome. A COMMIT that is still on its way can therefore never commit a transaction that has lost a piece.

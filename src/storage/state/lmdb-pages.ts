@@ -2,6 +2,7 @@
  * Reads LMDB's own bookkeeping from the state file: how many pages are in use, and which ones are free. lmdb-js has no call
  * for the free list, so this file knows the layout of data version 2 on 64-bit little-endian machines and rejects any other.
  * It uses `pread` instead of the memory map, so an unreadable page is an exception rather than SIGBUS.
+ * Check it against LMDB's source whenever that is upgraded.
  *
  *     page      number u64 | transaction u64 | pad u16 | flags u16 | 2 × node count u16 | upper u16 | node offsets u16 …
  *     meta      page header | magic u32 | version u32 | address u64 | map size u64 | free tree | main tree |

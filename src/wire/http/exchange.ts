@@ -11,7 +11,9 @@ export interface HttpRequest extends IncomingRequest {
 
 export interface IncomingRequest {
   readonly method: string
-  /** The raw, percent-encoded path without the query. */
+  /**
+   * The raw, percent-encoded path without the query. URL normalization would change keys such as `..`.
+   */
   readonly path: string
   readonly query: URLSearchParams
   readonly connection: Connection

@@ -2,6 +2,9 @@
  * Decides which commands of a pipeline may overlap. Key commands can, because the router keeps their order on each
  * shard (node/routing/call-order.ts), but only if they reach all of their shards in one step. Every other command waits
  * for its predecessors and blocks its successors.
+ *
+ * Libraries send unrelated requests through one connection, and a strict order across shards would limit it to one Raft
+ * round at a time.
  */
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { slotOf } from '../../api/slot.ts'
