@@ -20,6 +20,8 @@ const portDefault = 6379
 export const isRedisUrl = (source: string | undefined): source is string =>
   source !== undefined && scheme.test(source)
 
+type Counts = RedisImport['counts']
+
 /** The import of one database of the source. */
 interface Imported {
   readonly database: number
@@ -93,7 +95,7 @@ export async function importServer(
   }
   if (isFile && !isAll)
     for (const database of first.others.keys()) skipped.set(database, '--database copies only database 0')
-  report(first, more, skipped, endpoint, input, shell)
+  report({ database: start, source: first }, more, skipped, endpoint, input, shell)
   if (!isAll && into === undefined && endpoint.database !== 0 && endpoint.database < databaseCount)
     shell.stderr.write(
       `The keys are in database 0. To keep them in database ${endpoint.database}, use --database ${endpoint.database}.\n`,
@@ -148,23 +150,29 @@ async function importDatabase(
   return source
 }
 
-/** The totals cover only the first database, as in earlier releases. Each further one has its own. */
+/** The first line has the total. In JSON that is `total`, because the released top-level counts cover only the first database. */
 function report(
-  first: RedisImport,
+  { database: firstDatabase, source: first }: Imported,
   more: readonly Imported[],
   skipped: ReadonlyMap<number, string>,
   endpoint: RedisEndpoint,
   input: Input,
   shell: Shell,
 ): void {
+  const sumOf = (outcome: keyof Counts) =>
+    more.reduce((sum, { source }) => sum + source.counts[outcome], first.counts[outcome])
+  const total = { keys: sumOf('keys'), kept: sumOf('kept'), expired: sumOf('expired') }
   const json = {
     ...jsonOfImport(first),
+    total,
     other_databases: Array.from(first.others, ([database, keys]) => ({ database, keys })),
     ...(more.length === 0
       ? {}
       : { imported_databases: more.map(({ database, source }) => ({ database, ...jsonOfImport(source) })) }),
   }
-  printResult(input, shell, json, `imported: ${countsText(first)}`)
+  printResult(input, shell, json, `imported: ${countsText(total)}`)
+  if (more.length > 0)
+    shell.stderr.write(`  imported into database ${firstDatabase}: ${countsText(first.counts)}\n`)
   shell.stderr.write(leftOutText(first, ''))
   for (const [database, keys] of first.others) {
     const url = endpoint.local === undefined ? `: redis://${endpoint.host}:${endpoint.port}/${database}` : ''
@@ -172,7 +180,7 @@ function report(
     const source = more.find(each => each.database === database)?.source
     if (source !== undefined)
       shell.stderr.write(
-        `  imported into database ${database}: ${countsText(source)}\n${leftOutText(source, '  ')}`,
+        `  imported into database ${database}: ${countsText(source.counts)}\n${leftOutText(source, '  ')}`,
       )
     if (skipped.has(database)) shell.stderr.write(`  not imported: ${skipped.get(database)}\n`)
   }
@@ -185,7 +193,7 @@ function jsonOfImport({ counts, leftOut }: RedisImport) {
   }
 }
 
-function countsText({ counts: { keys, kept: retained, expired } }: RedisImport): string {
+function countsText({ keys, kept: retained, expired }: Counts): string {
   const existed = retained === 1 ? 'already existed and was kept' : 'already existed and were kept'
   const retainedText = retained > 0 ? `; ${countText(retained, 'key')} ${existed}` : ''
   return `${countText(keys, 'key')}${retainedText}${expired > 0 ? `; ${expired} had expired` : ''}`

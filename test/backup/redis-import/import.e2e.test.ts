@@ -202,7 +202,9 @@ describe('an import from Redis', () => {
         await target.call(['FLUSHALL'])
         return found
       }
-      const imported = JSON.parse(await run('-o', 'json')).imported_databases as { database: number }[]
+      const result = JSON.parse(await run('-o', 'json'))
+      assert.deepEqual([result.keys, result.total], [1, { keys: 3, kept: 0, expired: 0 }])
+      const imported = result.imported_databases as { database: number }[]
       assert.deepEqual(
         imported.map(({ database }) => database),
         [2, 5],
@@ -233,7 +235,7 @@ describe('an import from Redis', () => {
       ])
       const { exit, out, err } = await attempt([url()])
       assert.equal(exit, 1)
-      assert.equal(out, 'imported: 1 key\n')
+      assert.equal(out, 'imported: 2 keys\n')
       assert.match(err, /^not imported: 1 key with a stream entry, group name .*, such as "events"$/m)
       assert.match(err, /^not imported: 1 key with an empty name, such as ""$/m)
       assert.match(err, /^not imported: 1 key with a name over 1024 bytes, such as "nnn/m)
@@ -249,6 +251,7 @@ describe('an import from Redis', () => {
             kept: 0,
             expired: 0,
             left_out: [],
+            total: { keys: 1, kept: 0, expired: 0 },
             other_databases: [{ database: 0, keys: 6 }],
           },
         ],

@@ -72,8 +72,9 @@ describe('an import from an RDB file', { skip }, () => {
     const file = fileOf(dump)
     assert.deepEqual(await attempt([file]), {
       exit: 0,
-      out: 'imported: 3 keys\n',
+      out: 'imported: 4 keys\n',
       err:
+        '  imported into database 0: 3 keys\n' +
         'database 3 has 1 key\n  imported into database 3: 1 key\n' +
         'not imported: 1 function, because FCALL is not supported\n',
     })
@@ -87,9 +88,9 @@ describe('an import from an RDB file', { skip }, () => {
   })
 
   it('reads a compressed file and standard input, and keeps existing keys', async () => {
-    assert.equal((await attempt([fileOf(gzipSync(dump))])).out, 'imported: 3 keys\n')
+    assert.equal((await attempt([fileOf(gzipSync(dump))])).out, 'imported: 4 keys\n')
     const again = await attempt([], process.env.PATH, Readable.from([dump]))
-    assert.equal(again.out, 'imported: 0 keys; 3 keys already existed and were kept\n')
+    assert.equal(again.out, 'imported: 0 keys; 4 keys already existed and were kept\n')
   })
 
   it('fails if it leaves out a database', async () => {
@@ -133,9 +134,9 @@ describe('an import from an RDB file', { skip }, () => {
 
     const real = execFileSync('sh', ['-c', 'command -v redis-server'], { encoding: 'utf8' }).trim()
     symlinkSync(real, join(bin, 'valkey-server'))
-    assert.equal((await attempt([fileOf(dump)], bin)).out, 'imported: 3 keys\n')
+    assert.equal((await attempt([fileOf(dump)], bin)).out, 'imported: 4 keys\n')
     writeFileSync(join(bin, 'redis-server'), '#!/bin/sh\nexit 1\n', { mode: 0o755 })
-    assert.equal((await attempt([fileOf(dump), '--overwrite'], bin)).out, 'imported: 3 keys\n')
+    assert.equal((await attempt([fileOf(dump), '--overwrite'], bin)).out, 'imported: 4 keys\n')
   })
 
   it('uses a server that only this user can reach, and stops it when the import fails', async () => {
