@@ -19,6 +19,10 @@ export interface Libc {
   munmap(address: Address, length: number): number
   mlock2(address: Address, length: number, flags: number): number
   madvise(address: Address, length: number, advice: number): number
+  mincore(address: Address, length: number, result: Uint8Array): number
+  fadvise(descriptor: number, offset: number, length: number, advice: number): number
+  getrusage(who: number, result: Uint32Array): number
+  getpagesize(): number
   statvfs(path: string, result: Uint8Array): number
   /** Null unless the C library is glibc. */
   readonly mallocTrim: ((padding: number) => number) | null
@@ -61,6 +65,10 @@ function load(): Libc | null {
     munmap: own.func('int munmap(void *address, size_t length)'),
     mlock2: own.func('int mlock2(void *address, size_t length, int flags)'),
     madvise: own.func('int madvise(void *address, size_t length, int advice)'),
+    mincore: own.func('int mincore(uintptr_t address, size_t length, uint8_t *result)'),
+    fadvise: own.func('int posix_fadvise(int descriptor, int64_t offset, int64_t length, int advice)'),
+    getrusage: own.func('int getrusage(int who, void *result)'),
+    getpagesize: own.func('int getpagesize()'),
     statvfs: own.func('int statvfs(const char *path, void *result)'),
     fallocate: own.func('int fallocate(int descriptor, int mode, int64_t offset, int64_t length)'),
     errno: () => koffi.errno(),

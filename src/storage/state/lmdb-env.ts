@@ -4,6 +4,7 @@ import type { Arena } from '../../lib/arena.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { latin1Of, tailOf, toLatin1, writeLatin1 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
+import { libc } from '../../log/libc.ts'
 import { chooseMapBytes } from './map-size.ts'
 import { keyBytesMax, rowChecksum } from './row-codec.ts'
 
@@ -39,6 +40,8 @@ export function openEnvironment(
   isTemporary = false,
   mapBytes = chooseMapBytes(path),
 ): Root {
+  // A random read needs one page. Sequential readers request their own (read-ahead.ts), if the platform lets them.
+  const missingFromTypes = { noReadAhead: libc() !== null }
   return open<Bytes, string>({
     path,
     noSubdir: false,
@@ -48,6 +51,7 @@ export function openEnvironment(
     overlappingSync: false,
     maxDbs: replicasMax + spareDatabases,
     mapSize: mapBytes,
+    ...missingFromTypes,
     ...databaseOptions,
   })
 }

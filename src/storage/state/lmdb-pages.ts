@@ -1,43 +1,36 @@
 /**
- * Reads LMDB's own bookkeeping from the state file: how many pages are in use, and which ones are free. lmdb-js has no call
- * for the free list, so this file knows the layout of data version 2 on 64-bit little-endian machines and rejects any other.
- * It uses `pread` instead of the memory map, so an unreadable page is an exception rather than SIGBUS.
- * Check it against LMDB's source whenever that is upgraded.
- *
- *     page      number u64 | transaction u64 | pad u16 | flags u16 | 2 × node count u16 | upper u16 | node offsets u16 …
- *     meta      page header | magic u32 | version u32 | address u64 | map size u64 | free tree | main tree |
- *               last page u64 | transaction u64                                                     (pages 0 and 1)
- *     tree      page size u32 | flags u16 | depth u16 | branch, leaf and overflow pages u64 each | entries u64 | root u64
- *     node      value length u32 | flags u16 | key length u16 | key | value    (branch: the first 48 bits are a child page)
- *     main tree database name → tree
- *     free tree transaction u64 → count u64 | i64 …     (0: unused slot; n > 0: page n; -n: n pages from the next entry on)
+ * Reads LMDB's own bookkeeping from the state file (lmdb-layout.ts): how many pages are in use, and which ones are free. It
+ * uses `pread` instead of the memory map, so an unreadable page is an exception rather than SIGBUS.
  *
  * The caller must hold LMDB's write lock, so that no page changes while it is read.
  */
 import { readSync } from 'node:fs'
-
-const headerBytes = 24
-const magic = 0xbeef_c0de
-const dataVersion = 2
-const metaPages = 2
-const metaBytes = 160
-const treeBytes = 48
-const pageFlags = { branch: 1, leaf: 2 } as const
-const nodeFlags = { overflow: 1, database: 2 } as const
-/** The depth of LMDB's cursor stack. */
-const depthMax = 32
+import {
+  childOf,
+  depthMax,
+  flagsOf,
+  headerBytes,
+  integerAt,
+  keyEndOf,
+  kindOf,
+  type Meta,
+  metaBytes,
+  metaIn,
+  metaPages,
+  nodeAt,
+  nodeCountOf,
+  nodeFlags,
+  nodeHeadBytes,
+  pageFlags,
+  type Tree,
+  treeAt,
+  valueBytesOf,
+} from './lmdb-layout.ts'
 
 /** Leaf pages read to estimate how full a tree is. */
 const fillSamples = 32
 
 export const pageUse = { used: 0, reusable: 1, retained: 2 } as const
-
-interface Tree {
-  readonly pages: number
-  readonly leafPages: number
-  readonly entries: number
-  readonly root: number | null
-}
 
 interface Leaf {
   readonly key: Buffer
@@ -56,16 +49,20 @@ export class LmdbPages {
 
   constructor(file: number) {
     this.file = file
-    const first = this.read(0, metaBytes)
-    this.pageBytes = first.readUInt32LE(48)
-    const second = this.read(this.pageBytes, metaBytes)
-    for (const meta of [first, second])
-      check(meta.readUInt32LE(24) === magic && meta.readUInt16LE(28) === dataVersion, 'unknown format')
-    const meta = integerAt(first, 152) > integerAt(second, 152) ? first : second
-    this.freeTree = treeAt(meta, 48)
-    this.mainTree = treeAt(meta, 48 + treeBytes)
-    this.pageCount = integerAt(meta, 144) + 1
-    this.transaction = integerAt(meta, 152)
+    const first = this.metaAt(0)
+    const second = this.metaAt(first.pageBytes)
+    const meta = first.transaction > second.transaction ? first : second
+    this.pageBytes = first.pageBytes
+    this.freeTree = meta.freeTree
+    this.mainTree = meta.mainTree
+    this.pageCount = meta.pageCount
+    this.transaction = meta.transaction
+  }
+
+  private metaAt(position: number): Meta {
+    const meta = metaIn(this.read(position, metaBytes))
+    check(meta !== null, 'unknown format')
+    return meta
   }
 
   /** The sum of the page counts of all trees, including those of abandoned replicas. It reads no rows. */
@@ -86,10 +83,10 @@ export class LmdbPages {
     for (let sample = 0; sample < fillSamples; sample++) {
       let page = this.pages(tree.root!, this.pageBytes)
       let position = (sample + 0.5) / fillSamples
-      for (let depth = 0; page.readUInt16LE(18) & pageFlags.branch; depth++) {
+      for (let depth = 0; kindOf(page) & pageFlags.branch; depth++) {
         check(depth < depthMax, 'a tree has a cycle')
-        position *= page.readUInt16LE(20) / 2
-        page = this.pages(page.readUIntLE(nodeAt(page, Math.floor(position)), 6), this.pageBytes)
+        position *= nodeCountOf(page)
+        page = this.pages(childOf(page, nodeAt(page, Math.floor(position))), this.pageBytes)
         position %= 1
       }
       freeBytes += page.readUInt16LE(22) - page.readUInt16LE(20)
@@ -132,22 +129,22 @@ export class LmdbPages {
     if (number === null) return
     check(depth < depthMax, 'a tree has a cycle')
     const page = this.pages(number, this.pageBytes)
-    const kind = page.readUInt16LE(18) & (pageFlags.branch | pageFlags.leaf)
+    const kind = kindOf(page)
     check(kind === pageFlags.branch || kind === pageFlags.leaf, `page ${number} is not part of a tree`)
-    for (let index = 0; index < page.readUInt16LE(20) / 2; index++) {
+    for (let index = 0; index < nodeCountOf(page); index++) {
       const node = nodeAt(page, index)
       if (kind === pageFlags.branch) {
-        yield* this.leaves(page.readUIntLE(node, 6), depth + 1)
+        yield* this.leaves(childOf(page, node), depth + 1)
         continue
       }
-      const length = page.readUInt32LE(node)
-      const flags = page.readUInt16LE(node + 4)
-      const keyEnd = node + 8 + page.readUInt16LE(node + 6)
+      const length = valueBytesOf(page, node)
+      const flags = flagsOf(page, node)
+      const keyEnd = keyEndOf(page, node)
       const value =
         flags & nodeFlags.overflow
           ? this.pages(integerAt(page, keyEnd), headerBytes + length).subarray(headerBytes)
           : page.subarray(keyEnd, keyEnd + length)
-      yield { key: page.subarray(node + 8, keyEnd), flags, value }
+      yield { key: page.subarray(node + nodeHeadBytes, keyEnd), flags, value }
     }
   }
 
@@ -168,25 +165,6 @@ export class LmdbPages {
   }
 }
 
-/** A signed 64-bit integer. Page and transaction numbers are far below 2^53. */
-function integerAt(bytes: Buffer, position: number): number {
-  return bytes.readInt32LE(position + 4) * 2 ** 32 + bytes.readUInt32LE(position)
-}
-
-function nodeAt(page: Buffer, index: number): number {
-  return headerBytes + page.readUInt16LE(headerBytes + 2 * index)
-}
-
-function treeAt(bytes: Buffer, position: number): Tree {
-  const field = (offset: number) => integerAt(bytes, position + offset)
-  return {
-    pages: field(8) + field(16) + field(24),
-    leafPages: field(16),
-    entries: field(32),
-    root: field(40) === -1 ? null : field(40),
-  }
-}
-
-function check(isTrue: boolean, description: string): void {
+function check(isTrue: boolean, description: string): asserts isTrue {
   if (!isTrue) throw new Error(`cannot account for the pages of the state file: ${description}`)
 }

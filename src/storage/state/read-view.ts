@@ -12,6 +12,7 @@ import { BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { checkedValue, openEnvironment, openRows, type Root, rowSalt, rowsName } from './lmdb-env.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
+import { ReadAhead } from './read-ahead.ts'
 import { reading, viewerMarks } from './read-marks.ts'
 import { keyBytesMax, unpackRows } from './row-codec.ts'
 import { type Handle, inChunks, readChunk } from './row-ranges.ts'
@@ -53,7 +54,8 @@ export class ViewReader {
     const rows = openRows(this.root, rowsName(replica, generation))
     // The first read starts the transaction.
     noticing(replica, () => rows.getBinaryFast('\x00'))
-    return new ReadView(replica, memtable, { rows, generation, salt: rowSalt(replica, generation) })
+    const ahead = () => new ReadAhead(this.root, rowsName(replica, generation))
+    return new ReadView(replica, memtable, { rows, generation, salt: rowSalt(replica, generation), ahead })
   }
 
   /** Lets LMDB reuse the pages that were freed since the last call, if the view allows it. It must be called regularly. */
@@ -77,13 +79,17 @@ function noticing<T>(replica: number, read: () => T): T {
   }
 }
 
+interface ViewHandle extends Handle {
+  readonly ahead: () => ReadAhead
+}
+
 class ReadView implements RowStore {
   private readonly replica: number
   private readonly memtable: Memtable
-  private readonly handle: Handle | null
+  private readonly handle: ViewHandle | null
   private readonly arena = new Arena()
 
-  constructor(replica: number, memtable: Memtable, handle: Handle | null) {
+  constructor(replica: number, memtable: Memtable, handle: ViewHandle | null) {
     this.replica = replica
     this.memtable = memtable
     this.handle = handle
@@ -102,12 +108,16 @@ class ReadView implements RowStore {
   range(from: string, to: string): Iterable<readonly [string, Bytes]> {
     const { replica, memtable, handle } = this
     if (from >= to) return []
+    let ahead: ReadAhead | null = null
     const base =
       handle === null
         ? []
-        : inChunks(from, to, (start, end, limit) =>
-            noticing(replica, () => readChunk(replica, handle, start, end, limit)),
-          )
+        : inChunks(from, to, (start, end, limit) => {
+            // Most ranges end within their first chunk.
+            if (start > from) ahead ??= handle.ahead()
+            ahead?.scan(start, end)
+            return noticing(replica, () => readChunk(replica, handle, start, end, limit))
+          })
     return memtable.touches(from, to) ? mergeLayers([memtable.range(from, to), base]) : base
   }
 

@@ -5,9 +5,10 @@
  * to or from the block.
  */
 import type { DatabaseOptions } from 'lmdb'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { crc32OfView } from '../../lib/crc.ts'
 import { checksumBytes, type Root } from './lmdb-env.ts'
+import { ReadAhead } from './read-ahead.ts'
 import { headBytes, keyBytesMax, type RowDigest } from './row-codec.ts'
 import { blockBytes } from './snapshot-format.ts'
 
@@ -27,6 +28,7 @@ function viewOf(bytes: Bytes): DataView {
 /** Reads a database in key order. */
 export class BlockReader {
   private readonly rows: ReturnType<Root['openDB']>
+  private readonly ahead: ReadAhead
   private block = new Uint8Array(2 * blockBytes)
   private view = viewOf(this.block)
   /** The row that is being read starts at `length`. */
@@ -46,6 +48,7 @@ export class BlockReader {
       decode: (source: Bytes, size: number) => this.takeValue(source, size),
     }
     this.rows = root.openDB(name, { keyEncoder, encoder, cache: false } as DatabaseOptions)
+    this.ahead = new ReadAhead(root, name)
   }
 
   /** Verifies each row, adds it to `digest`, and passes blocks of whole rows to `visit`. They are valid only during the call. */
@@ -56,6 +59,7 @@ export class BlockReader {
     fail: Fail,
     visit: (block: Bytes) => void,
   ): void {
+    this.ahead.scan('')
     for (const _ of this.rows.getRange({ start: 0, transaction })) {
       const { view, length, keyEnd, end } = this
       const keyAt = length + headBytes
@@ -70,7 +74,9 @@ export class BlockReader {
       view.setUint32(keyEnd, checksum, true)
       digest.add(checksum)
       this.length = end < blockBytes ? end : 0
-      if (end >= blockBytes) visit(this.block.subarray(0, end))
+      if (end < blockBytes) continue
+      this.ahead.scan(toLatin1(this.block.subarray(keyAt, keyEnd)))
+      visit(this.block.subarray(0, end))
     }
     if (this.length > 0) visit(this.block.subarray(0, this.length))
   }

@@ -16,6 +16,7 @@ import {
   rowSalt,
   rowsName,
 } from './lmdb-env.ts'
+import { ReadAhead } from './read-ahead.ts'
 import type { StateSpace } from './state-space.ts'
 
 export interface RepackJob {
@@ -107,7 +108,10 @@ export class StateRepacker {
     const salt = rowSalt(replica, generation)
     const batch: [key: string, stored: Bytes][] = []
     let bytes = 0
+    const ahead = new ReadAhead(this.root, rowsName(replica, generation))
+    ahead.scan(job.from)
     for (const { key, value } of rows.getRange({ start: job.from })) {
+      ahead.scan(key)
       checkedValue(value, key, replica, salt)
       batch.push([key, Buffer.from(value)])
       bytes += key.length + value.length

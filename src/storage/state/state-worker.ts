@@ -44,6 +44,7 @@ import {
   rowSalt,
   rowsName,
 } from './lmdb-env.ts'
+import { ReadAhead } from './read-ahead.ts'
 import { reading, workerMarks } from './read-marks.ts'
 import { BlockAppender } from './row-blocks.ts'
 import { type PackedRow, RowDigest, rowChecksum, unpackRows } from './row-codec.ts'
@@ -97,7 +98,9 @@ class Writer {
       const rows = openRows(this.root, rowsName(replica, generation))
       const salt = rowSalt(replica, generation)
       const digest = new RowDigest(before)
-      for (const row of sorted) {
+      const ahead = new ReadAhead(this.root, rowsName(replica, generation))
+      for (const [i, row] of sorted.entries()) {
+        ahead.update(sorted, i)
         const old = rows.getBinaryFast(row.key)
         // Subtract the stored checksum. Verifying it against the old value is left to readers.
         if (old !== undefined) digest.remove((Buffer.prototype.readUInt32LE.call(old, 0) ^ salt) >>> 0)
@@ -148,8 +151,13 @@ class Writer {
     const names = databaseNames(this.root).filter(name => parseRowsName(name)?.replica === replica)
     this.root.transactionSync(() => {
       void this.directory.remove(directoryKey(replica))
-      for (const name of names) openRows(this.root, name).dropSync()
+      for (const name of names) this.dropDatabase(name)
     })
+  }
+
+  private dropDatabase(name: string): void {
+    new ReadAhead(this.root, name).drop()
+    openRows(this.root, name).dropSync()
   }
 
   /** Drops the generations that the directory does not reference, as left by installs and crashes. */
@@ -159,7 +167,7 @@ class Writer {
       if (rows === null || (replica !== null && rows.replica !== replica)) continue
       this.root.resetReadTxn()
       if (!this.isLeftover(rows.replica, rows.generation)) continue
-      this.root.transactionSync(() => openRows(this.root, name).dropSync())
+      this.root.transactionSync(() => this.dropDatabase(name))
     }
   }
 
