@@ -26,10 +26,12 @@ function isRepeat({ group, message: a }: PeerMessage, known: PeerMessage): boole
     a.to === b.to &&
     a.from === b.from &&
     a.term === b.term &&
+    a.logTerm === b.logTerm &&
     a.index === b.index &&
     a.commit === b.commit &&
     a.leaderCommit === b.leaderCommit &&
     a.reject === b.reject &&
+    a.rejectHint === b.rejectHint &&
     a.context.length === 0
   )
 }

@@ -27,8 +27,11 @@ describe('a frame of idle heartbeats', () => {
   })
 
   it('is not mistaken for one that differs in any field', () => {
-    const numbers = ['to', 'from', 'term', 'index', 'commit', 'leaderCommit'].map(name => ({ [name]: 9 }))
-    const changes = [...numbers, { kind: 'MsgCommit' as const }, { context: Buffer.of(1) }]
+    // Only the messages to a replica's own storage have a vote.
+    const numbers = Object.entries(heartbeat().message)
+      .filter(([name, value]) => typeof value === 'number' && name !== 'vote')
+      .map(([name]) => ({ [name]: 9 }))
+    const changes = [...numbers, { reject: true }, { kind: 'MsgCommit' as const }, { context: Buffer.of(1) }]
     for (const rest of [...changes.map(each => [heartbeat(each)]), [heartbeat({}, 2)], []]) {
       const [encoder, decoder] = [new FrameEncoder(), new FrameDecoder()]
       encoder.encode(usual())
