@@ -3,6 +3,7 @@ import { Arena } from '../lib/arena.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { Absences } from './absences.ts'
+import { Flushes, flushLevel } from './flushes.ts'
 import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
 import { getReplaced, type RowStore } from './rows/row-store.ts'
 import {
@@ -17,6 +18,7 @@ import {
   numberKey,
   prefixes,
   readCount,
+  revisionOfHeader,
   systemRows,
   writeCount,
 } from './rows/rows.ts'
@@ -41,6 +43,8 @@ const fewElements = { level: 4, countMax: 16, bytesMax: 16 * 1024, perEntryMax: 
 export class Keys {
   readonly rows: RowStore
   readonly absences: Absences
+  readonly flushes: Flushes
+  readonly database: number
   /** The log clock in ms since 1970. While an entry is applied, it includes that entry's timestamp. */
   logNowMs = 0
   /** The leader's wall clock for a linearizable read, ms since 1970; null for writes and stale reads. */
@@ -62,6 +66,8 @@ export class Keys {
   private births = 0
   /** The small collections that the current entry has tried to delete at once. */
   private smallDeletions = 0
+  /** Whether the current entry has stored a key. */
+  private hasStored = false
   private isEntry = false
   private entryRandom: Random | null = null
   private readRandom: Random | null = null
@@ -80,8 +86,10 @@ export class Keys {
    */
   arena = new Arena()
 
-  constructor(rows: RowStore) {
+  constructor(rows: RowStore, flushes = new Flushes(rows), database = 0) {
     this.rows = rows
+    this.flushes = flushes
+    this.database = database
     this.absences = new Absences(rows)
   }
 
@@ -89,6 +97,7 @@ export class Keys {
     this.startRead(revision, logNowMs, null)
     this.term = term
     this.births = this.smallDeletions = 0
+    this.hasStored = false
     this.isEntry = true
     this.level = level
     this.limits = limitsOf(level)
@@ -143,16 +152,26 @@ export class Keys {
   }
 
   /**
-   * Returns the key's header, even if it has expired. Without `hasValue`, a string's value is omitted. With `isReplaced`,
-   * the caller must not use a string's revision either.
+   * Returns the key's header, even if it has expired, but not if it was flushed. Without `hasValue`, a string's value is
+   * omitted. With `isReplaced`, the caller must not use a string's revision either.
    */
   load(name: string, hasValue = true, isReplaced = false): Header | undefined {
     this.onAccess?.(name)
     // Without the value a header-only read is safe: no other field is a view of the bytes, and only a string's header is long
     // enough to be truncated.
     const row = this.rowOf(name)
-    const bytes = isReplaced ? getReplaced(this.rows, row) : this.rows.get(row, !hasValue)
-    return bytes && decodeHeader(bytes, hasValue)
+    const { flushedBefore } = this
+    const bytes =
+      isReplaced && flushedBefore === 0 ? getReplaced(this.rows, row) : this.rows.get(row, !hasValue)
+    if (bytes === undefined || (flushedBefore > 0 && revisionOfHeader(bytes) < flushedBefore))
+      return undefined
+    return decodeHeader(bytes, hasValue)
+  }
+
+  /** Whether the key has a header, which may be expired or flushed. */
+  hasHeader(name: string): boolean {
+    this.onAccess?.(name)
+    return this.rows.get(this.rowOf(name), true) !== undefined
   }
 
   /** Returns the key's header, or undefined if the key is missing or expired. */
@@ -184,10 +203,38 @@ export class Keys {
     return this.create(create(this.birth()))
   }
 
-  /** Removes the key, whether live or expired. */
+  /** Removes the key, whether live, expired or flushed. */
   clear(name: string): void {
     const header = this.load(name)
-    if (header !== undefined) this.remove(name, header)
+    if (header === undefined) this.removeFlushed(name)
+    else this.remove(name, header)
+  }
+
+  /** Headers with a lower revision are flushed (flushes.ts). It is 0 unless a flush is unfinished. */
+  get flushedBefore(): number {
+    return this.flushes.before(this.database)
+  }
+
+  /**
+   * Deletes all keys in constant time. Returns false, and does nothing, if some would have to be spared or missed: a
+   * transaction must find its locked keys unchanged, and a key that this entry has stored has the revision of the flush.
+   */
+  flush(): boolean {
+    if (this.level < flushLevel || this.onAccess !== null || this.hasStored) return false
+    this.flushes.start(this.database, this.revision)
+    writeCount(this.rows, systemRows.keys, 0)
+    return true
+  }
+
+  /** Removes the key's header if it is flushed, and returns whether it was. No command can tell, so locks do not matter. */
+  removeFlushed(name: string): boolean {
+    const { flushedBefore } = this
+    const bytes = flushedBefore === 0 ? undefined : this.rows.get(this.rowOf(name), true)
+    if (bytes === undefined || revisionOfHeader(bytes) >= flushedBefore) return false
+    const header = decodeHeader(bytes, false)
+    this.unname(name, header)
+    this.releaseElements(header)
+    return true
   }
 
   /**
@@ -217,6 +264,8 @@ export class Keys {
     revision = this.revision,
     events?: string,
   ): void {
+    if (header.revision === 0) this.removeFlushed(name)
+    this.hasStored = true
     if (header.expiresAtMs !== expiresAtMs) {
       if (header.expiresAtMs !== null) this.rows.delete(dueKey(header.expiresAtMs, 'key', name))
       if (expiresAtMs !== null) this.rows.put(dueKey(expiresAtMs, 'key', name), emptyRow)
@@ -231,13 +280,17 @@ export class Keys {
   /** O(1) for a collection of any size: the elements of a large one become garbage. */
   remove(name: string, header: Header): void {
     this.unname(name, header)
-    if (header.type !== 'string' && !this.deleteFewElements(header)) {
-      const garbage = prefixes.garbage + header.generation
-      // A list that is empty now may still have rows left by a trim. Mark its whole generation as garbage.
-      if (header.type === 'stream' || sizeOf(header) > 0 || this.rows.get(garbage) !== undefined)
-        this.rows.put(garbage, emptyRow)
-    }
+    this.noteRemoval(name, header)
+    this.releaseElements(header)
     writeCount(this.rows, systemRows.keys, this.count - 1)
+  }
+
+  private releaseElements(header: Header): void {
+    if (header.type === 'string' || this.deleteFewElements(header)) return
+    const garbage = prefixes.garbage + header.generation
+    // A list that is empty now may still have rows left by a trim. Mark its whole generation as garbage.
+    if (header.type === 'stream' || sizeOf(header) > 0 || this.rows.get(garbage) !== undefined)
+      this.rows.put(garbage, emptyRow)
   }
 
   /** Deletes the rows of a small hash or set, which costs less than sweeping them. Returns false if it leaves them. */
@@ -268,6 +321,7 @@ export class Keys {
   /** Overwrites `to`. This is O(1), because elements belong to the generation rather than the name. */
   rename(from: string, to: string, header: Header): void {
     this.unname(from, header)
+    this.noteRemoval(from, header)
     this.clear(to)
     if (header.expiresAtMs !== null) this.rows.put(dueKey(header.expiresAtMs, 'key', to), emptyRow)
     if (header.type === 'hash' && header.fieldsDueMs !== 0)
@@ -281,15 +335,16 @@ export class Keys {
 
   /** Deletes the header and its entries in the due index. */
   private unname(name: string, header: Header): void {
-    const row = this.rowOf(name)
-    this.rows.delete(row)
+    this.rows.delete(this.rowOf(name))
     // A header without a revision was never stored: a command created an empty collection and discarded it.
     if (header.revision !== 0) this.absences.drop(name)
-    const isOver = header.expiresAtMs !== null && header.expiresAtMs <= this.logNowMs
-    this.onKey(row, isOver ? 'expire' : 'delete')
     if (header.expiresAtMs !== null) this.rows.delete(dueKey(header.expiresAtMs, 'key', name))
     if (header.type === 'hash' && header.fieldsDueMs !== 0)
       this.rows.delete(dueKey(header.fieldsDueMs, 'fields', name))
+  }
+
+  private noteRemoval(name: string, { expiresAtMs }: Header): void {
+    this.onKey(this.rowOf(name), expiresAtMs !== null && expiresAtMs <= this.logNowMs ? 'expire' : 'delete')
   }
 
   /** Rejects a reply with too many elements before they are read. Throws REPLY_TOO_LARGE. */

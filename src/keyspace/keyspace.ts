@@ -1,5 +1,6 @@
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
+import { Flushes, flushLevel } from './flushes.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoObjects } from './geo/objects.ts'
 import { Groups } from './groups/groups.ts'
@@ -17,6 +18,11 @@ import { Hashes } from './types/hashes.ts'
 import { Lists } from './types/lists.ts'
 import { Sets } from './types/sets.ts'
 import { SortedSets } from './types/sorted-sets.ts'
+
+/** A flush deletes up to this many keys of a database in a shard one by one, so that watches can report them. */
+export const reportedKeysMax = 200
+/** The number of keys that one entry deletes one by one. Their elements are left to the sweep. */
+const keysAtOnce = 2_000
 
 function partsOf(keys: Keys) {
   const sessions = new SessionTable(keys.rows)
@@ -56,6 +62,7 @@ export class Keyspace {
   readonly keys: Keys
   readonly database: number
   readonly root: Keyspace
+  readonly flushes: Flushes
   private createdParts: Parts | null = null
   /** In the root: the keyspaces of the other databases, created on first use. */
   private readonly others: Keyspace[] = []
@@ -67,7 +74,8 @@ export class Keyspace {
     this.rows = rows
     this.database = database
     this.root = root ?? this
-    this.keys = new Keys(rows)
+    this.flushes = root?.flushes ?? new Flushes(rows)
+    this.keys = new Keys(rows, this.flushes, database)
   }
 
   /** They are created on first use, because each dry run of a transaction has a keyspace, and most use only strings. */
@@ -120,6 +128,7 @@ export class Keyspace {
   startEntry(revision: number, logNowMs: number, term = 0, level = 1): void {
     this.turn++
     this.isEntry = true
+    if (this.root === this) this.flushes.refresh()
     this.keys.startEntry(revision, logNowMs, term, level)
   }
 
@@ -127,6 +136,7 @@ export class Keyspace {
   startRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
     this.turn++
     this.isEntry = false
+    if (this.root === this) this.flushes.refresh()
     this.keys.startRead(revision, logNowMs, wallNowMs)
   }
 
@@ -237,8 +247,17 @@ export class Keyspace {
     return wasLive
   }
 
+  /** Deletes all keys if it can do so at once, and otherwise some. Returns how many remain. */
+  flush(): number {
+    const { keys } = this
+    if (this.level >= flushLevel && keys.count === 0) return 0
+    // The few keys may lie among any number of flushed headers.
+    const isLarge = keys.count > reportedKeysMax || keys.flushedBefore > 0
+    return isLarge && keys.flush() ? 0 : this.deleteSome(keysAtOnce)
+  }
+
   /** Deletes up to `keysMax` keys, including expired ones but no locked ones, and returns how many remain. */
-  deleteSome(keysMax: number): number {
+  private deleteSome(keysMax: number): number {
     const { keys, rows } = this
     const found: (readonly [name: string, header: Header])[] = []
     for (const [row, bytes] of rows.range(prefixes.header, endOf(prefixes.header), true)) {
@@ -246,7 +265,7 @@ export class Keyspace {
       const name = row.slice(prefixes.header.length)
       if (!keys.isLocked(name)) found.push([name, decodeHeader(bytes)])
     }
-    for (const [name, header] of found) keys.remove(name, header)
+    for (const [name, header] of found) if (!keys.removeFlushed(name)) keys.remove(name, header)
     return keys.count
   }
 

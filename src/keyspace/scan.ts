@@ -45,13 +45,15 @@ export function scanKeys(
   const items: Bytes[] = []
   const budget = new PageBudget(page)
   const last = endOf(first)
-  if (behind >= last) return { items, after: null }
+  const { flushedBefore } = keys
+  if (behind >= last || (flushedBefore > 0 && keys.count === 0)) return { items, after: null }
   for (const [row, bytes] of keys.rows.range(behind > first ? behind : first, last)) {
     if (budget.isSpent()) return { items, after: budget.last }
     const name = row.slice(prefixes.header.length)
     budget.visit(name, bytes)
     const header = decodeHeader(bytes)
-    if (wanted(name, header) && keys.isLive(header)) items.push(budget.last!)
+    if (header.revision >= flushedBefore && wanted(name, header) && keys.isLive(header))
+      items.push(budget.last!)
   }
   return { items, after: null }
 }
@@ -120,8 +122,12 @@ class PageBudget {
   }
 }
 
-/** Counts the keys that have an expiry, including expired ones not yet swept. Returns null beyond `rowsMax` index rows. */
+/**
+ * Counts the keys that have an expiry, including expired ones not yet swept. Returns null beyond `rowsMax` index rows, or if
+ * the index may have rows of flushed keys.
+ */
 export function countExpiring(keys: Keys, rowsMax: number): number | null {
+  if (keys.flushedBefore > 0) return keys.count === 0 ? 0 : null
   let visited = 0
   let found = 0
   for (const [row] of keys.rows.range(prefixes.due, endOf(prefixes.due), true)) {
@@ -151,12 +157,15 @@ export function randomKey(keys: Keys, seed: number): Bytes | undefined {
 
 /** Returns the live keys among the first rows at or after a position. */
 function neighbors(keys: Keys, cursor: string): Bytes[] {
+  const { flushedBefore } = keys
   const found: Bytes[] = []
   let visited = 0
   let bytes = 0
   for (const [row, value] of keys.rows.range(cursor, endOf(prefixes.header))) {
     bytes += value.length
-    if (keys.isLive(decodeHeader(value))) found.push(fromLatin1(row.slice(prefixes.header.length)))
+    const header = decodeHeader(value)
+    if (header.revision >= flushedBefore && keys.isLive(header))
+      found.push(fromLatin1(row.slice(prefixes.header.length)))
     if (found.length >= neighborsMax || ++visited >= probesMax || bytes > limits.scanBytesMax) break
   }
   return found

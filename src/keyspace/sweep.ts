@@ -21,8 +21,9 @@ import { Producers } from './streams/producers.ts'
 import type { Hashes } from './types/hashes.ts'
 
 /**
- * Removes unreachable rows: expired keys, fields and sessions, and the elements of deleted collections and trimmed lists and streams.
- * Readers see no difference, except in the key count. A sweep also removes silent members from consumer groups.
+ * Removes unreachable rows: expired and flushed keys, expired fields and sessions, and the elements of deleted collections and
+ * trimmed lists and streams. Readers see no difference, except in the key count. A sweep also removes silent members from
+ * consumer groups.
  *
  * A sweep is a log entry, limited by rows and by bytes read. `shard/sweep-scheduler.ts` decides its time and size.
  */
@@ -54,7 +55,7 @@ export class Sweeper {
   nextDueMs(): number | null {
     const { rows } = this.keys
     if (this.fences.unfinished().some(({ namespace }) => !this.fences.isLocked(namespace))) return 0
-    if (this.nextGarbage(prefixes.garbage, true) !== undefined) return 0
+    if (this.keys.flushedBefore > 0 || this.nextGarbage(prefixes.garbage, true) !== undefined) return 0
     const receiptMs = this.sessions.receipts.nextDueMs()
     for (const [row] of rows.range(prefixes.due, endOf(prefixes.due), true))
       if (!this.isLocked(row)) return Math.min(readNumberKey(row, 1), receiptMs ?? Number.POSITIVE_INFINITY)
@@ -62,9 +63,9 @@ export class Sweeper {
   }
 
   /**
-   * Removes what has expired by the log clock in (expiry, key) order, then garbage. Returns the number of rows removed,
-   * which the last key may push slightly above `rowsMax`. Without `skipsLocked`, as in entries below feature level 5,
-   * locked keys use up the sweep or end it.
+   * Removes what has expired by the log clock in (expiry, key) order, then garbage, then flushed keys. Returns the number of
+   * rows removed, which the last key may push slightly above `rowsMax`. Without `skipsLocked`, as in entries below feature
+   * level 5, locked keys use up the sweep or end it.
    */
   sweep(rowsMax: number, skipsLocked: boolean): number {
     const { keys } = this
@@ -80,8 +81,10 @@ export class Sweeper {
       if (swept >= rowsMax || bytes > limits.sweepBytesMax || this.fences.isAtLimit) return swept
       const { dueMs, kind, name } = parseDueKey(row)
       // A prepared transaction will run again at its own time, at which the key may not have expired.
-      if ((kind === 'key' || kind === 'fields') && keys.isLocked(name)) continue
-      const header = kind === 'key' || kind === 'fields' ? keys.load(name) : undefined
+      const isOfKey = kind === 'key' || kind === 'fields'
+      if (isOfKey && keys.isLocked(name)) continue
+      if (isOfKey && keys.removeFlushed(name)) swept++
+      const header = isOfKey ? keys.load(name) : undefined
       const isKeyDue = kind === 'key' && header?.expiresAtMs === dueMs
       // An earlier step may have removed this row along with its key.
       if (!isKeyDue && keys.rows.get(row) === undefined) continue
@@ -108,9 +111,34 @@ export class Sweeper {
     }
     if (swept < rowsMax) swept += this.sessions.receipts.sweep(keys.logNowMs, rowsMax - swept)
     if (swept < rowsMax) swept += this.geoObjects.startFences(rowsMax - swept, skipsLocked)
-    return swept < rowsMax
-      ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes, skipsLocked)
-      : swept
+    if (swept < rowsMax)
+      swept += this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes, skipsLocked)
+    if (swept < rowsMax) swept += this.sweepFlushed(rowsMax - swept, limits.sweepBytesMax - bytes)
+    return swept
+  }
+
+  /** Continues an unfinished flush (flushes.ts), and returns the number of headers that it has visited. */
+  private sweepFlushed(rowsMax: number, bytesMax: number): number {
+    const { keys } = this
+    const { flushes, database } = keys
+    if (keys.flushedBefore === 0) return 0
+    const names: string[] = []
+    let bytes = 0
+    let next: string | null = null
+    const from = prefixes.header + flushes.cursorOf(database)
+    for (const [row, { length }] of keys.rows.range(from, endOf(prefixes.header))) {
+      const name = row.slice(prefixes.header.length)
+      if (names.length >= rowsMax || bytes > bytesMax) {
+        next = name
+        break
+      }
+      names.push(name)
+      bytes += length
+    }
+    for (const name of names) keys.removeFlushed(name)
+    // Rows are committed in the order of their writes, so `Flushes.hides` still finds the flush for these removals.
+    flushes.advance(database, next)
+    return names.length
   }
 
   /** Whether a transaction's lock prevents the removal that a due row asks for. */
@@ -143,6 +171,11 @@ export class Sweeper {
       if (skipsLocked) from = garbage[0]
       const name = toLatin1(garbage[1])
       if (this.keys.isLocked(name)) return swept
+      if (name !== '' && this.keys.removeFlushed(name)) {
+        // This has turned the marker of a trim into that of a deleted collection.
+        swept++
+        continue
+      }
       const trimmed = name === '' ? undefined : this.keys.load(name)
       if (trimmed?.type === 'stream') swept += new Stream(this.keys, name, trimmed).sweep(rowsMax - swept)
       for (const [from, to] of this.garbageRanges(garbage[0].slice(1), trimmed, name !== '')) {

@@ -77,8 +77,8 @@ export class Shard {
     return this.machine.apply(this.entries.length, entry)
   }
 
-  sweep(): number {
-    const applied = this.apply(encodeEnvelope(sweepEnvelope(this.nowMs)))
+  sweep(rows?: number): number {
+    const applied = this.apply(encodeEnvelope(sweepEnvelope(this.nowMs, rows)))
     if (applied.kind === 'rejected') throw applied.error
     const [reply] = applied.replies
     if (reply?.kind !== 'count') throw new Error('a sweep counts rows')

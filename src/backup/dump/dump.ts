@@ -81,12 +81,14 @@ export function* dump(
   keyspace.startRead(0, nowMs, null)
   const isLive = (expiresAtMs: number | null) => expiresAtMs === null || expiresAtMs > nowMs
 
-  for (const { database, rows: own } of keyspace.everyDatabase()) {
+  for (const { database, rows: own, keys } of keyspace.everyDatabase()) {
     const before = counts.keys
+    const { flushedBefore } = keys
     for (const [row, bytes] of own.range(prefixes.header, endOf(prefixes.header))) {
       const header = decodeHeader(bytes)
       const name = fromLatin1(row.slice(prefixes.header.length))
-      if (!isLive(header.expiresAtMs) || !choice.hasKey(name, database)) continue
+      if (header.revision < flushedBefore || !isLive(header.expiresAtMs) || !choice.hasKey(name, database))
+        continue
       counts.keys++
       if (database !== 0 || header.type === 'stream') counts.format ??= 3
       yield* keyLines(own, database, name, header, nowMs)

@@ -50,6 +50,7 @@ export class JobRunner {
   /** The view must not change from here to `end`. */
   start(): void {
     this.rows.forgetGaps()
+    this.keyspace.flushes.reload()
     this.participant.reload(0)
   }
 

@@ -1,4 +1,6 @@
+import type { Flushes } from '../../keyspace/flushes.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { systemRows } from '../../keyspace/rows/rows.ts'
 import { type ChangeRing, changeLimits } from '../../keyspace/watch/changes.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { isGeoObjectRow, isKeyHeader } from './changes.ts'
@@ -13,12 +15,14 @@ interface RowChange {
 /** Holds the changed keys and geo objects of a write back until all of it is applied, so that no watch reads a part. */
 export class WatchedChanges {
   private readonly base: RowStore
+  private readonly flushes: Flushes
   /** Each ring has its own limit, so that too many changes for one do not cause a gap in the other. */
   private readonly keys: HeldChanges | null
   private readonly geoObjects: HeldChanges | null
 
-  constructor(base: RowStore, changes: ChangeRing | null, movements: ChangeRing | null) {
+  constructor(base: RowStore, flushes: Flushes, changes: ChangeRing | null, movements: ChangeRing | null) {
     this.base = base
+    this.flushes = flushes
     this.keys = changes && new HeldChanges(changes)
     this.geoObjects = movements && new HeldChanges(movements)
   }
@@ -31,8 +35,12 @@ export class WatchedChanges {
   /** Must be called before the row changes. Of a key, a ring needs the old row only for a deletion, and only its start. */
   add(row: string, value: Bytes | null, events: string): void {
     const isGeoObject = isGeoObjectRow(row)
-    const held = isGeoObject ? this.geoObjects : isKeyHeader(row) ? this.keys : null
-    if (held === null || held.isOverfull) return
+    const held = isGeoObject
+      ? this.geoObjects
+      : isKeyHeader(row) || row === systemRows.flushed
+        ? this.keys
+        : null
+    if (held === null || held.isOverfull || (value === null && this.flushes.hides(this.base, row))) return
     const old = isGeoObject || value === null ? this.base.get(row, !isGeoObject) : undefined
     if (value === null && old === undefined) return
     held.add({ row, value, events, old: old && Uint8Array.from(old.subarray(0, oldBytesMax)) })

@@ -120,7 +120,7 @@ export class StateMachine {
     this.table = table
     this.participant = new Participant(this.keyspace, this.rows, table, this.events)
     this.operations = new OperationRunner(this.rows, table, this.events, this.participant)
-    this.watched = new WatchedChanges(rows, changes, movements)
+    this.watched = new WatchedChanges(rows, this.keyspace.flushes, changes, movements)
     this.effects = new EffectsApplier({
       base: rows,
       rows: this.rows,
@@ -146,6 +146,7 @@ export class StateMachine {
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
     this.raised = readCount(this.rows, systemRows.raised)
     this.knownExpiry = undefined
+    this.keyspace.flushes.reload()
     this.keyspace.geoObjects.reload()
     this.keyspace.partitions.changed.noteAll()
     this.effects.reload()
@@ -353,6 +354,7 @@ export class StateMachine {
 
   private noteWrite(row: string, value: Bytes | null): void {
     this.noteRow(row, value)
+    if (value === null && this.keyspace.flushes.hides(this.base, row)) return
     this.changes?.note(row, value, this.base)
     this.movements?.note(row, value, this.base)
   }
@@ -370,6 +372,10 @@ export class StateMachine {
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (namespace === partitionCode) this.keyspace.partitions.changed.note(row)
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
+    if (row === systemRows.flushed) {
+      this.keyspace.flushes.reload()
+      this.knownExpiry = undefined
+    }
     this.participant.noteWrite(row, value)
   }
 

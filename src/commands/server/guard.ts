@@ -94,6 +94,6 @@ function isUnchanged(keyspace: Keyspace, key: Bytes, token: number): boolean {
   if (token >= 0) return (keyspace.revisionOf(key) ?? 0) === token
   // Below feature level 4 there are no markers, so a negative token fails, as it does in earlier releases.
   const name = toLatin1(key)
-  // `load` also finds a key that was created and has expired, but is not yet swept.
-  return keyspace.keys.absences.since(name) === -token && keyspace.keys.load(name, false) === undefined
+  // A key that was created and has then expired or was flushed keeps its marker until it is swept.
+  return keyspace.keys.absences.since(name) === -token && !keyspace.keys.hasHeader(name)
 }

@@ -1,5 +1,6 @@
 /** Commands that have no key, and the list of all server and transaction commands. */
 
+import { flushLevel } from '../../keyspace/flushes.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { countExpiring, randomKey } from '../../keyspace/scan.ts'
 import { assert } from '../../lib/assert.ts'
@@ -119,12 +120,9 @@ function parseSeed(text: Uint8Array): number {
   return seed
 }
 
-/** The number of keys that one entry deletes. Their elements are left to the sweep. */
-const keysAtOnce = 2_000
-
 /**
- * Deletes keys in batches until every shard is empty, so that other calls are not blocked for long. Keys written
- * meanwhile are deleted too, so it is meant for a keyspace that receives no writes.
+ * Usually one entry empties a shard (keyspace/flushes.ts). Below feature level 6, and while transactions hold locks there,
+ * an entry deletes only some keys, and the shard gets further ones until it is empty.
  */
 const flushall = write({
   name: 'FLUSHALL',
@@ -154,7 +152,7 @@ const flushall = write({
   },
   run(keyspace) {
     const filled = keyspace.everyDatabase().filter(({ keyCount }) => keyCount > 0)
-    filled[0]?.deleteSome(keysAtOnce)
+    for (const each of keyspace.level >= flushLevel ? filled : filled.slice(0, 1)) each.flush()
     return count(filled.reduce((sum, { keyCount }) => sum + keyCount, 0))
   },
 })
@@ -163,7 +161,7 @@ const flushdb: Command = {
   ...flushall,
   name: 'FLUSHDB',
   summary: 'Deletes the keys of the selected database',
-  run: keyspace => count(keyspace.deleteSome(keysAtOnce)),
+  run: keyspace => count(keyspace.flush()),
 }
 
 function check([option]: readonly Bytes[]): void {

@@ -116,6 +116,7 @@ export class Participant {
     if (namespace === preparedCode) this.locks.note(row.slice(1), value)
     else if (namespace === headerCode && (value === null || this.isSweep))
       this.removals.note(row, this.keyspace.revision)
+    else if (row === systemRows.flushed && !this.isSweep) this.removals.reset(this.keyspace.revision)
   }
 
   // --- The protocol -----------------------------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ import type { RowStore } from './row-store.ts'
  *  'c' groupGeneration             the highest generation of any deleted consumer group (8)
  *  'c' databases                   see database-rows.ts
  *  'c' fences                      version of the fences, see geo/fences.ts
+ *  'c' flushed …                   databases whose keys are deleted but not swept, see flushes.ts
  *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
  *  'c' streams                     deleted streams, see streams/partitions.ts
  *  'd' database(1) …               the rows of a database other than 0, see database-rows.ts
@@ -123,6 +124,7 @@ export const systemRows = {
   chunks: prefixes.clock + 'pieces',
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',
+  flushed: prefixes.clock + 'flushed',
 } as const
 
 /** The type byte of a header. */

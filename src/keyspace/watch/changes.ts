@@ -9,6 +9,7 @@ import {
   expiryOfHeader,
   prefixes,
   revisionOfHeader,
+  systemRows,
   typeBytes,
   typeOfHeader,
   valueOfHeader,
@@ -193,7 +194,11 @@ export class ChangeRing {
 
   /** Records a row write, or a deletion if `value` is null. `rows` is the state before the entry. */
   note(row: string, value: Bytes | null, rows: Pick<RowStore, 'get'>): void {
-    if (namespaceOfRow(row) !== headerCode) return
+    if (namespaceOfRow(row) !== headerCode) {
+      // A flush does not name its keys, so it is like any other write with too many changes.
+      if (row === systemRows.flushed && !this.entry.isSweep) this.forget(this.entry.index)
+      return
+    }
     const { index, timeMs, isSweep } = this.entry
     if (value !== null) {
       // A sweep rewrites the header of a hash without a new revision. That is a change only if fields expired.

@@ -12,6 +12,7 @@ import { requestArgs } from '../../../src/commands/scripts/request.ts'
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { decodeResult } from '../../../src/commands/shared/entry-result.ts'
 import { commands, parseCall } from '../../../src/commands/table.ts'
+import { flushLevel } from '../../../src/keyspace/flushes.ts'
 import { MovementRing } from '../../../src/keyspace/geo/movements.ts'
 import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { prefixes, systemRows } from '../../../src/keyspace/rows/rows.ts'
@@ -46,19 +47,21 @@ class Replica {
   readonly rings = [new ChangeRing(), new MovementRing()] as const
   machine = new StateMachine(this.rows, commands, ...this.rings)
   index = 0
+  level = 5
 
   apply(entry: Bytes, entryTerm = term) {
     return this.machine.apply(++this.index, entry, entryTerm)
   }
 
   run(operations: readonly Operation[], database = 0, use: SessionUse | null = null) {
-    const envelope = { timestampMs: nowMs, session: use, operations, level: 5, isIndependent: true, database }
+    const { level } = this
+    const envelope = { timestampMs: nowMs, session: use, operations, level, isIndependent: true, database }
     return this.apply(encodeEnvelope(envelope))
   }
 
   compute(operations: readonly Operation[], more: Partial<Job> = {}): Effects {
     const { logClockMs, revision } = this.machine
-    const job = { operations, isIndependent: true, database: 0, level: 5, term, nowMs, logClockMs }
+    const job = { operations, isIndependent: true, database: 0, level: this.level, term, nowMs, logClockMs }
     return runJob(
       this.rows,
       commands,
@@ -136,6 +139,30 @@ describe('effects', () => {
         assert.equal(storing.apply(entry!).effects, 'applied')
         assert.deepEqual(storing.state(), running.state())
       })
+
+  const flushes = {
+    'before its writes': [
+      "redis.call('flushdb') redis.call('set', 'k1', 'new') redis.call('del', 'k2')",
+      true,
+    ],
+    'between its writes': [
+      "redis.call('set', 'a', 1) redis.call('flushdb') redis.call('set', 'k1', 'new')",
+      false,
+    ],
+  } as const
+  for (const [name, [body, isGap]] of Object.entries(flushes))
+    it(`of a script that flushes many keys ${name} equal those of the commands`, () => {
+      const [running, storing] = [new Replica(), new Replica()]
+      for (const each of [running, storing]) {
+        each.level = flushLevel
+        each.run([script("for i = 1, 300 do redis.call('set', 'k' .. i, i) end")])
+      }
+      running.run([script(body)], 0, session)
+      storing.apply(storing.entriesOf([script(body)])[0]!)
+      assert.deepEqual(storing.state(), running.state())
+      assert.deepEqual([storing.get('a'), storing.get('k1'), storing.get('k3')], [null, 'new', null])
+      assert.equal(storing.rings[0].start, isGap ? storing.machine.revision : 0)
+    })
 
   it('carry the records of a stream', () => {
     const replica = new Replica()

@@ -109,6 +109,14 @@ describe('CLIENT TRACKING', () => {
     assert.equal(await reader.run('FLUSHALL'), '+OK >2 invalidate _')
   })
 
+  it('invalidates everything after a flush that does not name its keys', async () => {
+    await write(`MSET ${Array.from({ length: 201 }, (_, i) => `{many}${i} 1`).join(' ')}`)
+    const reader = await tracking()
+    await reader.run('GET {many}0')
+    await write('FLUSHDB')
+    assert.match(await reader.upTo('_'), /^>2 invalidate _/)
+  })
+
   it('reports the own write with its reply, or not at all with NOLOOP', async () => {
     const peer = await tracking()
     assert.equal(await peer.run('GET own', 'SET own 1'), `_ +OK ${invalidation('own')}`)
