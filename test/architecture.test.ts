@@ -27,7 +27,7 @@ const allowedImports: Record<string, readonly string[]> = {
   node: ['metadata', 'shard', 'raft', 'ring', 'gossip', 'commands', 'keyspace', 'geometry', 'api', ...base],
   auth: ['api', 'node', 'metadata', 'commands', 'net', ...base],
   peer: ['auth', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
-  backup: ['metadata', 'shard', 'log', 'keyspace', 'api', 'net', ...base],
+  backup: ['metadata', 'shard', 'storage', 'log', 'commands', 'keyspace', 'api', 'net', ...base],
   wire: [
     'auth',
     'node',

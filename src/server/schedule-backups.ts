@@ -1,9 +1,9 @@
 /** Connects scheduled backups (backup/dump/schedule.ts) to a node. */
 
-import { join } from 'node:path'
 import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
 import { compressionField } from '../api/streams/compression.ts'
 import { partitionerField } from '../api/streams/partitioner.ts'
+import { paced } from '../backup/dump/pull.ts'
 import { BackupSchedule } from '../backup/dump/schedule.ts'
 import { kafkaConfigsField } from '../backup/format/manifest.ts'
 import type { Settings } from '../config/table.ts'
@@ -13,24 +13,16 @@ import type { Logger } from '../lib/logger.ts'
 import { compressionOf } from '../metadata/topic-configs.ts'
 import type { Node } from '../node/node.ts'
 import { plainCall } from '../node/ports.ts'
-import { LmdbStateStore } from '../storage/state/lmdb-state.ts'
 
-export function scheduleBackups(
-  settings: Settings,
-  node: Node,
-  log: Logger,
-  dataPath: string,
-): BackupSchedule {
+export function scheduleBackups(settings: Settings, node: Node, log: Logger): BackupSchedule {
   const { copies, streams } = node
   return new BackupSchedule({
     directory: settings.backupDir,
-    work: join(dataPath, 'backup'),
     intervalMs: settings.backupIntervalMs,
     keep: settings.backupKeep,
     reserveBytes: settings.diskReserveBytes,
     clock: systemClock,
     log,
-    openState: async path => new LmdbStateStore({ directory: path, isTemporary: true }),
     isResponsible: () => {
       const { meta, isRestoring } = node.status()
       return meta.leader === node.nodeId && !isRestoring && node.isServing()
@@ -44,8 +36,10 @@ export function scheduleBackups(
         shardCount,
         takeBarrier: () => copies.takeBarrier(),
         copy: (shard, barrier) => copies.create(shard, barrier),
-        read: ({ node: at, id }, part, position, length) =>
+        read: paced(({ node: at, id }, part, position, length) =>
           copies.read(at, { snapshot: id, part, position, length }),
+        ),
+        featureLevel: async () => node.status().level,
         drop: ({ node: at, id }) => copies.drop(at, id),
         streams: async () => {
           // A shard's copy may already have a partition that another node has added.

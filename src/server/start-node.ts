@@ -424,7 +424,7 @@ async function bind(
   if (settings.loggerheadWritePort !== 0)
     await server.listen(settings.host, settings.loggerheadWritePort, 'loggerhead-write')
   if (access.control === null && !haveCertificates) warnOfOpenPorts(settings, log)
-  const backups = settings.backupDir === '' ? null : scheduleBackups(settings, node, log, path)
+  const backups = settings.backupDir === '' ? null : scheduleBackups(settings, node, log)
   if (backups !== null) opened.push(() => backups.close())
   const stop = async () => {
     // The clock's timers do not keep the process alive, and nothing else does once the listeners are closed.

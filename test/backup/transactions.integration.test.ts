@@ -5,7 +5,6 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { readManifest, writeManifest } from '../../src/backup/format/manifest.ts'
-import { readLines } from '../../src/backup/format/shard-file.ts'
 import { backupSubcommand } from '../../src/cli/backup/backup.ts'
 import { restoreSubcommand } from '../../src/cli/backup/restore.ts'
 import { verifySubcommand } from '../../src/cli/cluster/verify.ts'
@@ -16,6 +15,7 @@ import { barrierLimits } from '../../src/node/backup/barrier-copies.ts'
 import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
+import { linesIn } from './backup-lines.ts'
 
 const subcommands = [
   backupSubcommand(async directory => new LmdbStateStore({ directory, isTemporary: true })),
@@ -80,9 +80,9 @@ describe('a backup of a cluster with transactions across shards', () => {
     const [directory, min] = [join(baseDir, name), acknowledged]
     await run(cluster, ['backup', directory, '--full-speed', ...flags])
     const manifest = (await readManifest(directory, 'manifest.json'))!
-    const lines: { key?: string; offset?: number; value: string }[] = []
-    for (const { file } of manifest.shards)
-      for await (const line of readLines(directory, file)) lines.push(JSON.parse(line))
+    const lines: { key?: string; offset?: number; value: string }[] = (await linesIn(directory)).map(line =>
+      JSON.parse(line),
+    )
     const count = Number(lines.find(({ key }) => key === 'count')?.value ?? 0)
     assert.equal(sumOf(lines.filter(({ key }) => key?.startsWith('account:')).map(({ value }) => value)), 0)
     assert.equal(lines.filter(({ offset }) => offset !== undefined).length, count)

@@ -1,3 +1,4 @@
+import { backupFamilies } from './backup-families.ts'
 import { commandFamilies } from './command-families.ts'
 import { diskFamilies } from './disk-families.ts'
 import type { Family } from './family.ts'
@@ -34,4 +35,5 @@ export const families: readonly Family[] = [
   ...scriptFamilies,
   ...textFamilies,
   ...importFamilies,
+  ...backupFamilies,
 ]

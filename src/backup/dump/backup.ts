@@ -1,6 +1,7 @@
 import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { hasCode, isError, RoundhouseError } from '../../errors.ts'
+import { hasCode, isError, RemoteError, RoundhouseError } from '../../errors.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { programVersion } from '../../lib/version.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import {
@@ -8,19 +9,27 @@ import {
   finishedManifest,
   type Manifest,
   manifestName,
+  physicalFormat,
   type RangeEntry,
   readManifest,
+  requireKnownLevel,
   type ShardEntry,
   type StreamEntry,
+  shardName,
   unfinishedName,
   writeManifest,
 } from '../format/manifest.ts'
+import { isOutOfSpace } from '../format/new-file.ts'
 import { writeRanges } from '../format/record-ranges.ts'
 import { checkFiles, takeOver, writeLines } from '../format/shard-file.ts'
+import type { Amounts } from '../progress.ts'
 import { clockOf, densePartitions, dump, everything, revisionOf } from './dump.ts'
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from './pull.ts'
+import { countsOf } from './shard-facts.ts'
+import { Tally } from './tally.ts'
 import { maySplitTransaction } from './transactions.ts'
+import { writeSnapshot } from './write-snapshot.ts'
 
 /** What a backup needs from the cluster. */
 export interface BackupSource {
@@ -35,6 +44,7 @@ export interface BackupSource {
   revisionOf(shard: number): Promise<number>
   drop(copy: CopyOfShard): Promise<void>
   streams(): Promise<readonly StreamEntry[]>
+  featureLevel(): Promise<number>
 }
 
 /** A shard's position at a barrier. */
@@ -45,7 +55,8 @@ interface ShardBarrier {
 
 export interface BackupRun {
   readonly directory: string
-  readonly openState: (directory: string) => Promise<StateStore>
+  /** Writes JSON lines, for which each shard is installed into such a store first. Null for a physical backup. */
+  readonly openState: ((directory: string) => Promise<StateStore>) | null
   readonly signal: AbortSignal
   /**
    * Copies all shards as of one moment. Writes are held briefly, and an interrupted backup starts over. A backup that
@@ -54,10 +65,8 @@ export interface BackupRun {
   readonly hasBarrier: boolean
   /** An earlier complete backup, from which unchanged shards and record files are reused. */
   readonly since: string | null
-  /** A local directory for the shard copies being read. Defaults to a subdirectory of `directory`. */
-  readonly work?: string
   readonly pace: Pace
-  readonly onProgress: (shards: readonly ShardEntry[]) => void
+  readonly onProgress: (amounts: Amounts) => void
   /** Called with the name of each finished file, one at a time. The manifest comes last. */
   readonly onFile?: (name: string) => Promise<void>
 }
@@ -78,11 +87,20 @@ const barriersMax = 3
 /** A shard's copy may have only part of a transaction across shards. */
 class SplitTransaction extends Error {}
 
-/**
- * Writes a backup into a directory. Copies from different moments can disagree about a transaction across shards, so a
- * backup that meets one starts over with a barrier.
- */
+/** Writes a backup into a directory. */
 export async function backUp(source: BackupSource, run: BackupRun): Promise<Manifest> {
+  requireKnownLevel(run.directory, await source.featureLevel())
+  try {
+    return await writeConsistent(source, run)
+  } catch (error) {
+    if (!isOutOfSpace(error) || error instanceof RemoteError) throw error
+    const why = `there is no space for the backup (${(error as Error).message}); free some and run it again`
+    throw new RoundhouseError('BACKUP', { directory: run.directory, why })
+  }
+}
+
+/** Copies from different moments can disagree about a transaction across shards. The backup then starts over with a barrier. */
+async function writeConsistent(source: BackupSource, run: BackupRun): Promise<Manifest> {
   if (!run.hasBarrier)
     try {
       return await writeBackup(source, run)
@@ -109,13 +127,13 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
  */
 async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manifest> {
   const { directory, signal } = run
-  const earlier = run.since === null ? null : await earlierOf(source, run.since)
-  const { started, shards, start_revisions: resumed } = await start(source, directory, run.hasBarrier)
+  const earlier = run.since === null ? null : await earlierOf(source, run, run.since)
+  const { started, shards, start_revisions: resumed } = await start(source, run)
   const barrier = run.hasBarrier ? await source.takeBarrier() : null
   const start_revisions = barrier === null ? (resumed ?? (await revisionsOf(source))) : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
   const facts = {
-    format: 2,
+    format: run.openState === null ? physicalFormat : 2,
     version: programVersion(),
     cluster_id,
     shard_count,
@@ -125,12 +143,13 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
   } as const
   const done = new Map(shards.map(each => [each.shard, each]))
   const inOrder = () => [...done.values()].sort((one, other) => one.shard - other.shard)
-  const { work = join(directory, workName) } = run
+  const work = join(directory, workName)
   await rm(work, { recursive: true, force: true })
-  await mkdir(work, { recursive: true, mode: 0o700 })
-  const puller = new Puller(await run.openState(work), work)
+  if (run.openState !== null) await mkdir(work, { mode: 0o700 })
+  const puller = run.openState && new Puller(await run.openState(work), work)
+  const tally = new Tally(shard_count, run.onProgress)
   try {
-    run.onProgress(inOrder())
+    for (const entry of shards) tally.skip(entry)
     const waiting = Array.from({ length: shard_count }, (_, shard) => shard).filter(each => !done.has(each))
     // Progress is written sequentially, so a later list always includes an earlier one.
     let noting = Promise.resolve()
@@ -144,11 +163,10 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
           barrier: barrier?.shards[shard] ?? null,
           startRevision: start_revisions?.[shard] ?? null,
         }
-        const entry =
-          (barrier === null ? await unchanged(source, earlier, shard, ofAll) : null) ??
-          (await backUpShard(source, puller, ofAll, shard, moment, earlier))
+        const old = barrier === null ? await unchanged(source, earlier, shard, ofAll) : null
+        if (old !== null) tally.skip(old)
+        const entry = old ?? (await backUpShard(source, { ...ofAll, puller, earlier, tally }, shard, moment))
         done.set(shard, entry)
-        run.onProgress(inOrder())
         noting = noting.then(async () => {
           const shards = inOrder()
           await writeManifest(directory, unfinishedName, { ...facts, finished: null, streams: [], shards })
@@ -165,10 +183,12 @@ async function writeBackup(source: BackupSource, run: BackupRun): Promise<Manife
     await Promise.all(takers)
     if (failed.signal.aborted) throw failed.signal.reason
   } finally {
-    await puller.close()
+    await puller?.close()
   }
   const finished = new Date().toISOString()
-  const manifest = { ...facts, finished, streams: await source.streams(), shards: inOrder() }
+  // The level never decreases, so no copy has rows of a higher one.
+  const level = run.openState === null ? { feature_level: await source.featureLevel() } : {}
+  const manifest = { ...facts, ...level, finished, streams: await source.streams(), shards: inOrder() }
   // An interrupted run may have split a shard's records at different offsets.
   const retained = new Set([unfinishedName, ...manifest.shards.flatMap(filesOf).map(({ file }) => file)])
   for (const name of await readdir(directory))
@@ -183,12 +203,16 @@ function revisionsOf(source: BackupSource): Promise<number[]> {
   return Promise.all(Array.from({ length: source.shardCount }, (_, shard) => source.revisionOf(shard)))
 }
 
-/** Throws BACKUP or CORRUPT. */
-async function earlierOf({ clusterId, shardCount }: BackupSource, directory: string): Promise<Earlier> {
-  const { cluster_id, shard_count, shards } = await finishedManifest(directory)
-  if (cluster_id !== clusterId || shard_count !== shardCount)
+const hasSameForm = ({ format }: Manifest, run: BackupRun) =>
+  (format === physicalFormat) === (run.openState === null)
+
+/** Returns null if only one of the two backups is physical. Throws BACKUP or CORRUPT. */
+async function earlierOf(source: BackupSource, run: BackupRun, directory: string): Promise<Earlier | null> {
+  const manifest = await finishedManifest(directory)
+  if (manifest.cluster_id !== source.clusterId || manifest.shard_count !== source.shardCount)
     throw new RoundhouseError('BACKUP', { directory, why: 'it contains a backup of another cluster' })
-  return { directory, shards: new Map(shards.map(each => [each.shard, each])) }
+  if (!hasSameForm(manifest, run)) return null
+  return { directory, shards: new Map(manifest.shards.map(each => [each.shard, each])) }
 }
 
 /** Reuses the shard's files from the earlier backup. Returns null if the shard has changed or a file is damaged. */
@@ -208,9 +232,9 @@ async function unchanged(
 /** Accepts a new directory, or one with an interrupted backup of this cluster, which is resumed if it is recent. */
 async function start(
   { clusterId, shardCount }: BackupSource,
-  directory: string,
-  hasBarrier: boolean,
+  run: BackupRun,
 ): Promise<Pick<Manifest, 'started' | 'shards' | 'start_revisions'>> {
+  const { directory, hasBarrier } = run
   const reject = (why: string) => new RoundhouseError('BACKUP', { directory, why })
   await mkdir(directory, { recursive: true, mode: 0o700 }).catch((error: Error) => {
     throw reject(error.message)
@@ -232,7 +256,7 @@ async function start(
     throw reject('it contains an unfinished backup of another cluster; choose a new directory')
   const isOld = Date.now() - Date.parse(unfinished.started) > resumeMsMax
   const { started, start_revisions } = unfinished
-  if (isOld || hasBarrier || start_revisions === undefined) return fresh
+  if (isOld || hasBarrier || start_revisions === undefined || !hasSameForm(unfinished, run)) return fresh
   const signal = new AbortController().signal
   const retained: ShardEntry[] = []
   for (const shard of unfinished.shards)
@@ -246,25 +270,26 @@ async function start(
 
 /** Whether a file with this name can be part of a backup. */
 export const isOurs = (name: string) =>
-  /^((shard-\d{4}|records(-\d+){3})\.jsonl\.gz|unfinished\.json|manifest\.json)(\.new)?$/.test(name)
+  /^((shard-\d{4}|records(-\d+)+)\.(blocks|jsonl\.gz)|unfinished\.json|manifest\.json)(\.new)?$/.test(name)
+
+interface ShardRun extends BackupRun {
+  /** Null for a physical backup. */
+  readonly puller: Puller | null
+  readonly earlier: Earlier | null
+  readonly tally: Tally
+}
 
 async function backUpShard(
   source: BackupSource,
-  puller: Puller,
-  { directory, signal, pace }: BackupRun,
+  { directory, signal, pace, puller, earlier, tally }: ShardRun,
   shard: number,
   {
     barrier,
     startRevision,
   }: { readonly barrier: ShardBarrier | null; readonly startRevision: number | null },
-  since: Earlier | null,
 ): Promise<ShardEntry> {
   await pace(0)
   const copy = await source.copy(shard, barrier)
-  await pace(0)
-  // The catalog is read after the copy, so it includes the stream of every partition in the copy.
-  const streams = new Map((await source.streams()).map(({ id, name }) => [id, name]))
-  const file = `shard-${String(shard).padStart(4, '0')}.jsonl.gz`
   let isDropped = false
   const drop = async () => {
     if (isDropped) return
@@ -272,34 +297,51 @@ async function backUpShard(
     // A failure is harmless, because a node discards unread copies on its own.
     await source.drop(copy).catch(() => undefined)
   }
+  const checkFacts = (rows: RowStore) => {
+    if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
+  }
+  const entryOf = (rows: RowStore) => ({
+    shard,
+    index: copy.index,
+    revision: revisionOf(rows),
+    time: new Date(clockOf(rows)).toISOString(),
+  })
+  const read: ReadCopy = async (...range) => {
+    const bytes = await source.read(...range)
+    tally.advance(bytes.length)
+    return bytes
+  }
   try {
-    return await puller.with(shard, copy, source.read, async rows => {
-      await drop()
-      if (maySplitTransaction(rows, startRevision)) throw new SplitTransaction()
-      await pace(0)
-      const earlier = since && { directory: since.directory, ranges: since.shards.get(shard)?.ranges ?? [] }
-      const ranges: RangeEntry[] = []
-      for (const partition of densePartitions(rows, streams))
-        ranges.push(...(await writeRanges(partition, { directory, signal, pace, earlier })))
-      const counts = { keys: 0, places: 0, records: 0, groups: 0 }
-      const written = await writeLines(
+    tally.start(copy.parts)
+    await pace(0)
+    // The catalog is read after the copy, so it includes the stream of every partition in the copy.
+    const streams = new Map((await source.streams()).map(({ id, name }) => [id, name]))
+    const old = earlier?.shards.get(shard)
+    if (puller === null) {
+      const { facts, ...written } = await writeSnapshot(shard, copy, {
         directory,
-        file,
-        dump(rows, streams, counts, everything, ranges),
         signal,
         pace,
-      )
-      const time = new Date(clockOf(rows)).toISOString()
-      return {
-        shard,
-        file,
-        ...written,
-        index: copy.index,
-        revision: revisionOf(rows),
-        time,
-        ...counts,
-        ranges,
-      }
+        read,
+        earlier: earlier && { directory: earlier.directory, parts: old?.snapshot?.parts ?? [] },
+        onReused: bytes => tally.advance(bytes),
+        checkFacts,
+      })
+      return { ...entryOf(facts), ...countsOf(facts, streams), ...written }
+    }
+    return await puller.with(shard, copy, read, async rows => {
+      await drop()
+      checkFacts(rows)
+      await pace(0)
+      const before = earlier && { directory: earlier.directory, ranges: old?.ranges ?? [] }
+      const ranges: RangeEntry[] = []
+      for (const partition of densePartitions(rows, streams))
+        ranges.push(...(await writeRanges(partition, { directory, signal, pace, earlier: before })))
+      const counts = { keys: 0, places: 0, records: 0, groups: 0 }
+      const file = `shard-${shardName(shard)}.jsonl.gz`
+      const lines = dump(rows, streams, counts, everything, ranges)
+      const written = await writeLines(directory, file, lines, signal, pace)
+      return { ...entryOf(rows), ...counts, file, ...written, ranges }
     })
   } finally {
     await drop()
@@ -311,12 +353,11 @@ export async function verifyBackup(
   directory: string,
   manifest: Manifest,
   signal: AbortSignal,
-  onProgress: (done: number) => void,
+  onRead: (bytes: number) => void,
 ): Promise<ReadonlyMap<number, string>> {
   const damaged = new Map<number, string>()
-  for (const [i, entry] of manifest.shards.entries()) {
-    onProgress(i)
-    await checkFiles(directory, entry, signal).catch((error: Error) => {
+  for (const entry of manifest.shards) {
+    await checkFiles(directory, entry, signal, onRead).catch((error: Error) => {
       signal.throwIfAborted()
       damaged.set(entry.shard, error.message)
     })

@@ -18,16 +18,29 @@ export type ReadCopy = (copy: CopyOfShard, part: string, position: number, lengt
 
 const bytesPerSecondMax = 1024 ** 3
 
+/** Slows the reads down while the cluster is busy, as a new replica does. */
+export function paced(read: ReadCopy): ReadCopy {
+  const pace = new PullPace(systemClock, bytesPerSecondMax)
+  return async (copy, part, position, length) => {
+    // The clock's timers do not keep the process alive.
+    const alive = setInterval(() => {}, 60_000)
+    await pace.turn(length)
+    clearInterval(alive)
+    const startedMs = systemClock.now()
+    const bytes = await read(copy, part, position, length)
+    pace.note(systemClock.now() - startedMs)
+    return bytes
+  }
+}
+
 /**
  * Fetches shard copies the way a new replica does: in chunks, with each part verified and installed into a local state
- * store. The store provides the rows in order and needs no more memory than a node. Reads slow down when the cluster is
- * busy.
+ * store. The store provides the rows in order and needs no more memory than a node.
  */
 export class Puller {
   private readonly state: StateStore
   private readonly directory: string
-  private readonly pace = new PullPace(systemClock, bytesPerSecondMax)
-  /** Keeps the process alive. The clock's timers and the store's workers do not, so it would exit while waiting for them. */
+  /** Keeps the process alive. The store's workers do not, so it would exit while waiting for them. */
   private readonly alive = setInterval(() => {}, 60_000)
 
   /** The puller owns the store and the directory until `close`. */
@@ -50,10 +63,7 @@ export class Puller {
       const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
       for (let wanted = staged.next(); wanted !== null; wanted = staged.next()) {
         const { part, position, length } = wanted
-        await this.pace.turn(length)
-        const startedMs = systemClock.now()
         staged.write(part, position, await read(copy, part, position, length))
-        this.pace.note(systemClock.now() - startedMs)
       }
       await staged.verify()
       await staged.install()

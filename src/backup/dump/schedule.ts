@@ -4,7 +4,6 @@ import { type Clock, sleep } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import { freeBytes } from '../../log/free-bytes.ts'
 import type { BackupRecord } from '../../metadata/metadata.ts'
-import type { StateStore } from '../../shard/ports.ts'
 import { bytesOf, type Manifest, manifestName, readManifest, unfinishedName } from '../format/manifest.ts'
 import { type BackupSource, backUp } from './backup.ts'
 import { sharingThread } from './pace.ts'
@@ -16,8 +15,6 @@ import { sharingThread } from './pace.ts'
  */
 export interface ScheduleOptions {
   readonly directory: string
-  /** A local directory for shard copies. */
-  readonly work: string
   readonly intervalMs: number
   /** The number of complete backups to keep. */
   readonly keep: number
@@ -25,7 +22,6 @@ export interface ScheduleOptions {
   readonly reserveBytes: number
   readonly clock: Clock
   readonly log: Logger
-  readonly openState: (directory: string) => Promise<StateStore>
   /** Whether this node should take backups now. */
   readonly isResponsible: () => boolean
   /** The latest backup started by any node, or null. */
@@ -76,7 +72,7 @@ export class BackupSchedule {
   }
 
   private async run(): Promise<void> {
-    const { directory, work, clock, log, openState, note } = this.options
+    const { directory, clock, log, note } = this.options
     const startedMs = Math.floor(clock.wall())
     const name = new Date(startedMs).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
     const path = join(directory, name)
@@ -89,8 +85,7 @@ export class BackupSchedule {
       this.requireFreeSpace(complete.at(-1)?.manifest ?? null)
       manifest = await backUp(source, {
         directory: path,
-        work,
-        openState,
+        openState: null,
         signal: this.stop.signal,
         hasBarrier: false,
         pace: sharingThread(),

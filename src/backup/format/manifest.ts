@@ -3,8 +3,10 @@ import { open, readFile, rename } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
+import { supportedLevel } from '../../commands/machine/release.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { TopicConfigs } from '../../metadata/topic-configs.ts'
+import type { SnapshotPart } from '../../shard/ports.ts'
 
 /**
  * The manifest lists the files of a backup directory and their checksums.
@@ -12,14 +14,19 @@ import type { TopicConfigs } from '../../metadata/topic-configs.ts'
  * ```
  *  manifest.json     written last; a backup without it is incomplete
  *  unfinished.json   the same format, for the finished shards; an interrupted backup resumes from it
- *  shard-0017.jsonl.gz   lines (lines.ts)
+ *
+ *  shard-0017.blocks, records-0017-….blocks   a physical backup: the shard's snapshot (snapshot-file.ts); format 6
+ *
+ *  shard-0017.jsonl.gz   a backup in JSON lines (lines.ts); formats 1 to 5
  *  records-3-0-500.jsonl.gz   records of stream 3, partition 0, from offset 500 (record-ranges.ts); since format 2
  * ```
  * A manifest starts with the checksum of its own content.
  */
 export interface Manifest {
-  /** A backup has format 3 or higher only if its content needs it, so that earlier releases can restore all others. */
-  readonly format: 1 | 2 | 3 | 4 | 5
+  /** JSON lines have format 3 to 5 only if their content needs it, so that earlier releases can restore all others. */
+  readonly format: 1 | 2 | 3 | 4 | 5 | typeof physicalFormat
+  /** The cluster's feature level at the end of a physical backup, which says what kinds of rows it can contain. */
+  readonly feature_level?: number
   /** The version of the program that wrote the backup. Present since format 2. */
   readonly version?: string
   readonly cluster_id: string
@@ -34,6 +41,8 @@ export interface Manifest {
   readonly streams: readonly StreamEntry[]
   readonly shards: readonly ShardEntry[]
 }
+
+export const physicalFormat = 6
 
 export interface StreamEntry {
   readonly name: string
@@ -69,9 +78,24 @@ export interface RangeEntry extends FileEntry {
   readonly last: string
 }
 
+/** A file with the bytes of a part from the end of the previous piece up to `end`. */
+export interface PieceEntry extends FileEntry {
+  readonly end: number
+  /** The CRC of the part's first `end` bytes. */
+  readonly crc: number
+}
+
+export interface PartEntry extends SnapshotPart {
+  readonly pieces?: readonly PieceEntry[]
+  /** The position in the shard's file of the bytes that follow the pieces. */
+  readonly at: number
+}
+
 export interface ShardEntry extends FileEntry {
   readonly shard: number
-  /** The record files that the shard's file refers to. */
+  /** Present in a physical backup. */
+  readonly snapshot?: { readonly term: number; readonly parts: readonly PartEntry[] }
+  /** The record files that the shard's lines refer to. */
   readonly ranges?: readonly RangeEntry[]
   /** The index, revision and time of the last committed entry in the copy. */
   readonly index: number
@@ -91,7 +115,17 @@ export interface ShardEntry extends FileEntry {
 export const databasesOf = (shards: readonly ShardEntry[]) =>
   shards.flatMap(({ databases = [] }) => databases)
 
-export const filesOf = (shard: ShardEntry): readonly FileEntry[] => [...(shard.ranges ?? []), shard]
+export const filesOf = (shard: ShardEntry): readonly FileEntry[] => [
+  ...(shard.ranges ?? shard.snapshot?.parts.flatMap(({ pieces = [] }) => pieces) ?? []),
+  shard,
+]
+
+/** The shard's number in file names. */
+export const shardName = (shard: number) => String(shard).padStart(4, '0')
+
+/** The size by which progress is measured: that of the snapshot, or of the files of lines. */
+export const sizeOf = (shard: ShardEntry) =>
+  (shard.snapshot?.parts ?? filesOf(shard)).reduce((sum, { bytes }) => sum + bytes, 0)
 
 export const bytesOf = (shards: readonly ShardEntry[]) =>
   shards.flatMap(filesOf).reduce((sum, { bytes }) => sum + bytes, 0)
@@ -116,6 +150,7 @@ export async function writeManifest(directory: string, name: string, given: Mani
 }
 
 function formatOf({ format, streams, shards }: Manifest): number {
+  if (format === physicalFormat) return format
   if (streams.some(({ kafka_configs }) => kafka_configs !== undefined)) return 5
   if (streams.some(({ partitioner }) => partitioner !== undefined)) return 4
   return shards.reduce<number>((highest, shard) => Math.max(highest, shard.format ?? 0), format)
@@ -148,12 +183,22 @@ export async function readManifest(directory: string, name: string): Promise<Man
   const backup = given?.backup
   if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
     throw corrupt('checksum mismatch')
-  if (![1, 2, 3, 4, 5].includes(backup.format))
+  if (![1, 2, 3, 4, 5, physicalFormat].includes(backup.format))
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to 5; use a newer release`,
+      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to ${physicalFormat}; use a newer release`,
     })
+  requireKnownLevel(directory, backup.feature_level ?? 0)
   return backup
+}
+
+/** Rows of a later release could be misread. Throws BACKUP. */
+export function requireKnownLevel(directory: string, level: number): void {
+  if (level > supportedLevel)
+    throw new RoundhouseError('BACKUP', {
+      directory,
+      why: `the data has feature level ${level}, but this release supports only up to ${supportedLevel}; use a newer release`,
+    })
 }
 
 /** The manifest of a complete backup. Throws BACKUP if the directory has no backup or an unfinished one. */

@@ -1,13 +1,14 @@
 import { createHash } from 'node:crypto'
-import { createReadStream, createWriteStream } from 'node:fs'
-import { copyFile, link, open, rename, rm } from 'node:fs/promises'
+import { createReadStream } from 'node:fs'
+import { copyFile, link, open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { Readable, Transform } from 'node:stream'
+import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { RoundhouseError } from '../../errors.ts'
 import type { Pace } from '../dump/pace.ts'
 import { type FileEntry, filesOf, type ShardEntry } from './manifest.ts'
+import { writeNewFile } from './new-file.ts'
 
 /** A shard's lines in a compressed file. The checksum covers the bytes on disk. */
 
@@ -21,27 +22,17 @@ export async function writeLines(
   signal: AbortSignal,
   pace: Pace,
 ): Promise<Pick<FileEntry, 'bytes' | 'sha256'>> {
-  const path = join(directory, file)
-  const sum = createHash('sha256')
-  let bytes = 0
-  const summed = new Transform({
-    transform(chunk: Buffer, _, done) {
-      sum.update(chunk)
-      bytes += chunk.length
-      done(null, chunk)
-    },
-  })
-  const out = createWriteStream(`${path}.new`, { mode: 0o600 })
-  await pipeline(
-    Readable.from(blocks(lines, pace)),
-    createGzip({ level: 1, chunkSize: blockChars }),
-    summed,
-    out,
-    { signal },
+  const { bytes, sha256 } = await writeNewFile(directory, file, out =>
+    pipeline(
+      Readable.from(blocks(lines, pace)),
+      createGzip({ level: 1, chunkSize: blockChars }),
+      async (chunks: AsyncIterable<Buffer>) => {
+        for await (const chunk of chunks) await out.write(chunk)
+      },
+      { signal },
+    ),
   )
-  await syncFile(`${path}.new`)
-  await rename(`${path}.new`, path)
-  return { bytes, sha256: sum.digest('hex') }
+  return { bytes, sha256 }
 }
 
 async function syncFile(path: string): Promise<void> {
@@ -90,11 +81,21 @@ export async function takeOver(
 }
 
 /** Throws CORRUPT, with the file name, if one of the shard's files differs from what was written. */
-export async function checkFiles(directory: string, shard: ShardEntry, signal: AbortSignal): Promise<void> {
-  for (const file of filesOf(shard)) await checkFile(directory, file, signal)
+export async function checkFiles(
+  directory: string,
+  shard: ShardEntry,
+  signal: AbortSignal,
+  onRead?: (bytes: number) => void,
+): Promise<void> {
+  for (const file of filesOf(shard)) await checkFile(directory, file, signal, onRead)
 }
 
-async function checkFile(directory: string, entry: FileEntry, signal: AbortSignal): Promise<void> {
+async function checkFile(
+  directory: string,
+  entry: FileEntry,
+  signal: AbortSignal,
+  onRead?: (bytes: number) => void,
+): Promise<void> {
   const path = join(directory, entry.file)
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: path, what })
   const sum = createHash('sha256')
@@ -103,6 +104,7 @@ async function checkFile(directory: string, entry: FileEntry, signal: AbortSigna
     for await (const chunk of createReadStream(path, { signal, highWaterMark: 1024 * 1024 })) {
       sum.update(chunk as Buffer)
       bytes += (chunk as Buffer).length
+      onRead?.((chunk as Buffer).length)
     }
   } catch (error) {
     if (signal.aborted) throw error

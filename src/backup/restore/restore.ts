@@ -6,8 +6,8 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
 import type { TopicConfigs } from '../../metadata/topic-configs.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
-import { databasesOf, type Manifest, type StreamEntry } from '../format/manifest.ts'
-import { readLines } from '../format/shard-file.ts'
+import { databasesOf, type Manifest, type StreamEntry, sizeOf } from '../format/manifest.ts'
+import { BackupReader } from './backup-reader.ts'
 import { type Selection, WriteBack, type WriteTarget, type WrittenCounts } from './write-back.ts'
 
 export interface RestoreTarget extends WriteTarget {
@@ -51,7 +51,8 @@ export interface RestoreOptions {
   readonly as: string | null
   readonly overwrite: boolean
   readonly signal: AbortSignal
-  readonly onProgress: (filesDone: number) => void
+  /** Called with each further share of the shards' `sizeOf` that is done. */
+  readonly onProgress: (bytes: number) => void
 }
 
 /**
@@ -135,12 +136,19 @@ export async function restore(
   const ends = new Map<string, number>()
   // Finished files are read again, but only for their groups and partition ends.
   const files = [...manifest.shards]
+  const reader = new BackupReader(directory, signal)
+  const names = new Map(streams.map(({ id, name }) => [id, name]))
+  const wantedData = {
+    hasKey: (_: unknown, database: number) => wanted.hasKeysIn(database),
+    hasOthers: wanted.isAll,
+  }
+  const othersOnly = { ...wantedData, hasKey: () => false }
   let noting = Promise.resolve()
   let failure: unknown = null
   const take = async () => {
     for (let next = files.shift(); next !== undefined && failure === null; next = files.shift()) {
       signal.throwIfAborted()
-      const { shard, file } = next
+      const { shard } = next
       const isDone = done.has(shard)
       const writer = new WriteBack(
         target,
@@ -149,13 +157,13 @@ export async function restore(
         overwrite || wanted.isAll ? 'replace' : 'new',
         counts,
       )
-      await writer.write(interruptible(readLines(directory, file), signal))
+      await reader.withLines(next, names, isDone ? othersOnly : wantedData, lines => writer.write(lines))
+      options.onProgress(sizeOf(next))
       groups.push(...writer.groups)
       fences.push(...writer.fences)
       for (const [partition, end] of writer.ends) ends.set(partition, end)
       if (isDone) continue
       done.add(shard)
-      options.onProgress(done.size)
       noting = noting.then(() => note())
       await noting
     }
@@ -167,6 +175,7 @@ export async function restore(
       }),
     ),
   )
+  await reader.close()
   if (failure !== null) throw failure
   for (const group of groups) await restoreGroup(group, target, ids, ends)
   await restoreFences(fences, target, true)
@@ -187,13 +196,6 @@ export function regainsRetention(
 ): boolean {
   if (!('retention.ms' in configs || 'retention.bytes' in configs)) return false
   return retention_ms === null ? retention_bytes !== null : Date.now() < Date.parse(started) + retention_ms
-}
-
-async function* interruptible(lines: AsyncIterable<string>, signal: AbortSignal): AsyncGenerator<string> {
-  for await (const line of lines) {
-    if (signal.aborted) throw signal.reason
-    yield line
-  }
 }
 
 /** The selected keys and streams, and their names in the target cluster. */

@@ -8,6 +8,7 @@ import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
+import { paced, type ReadCopy } from '../../backup/dump/pull.ts'
 import {
   bytesOf,
   finishedManifest,
@@ -15,6 +16,7 @@ import {
   type Manifest,
   type StreamEntry,
 } from '../../backup/format/manifest.ts'
+import { isOutOfSpace } from '../../backup/format/new-file.ts'
 import { type ArchiveWriter, openArchive, unpack } from '../../backup/format/tar.ts'
 import { isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
@@ -25,7 +27,6 @@ import type { StateStore } from '../../shard/ports.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
-import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import {
   exitCodes,
@@ -36,6 +37,7 @@ import {
   type Subcommand,
   UsageError,
 } from '../core/shell.ts'
+import { ByteBar } from './byte-bar.ts'
 
 /** Opens a temporary state store in the given directory. */
 export type OpenCopies = (directory: string) => Promise<StateStore>
@@ -67,6 +69,13 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
       describe: 'An earlier backup whose unchanged files are reused and take no extra space',
       elsewhere: ['incremental', 'base', 'parent'],
     },
+    format: {
+      kind: 'text',
+      describe:
+        'physical holds the shards as nodes store them; jsonl is much slower, but other tools can read it',
+      choices: ['physical', 'jsonl'],
+      fallback: 'physical',
+    },
     barrier: {
       kind: 'boolean',
       describe: 'Copy all shards as of one moment; holds writes for up to two seconds',
@@ -75,7 +84,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     'full-speed': {
       kind: 'boolean',
       describe:
-        'Do not pause while this machine is busy; finishes sooner but slows down nodes on the same machine',
+        'Do not pause while this machine or the cluster is busy; finishes sooner but slows down clients',
     },
     ...outputOption,
     ...connectionOptions,
@@ -98,29 +107,26 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     if (verified !== undefined) return await withBackup(verified, shell, found => verify(found, input, shell))
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
-    const progress = new ProgressBar(shell.stderr, 'backup', 'shards')
+    const progress = new ByteBar(shell.stderr, 'backup')
     const isPiped = directory === '-'
     if (isPiped && shell.stdout.isTerminal)
       throw new UsageError(['-: standard output is a terminal; redirect it to a file or a pipe'])
     const path = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
     try {
-      const source = await sourceOf(nodes)
+      const isFullSpeed = input.options['full-speed'] === true
+      const source = await sourceOf(nodes, isFullSpeed)
       const archive = isPiped ? await archiveOn(shell.stdout) : null
       const hasBarrier = input.options.barrier === true
       const manifest = await backUp(source, {
         directory: path,
-        openState,
+        openState: input.options.format === 'jsonl' ? openState : null,
         signal: shell.signal,
         hasBarrier,
         // Nodes buffer new writes in memory until a barrier's shards are copied, so such a backup must not pause.
-        pace: hasBarrier || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
+        pace: hasBarrier || isFullSpeed ? fullSpeed : sharingMachine(),
         since: input.options.since === undefined ? null : String(input.options.since),
         ...(archive === null ? {} : { onFile: name => moveInto(archive, path, name) }),
-        onProgress: shards => {
-          if (!shell.stderr.isTerminal) return
-          const detail = bytesText(bytesOf(shards))
-          progress.show({ done: shards.length, total: source.shardCount, detail })
-        },
+        onProgress: progress.show,
       })
       progress.stop()
       await archive?.finish()
@@ -159,7 +165,11 @@ export async function withBackup<Result>(
     throw new UsageError(['-: a backup is expected on standard input'])
   const path = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
   try {
-    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, path, isOurs)
+    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, path, isOurs).catch((error: Error) => {
+      if (!isOutOfSpace(error)) throw error
+      const why = `there is no space to unpack the archive (${error.message}); set TMPDIR to a larger disk`
+      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+    })
     return await use(path)
   } catch (error) {
     throw named(error, path, '-')
@@ -181,12 +191,15 @@ function named(error: unknown, directory: string, name: string): unknown {
 /** Lists damaged files and exits with status 1 if there are any. */
 async function verify(directory: string, input: Input, shell: Shell): Promise<number> {
   const manifest = await finishedManifest(directory)
-  const progress = new ProgressBar(shell.stderr, 'verify', 'files')
+  const progress = new ByteBar(shell.stderr, 'verify')
   const total = manifest.shards.length
   try {
-    const damaged = await verifyBackup(directory, manifest, shell.signal, done => {
-      if (shell.stderr.isTerminal) progress.show({ done, total, detail: '' })
-    })
+    const damaged = await verifyBackup(
+      directory,
+      manifest,
+      shell.signal,
+      progress.toward(bytesOf(manifest.shards)),
+    )
     progress.stop()
     if (damaged.size === 0) {
       report(shell.stdout, input.options.output === 'json', manifest, 'verified')
@@ -222,8 +235,13 @@ function report(output: Output, isJson: boolean, manifest: Manifest, description
   output.write(`${description}: ${contents.join(', ')}; ${size}, started ${started}${held}\n`)
 }
 
-export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
+export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<BackupSource> {
   const { clusterId, shards } = await fetchStatus(nodes)
+  const read: ReadCopy = ({ node: nodeId, id: copyId }, part, position, length) =>
+    withRetries(nodes, async () => {
+      const request = { nodeId, copyId, part, position: BigInt(position), length }
+      return (await nodes.call('read', AdminClient, admin => admin.readCopy, request)).bytes
+    })
   return {
     clusterId,
     shardCount: shards.length,
@@ -260,11 +278,8 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
           parts: found.parts.map(({ name, bytes, crc32 }) => ({ name, bytes: Number(bytes), crc: crc32 })),
         }
       }),
-    read: ({ node: nodeId, id: copyId }, part, position, length) =>
-      withRetries(nodes, async () => {
-        const request = { nodeId, copyId, part, position: BigInt(position), length }
-        return (await nodes.call('read', AdminClient, admin => admin.readCopy, request)).bytes
-      }),
+    read: isFullSpeed ? read : paced(read),
+    featureLevel: async () => (await fetchStatus(nodes)).featureLevel,
     revisionOf: async shard => {
       // Any key of the shard works, because the response carries the shard's revision.
       const key = `{${tagOfSlot(slotsOfShard(shard, shards.length).from)}}`

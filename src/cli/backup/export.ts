@@ -9,10 +9,17 @@ import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
 import { Puller } from '../../backup/dump/pull.ts'
 import { ExportFile } from '../../backup/format/export-file.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
-import { kafkaConfigsField } from '../../backup/format/manifest.ts'
-import { connectionOptions, parseDatabase, withNodes } from '../core/connection.ts'
-import type { Output, Subcommand } from '../core/shell.ts'
-import { type OpenCopies, sourceOf } from './backup.ts'
+import {
+  finishedManifest,
+  kafkaConfigsField,
+  physicalFormat,
+  type StreamEntry,
+} from '../../backup/format/manifest.ts'
+import { BackupReader } from '../../backup/restore/backup-reader.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { connectionOptions, type Nodes, parseDatabase, withNodes } from '../core/connection.ts'
+import { exitCodes, type Input, type Output, type Shell, type Subcommand } from '../core/shell.ts'
+import { type OpenCopies, sourceOf, withBackup } from './backup.ts'
 
 const blockChars = 256 * 1024
 
@@ -30,74 +37,141 @@ export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
       isFile: true,
       describe: 'Write to this new file; run the command again to resume after an interruption',
     },
+    from: {
+      kind: 'text',
+      isFile: true,
+      describe: 'Read this backup instead of a cluster, or - for an archive on standard input',
+      elsewhere: ['backup'],
+    },
     ...connectionOptions,
   },
   examples: [
     ['export --prefix user: > users.jsonl', 'writes a file that `import` can read'],
     ['export --stream orders | jq -r .value', 'prints the values in a stream'],
+    ['export --from /mnt/backups/monday --prefix user:7', 'reads a backup; needs no cluster'],
   ],
   notes:
     'Each shard is copied as of one committed entry, and needs temporary space in TMPDIR. With TLS, the export requires an\n' +
     'admin certificate. docs/reference/backup-format.md describes the lines.',
-  run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
-      const list = (name: string) => [input.options[name] ?? []].flat().map(String)
-      const [prefixes, names] = [list('prefix').map(each => Buffer.from(each)), list('stream')]
-      const databases = list('database').map(each => parseDatabase(each, '--database'))
-      const isAll = prefixes.length + names.length + databases.length === 0
-      const hasPrefix = (key: Uint8Array) => prefixes.some(each => each.equals(key.subarray(0, each.length)))
-      const choice: DumpChoice = {
-        hasKey: (key, database) =>
-          databases.length === 0
-            ? isAll || hasPrefix(key)
-            : databases.includes(database) && (prefixes.length === 0 || hasPrefix(key)),
-        hasOthers: isAll,
-      }
-      const source = await sourceOf(nodes)
-      const subject = JSON.stringify([source.clusterId, list('prefix'), names, ...databases])
-      const file =
-        input.options.file === undefined ? null : await ExportFile.open(String(input.options.file), subject)
-      const output = file ?? shell.stdout
-      const reported = new Set(file?.started.streams)
-      const work = await mkdtemp(join(tmpdir(), 'roundhouse-export-'))
-      const puller = new Puller(await openState(work), work)
-      try {
-        for (let shard = file?.started.shard ?? 0; shard < source.shardCount; shard++) {
-          shell.signal.throwIfAborted()
-          const copy = await source.copy(shard, null)
-          const streams = (await source.streams()).filter(({ name }) => isAll || names.includes(name))
-          const fresh = streams.filter(({ name }) => reported.size < reported.add(name).size)
-          const heads = fresh.map(({ name, partitions, partitioner, compact_after_ms, kafka_configs }) =>
-            JSON.stringify({
-              stream: name,
-              partitions,
-              ...(compact_after_ms === null ? {} : { compact_after_ms }),
-              ...partitionerField(partitioner),
-              ...kafkaConfigsField(kafka_configs),
-            } satisfies StreamLine),
-          )
-          await write(output, heads, shell.signal)
-          const ids = new Map(streams.map(({ id, name }) => [id, name]))
-          const counts = { keys: 0, places: 0, records: 0, groups: 0 }
-          await puller.with(shard, copy, source.read, async rows => {
-            await source.drop(copy).catch(() => undefined)
-            await write(output, dump(rows, ids, counts, choice), shell.signal)
-          })
-          await file?.reached({ shard: shard + 1, streams: [...reported] })
-        }
-        await file?.finish()
-      } finally {
-        await file?.close()
-        await puller.close()
-      }
-    }),
+  async run(input, shell) {
+    const { from } = input.options
+    if (from === undefined)
+      return await withNodes(input, shell, async nodes =>
+        exportFrom(await clusterSource(nodes, openState), input, shell),
+      )
+    return await withBackup(String(from), shell, async directory => {
+      await exportFrom(await backupSource(directory, shell.signal), input, shell)
+      return exitCodes.done
+    })
+  },
 })
+
+interface ExportSource {
+  /** Identifies the data, so that an export resumes only from the same. */
+  readonly id: string
+  readonly shardCount: number
+  /** `select` receives the streams that the shard can have, and returns the names of those to export, by ID. */
+  withLines(
+    shard: number,
+    select: (streams: readonly StreamEntry[]) => Promise<ReadonlyMap<number, string>>,
+    choice: DumpChoice,
+    use: (lines: Iterable<string> | AsyncIterable<string>) => Promise<void>,
+  ): Promise<void>
+  close(): Promise<void>
+}
+
+async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<ExportSource> {
+  const source = await sourceOf(nodes)
+  const work = await mkdtemp(join(tmpdir(), 'roundhouse-export-'))
+  const puller = new Puller(await openState(work), work)
+  return {
+    id: source.clusterId,
+    shardCount: source.shardCount,
+    async withLines(shard, select, choice, use) {
+      const copy = await source.copy(shard, null)
+      const names = await select(await source.streams())
+      await puller.with(shard, copy, source.read, async rows => {
+        await source.drop(copy).catch(() => undefined)
+        await use(dump(rows, names, { keys: 0, places: 0, records: 0, groups: 0 }, choice))
+      })
+    },
+    close: () => puller.close(),
+  }
+}
+
+async function backupSource(directory: string, signal: AbortSignal): Promise<ExportSource> {
+  const { format, cluster_id, started, streams, shards } = await finishedManifest(directory)
+  if (format !== physicalFormat)
+    throw new RoundhouseError('BACKUP', {
+      directory,
+      why: 'it is already in JSON lines; read its files with zcat',
+    })
+  const reader = new BackupReader(directory, signal)
+  return {
+    id: `${cluster_id} ${started}`,
+    shardCount: shards.length,
+    withLines: async (shard, select, choice, use) =>
+      reader.withLines(shards[shard]!, await select(streams), choice, use),
+    close: () => reader.close(),
+  }
+}
+
+async function exportFrom(source: ExportSource, input: Input, shell: Shell): Promise<void> {
+  let file: ExportFile | null = null
+  try {
+    const list = (name: string) => [input.options[name] ?? []].flat().map(String)
+    const [prefixes, names] = [list('prefix').map(each => Buffer.from(each)), list('stream')]
+    const databases = list('database').map(each => parseDatabase(each, '--database'))
+    const isAll = prefixes.length + names.length + databases.length === 0
+    const hasPrefix = (key: Uint8Array) => prefixes.some(each => each.equals(key.subarray(0, each.length)))
+    const choice: DumpChoice = {
+      hasKey: (key, database) =>
+        databases.length === 0
+          ? isAll || hasPrefix(key)
+          : databases.includes(database) && (prefixes.length === 0 || hasPrefix(key)),
+      hasOthers: isAll,
+    }
+    const subject = JSON.stringify([source.id, list('prefix'), names, ...databases])
+    if (input.options.file !== undefined) file = await ExportFile.open(String(input.options.file), subject)
+    const output = file ?? shell.stdout
+    const reported = new Set(file?.started.streams)
+    const select = async (all: readonly StreamEntry[]) => {
+      const streams = all.filter(({ name }) => isAll || names.includes(name))
+      const fresh = streams.filter(({ name }) => reported.size < reported.add(name).size)
+      await write(output, fresh.map(streamLine), shell.signal)
+      return new Map(streams.map(({ id, name }) => [id, name]))
+    }
+    for (let shard = file?.started.shard ?? 0; shard < source.shardCount; shard++) {
+      shell.signal.throwIfAborted()
+      await source.withLines(shard, select, choice, lines => write(output, lines, shell.signal))
+      await file?.reached({ shard: shard + 1, streams: [...reported] })
+    }
+    await file?.finish()
+  } finally {
+    await file?.close()
+    await source.close()
+  }
+}
+
+function streamLine({ name, partitions, partitioner, compact_after_ms, kafka_configs }: StreamEntry): string {
+  return JSON.stringify({
+    stream: name,
+    partitions,
+    ...(compact_after_ms === null ? {} : { compact_after_ms }),
+    ...partitionerField(partitioner),
+    ...kafkaConfigsField(kafka_configs),
+  } satisfies StreamLine)
+}
 
 interface Sink extends Pick<Output, 'drained'> {
   write(text: string): Promise<void> | void
 }
 
-async function write(output: Sink, lines: Iterable<string>, signal: AbortSignal): Promise<void> {
+async function write(
+  output: Sink,
+  lines: Iterable<string> | AsyncIterable<string>,
+  signal: AbortSignal,
+): Promise<void> {
   let block = ''
   const flush = async () => {
     await output.write(block)
@@ -106,7 +180,7 @@ async function write(output: Sink, lines: Iterable<string>, signal: AbortSignal)
     await nextTurn()
     signal.throwIfAborted()
   }
-  for (const line of lines) {
+  for await (const line of lines) {
     block += `${line}\n`
     if (block.length >= blockChars) await flush()
   }

@@ -4,7 +4,7 @@ import { headerInputs } from '../../api/json/record.ts'
 import { compressionField } from '../../api/streams/compression.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { verifyBackup } from '../../backup/dump/backup.ts'
-import { finishedManifest, type Manifest } from '../../backup/format/manifest.ts'
+import { bytesOf, finishedManifest, type Manifest, sizeOf } from '../../backup/format/manifest.ts'
 import type { Staging } from '../../backup/restore/key-writer.ts'
 import {
   type RestoreOptions,
@@ -30,10 +30,10 @@ import {
   withNodes,
 } from '../core/connection.ts'
 import { countText, printJson } from '../core/print.ts'
-import { ProgressBar } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { streamsOf, withBackup } from './backup.ts'
+import { ByteBar } from './byte-bar.ts'
 
 const stepMs = 60_000
 
@@ -104,14 +104,18 @@ async function restoreFrom(
 ): Promise<number> {
   const manifest = await finishedManifest(directory)
   const nodes = Nodes.from(input, shell, stepMs)
-  const progress = new ProgressBar(shell.stderr, 'restore', 'files')
-  const show = (done: number, detail: string) => {
-    if (shell.stderr.isTerminal) progress.show({ done, total: manifest.shards.length, detail })
-  }
+  const checking = new ByteBar(shell.stderr, 'verify')
+  const progress = new ByteBar(shell.stderr, 'restore')
   try {
     const client = await nodes.connected()
     // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.
-    const damaged = await verifyBackup(directory, manifest, shell.signal, done => show(done, 'checked'))
+    const damaged = await verifyBackup(
+      directory,
+      manifest,
+      shell.signal,
+      checking.toward(bytesOf(manifest.shards)),
+    )
+    checking.stop()
     if (damaged.size > 0) {
       const reason = [...damaged.values()].join('; ')
       if (input.options['skip-damaged'] !== true)
@@ -131,7 +135,7 @@ async function restoreFrom(
       as,
       overwrite: input.options.overwrite === true,
       signal: shell.signal,
-      onProgress: done => show(done, ''),
+      onProgress: progress.toward(whole.shards.reduce((sum, shard) => sum + sizeOf(shard), 0)),
     })
     progress.stop()
     if (input.options.output === 'json') printJson(shell.stdout, { ...counts, geo_objects: counts.places })
@@ -140,6 +144,7 @@ async function restoreFrom(
   } catch (error) {
     throw shell.signal.aborted ? interrupted(shell.signal) : shellError(error, shell.signal)
   } finally {
+    checking.stop()
     progress.stop()
     nodes.close()
   }

@@ -14,19 +14,20 @@ export interface Step {
 export class ProgressBar {
   private readonly output: Output
   private readonly label: string
-  private readonly unit: string
+  private readonly unit: string | null
   private bar: SingleBar | null = null
   private last = ''
 
-  /** `unit` names what `done` and `total` count. */
-  constructor(output: Output, label: string, unit = 'replicas') {
+  /** `unit` names what `done` and `total` count. If it is null, they only set the length of the bar. */
+  constructor(output: Output, label: string, unit: string | null = 'replicas') {
     this.output = output
     this.label = label
     this.unit = unit
   }
 
   show(step: Step): void {
-    const line = `${this.label}: ${step.done} of ${step.total} ${this.unit}${step.detail === '' ? '' : `, ${step.detail}`}`
+    const counted = this.unit === null ? '' : `${step.done} of ${step.total} ${this.unit}`
+    const line = `${this.label}: ${[counted, step.detail].filter(part => part !== '').join(', ')}`
     if (this.output.stream === null) {
       if (line !== this.last) this.output.write(`${line}\n`)
       this.last = line
@@ -36,7 +37,7 @@ export class ProgressBar {
     const done = step.total === 0 ? 1 : step.done
     if (this.bar === null) {
       this.bar = new SingleBar({
-        format: `${this.label} {bar} {percentage}%  {value}/{total} ${this.unit}  {detail}`,
+        format: `${this.label} {bar} {percentage}%  ${this.unit === null ? '' : `{value}/{total} ${this.unit}  `}{detail}`,
         barCompleteChar: '█',
         barIncompleteChar: '░',
         barsize: 28,

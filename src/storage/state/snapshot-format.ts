@@ -13,15 +13,15 @@ import { bufferOf, packedBytes, packRow } from './row-codec.ts'
  * rows. Rows are in key order. A row never spans blocks, and a block never spans parts.
  */
 const magic = Buffer.from('RHROWS01', 'latin1')
-const headerBytes = 32
-const blockHeadBytes = 8
+export const headerBytes = 32
+export const blockHeadBytes = 8
 
 /** A block is closed once it reaches this size. */
 export const blockBytes = 64 * 1024
 /** A part is closed once it reaches this size. */
 export const partBytesDefault = 64 * 1024 * 1024
 /** Longer blocks are rejected. The limit is high because a block must fit at least one row. */
-const blockBytesMax = 64 * 1024 * 1024
+export const blockBytesMax = 64 * 1024 * 1024
 
 export interface RowTotals {
   readonly count: number

@@ -1,14 +1,15 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { mkdir, mkdtemp, readdir, readFile, rename, rm, stat, symlink, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { after, before, describe, it } from 'node:test'
 import { readManifest, writeManifest } from '../../../src/backup/format/manifest.ts'
-import { readLines } from '../../../src/backup/format/shard-file.ts'
 import { openArchive, unpack } from '../../../src/backup/format/tar.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
@@ -17,6 +18,7 @@ import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { compiledMain } from '../../lib/program.ts'
+import { linesIn } from '../backup-lines.ts'
 
 const subcommands = [
   backupSubcommand(async directory => new LmdbStateStore({ directory, isTemporary: true })),
@@ -42,13 +44,8 @@ describe('a backup', () => {
     const exit = await runCli([...args, '--full-speed'], shell, subcommands)
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
-  const linesOf = async (directory: string) => {
-    const lines: Record<string, unknown>[] = []
-    const manifest = await readManifest(directory, 'manifest.json')
-    for (const { file } of manifest!.shards)
-      for await (const line of readLines(directory, file)) lines.push(JSON.parse(line))
-    return lines
-  }
+  const linesOf = async (directory: string): Promise<Record<string, unknown>[]> =>
+    (await linesIn(directory)).map(line => JSON.parse(line))
 
   it('contains every write acknowledged before it started, and passes verification', async () => {
     const directory = join(baseDir, 'first')
@@ -62,7 +59,7 @@ describe('a backup', () => {
     assert.match(out, /^backed up: 202 keys, 3 records of 1 stream, 0 groups; 4 shards/)
     assert.deepEqual((await readdir(directory)).sort(), [
       'manifest.json',
-      ...[0, 1, 2, 3].map(shard => `shard-000${shard}.jsonl.gz`),
+      ...[0, 1, 2, 3].map(shard => `shard-000${shard}.blocks`),
     ])
     const lines = await linesOf(directory)
     const find = (key: string) => lines.find(line => line.key === key)
@@ -172,11 +169,11 @@ describe('a backup', () => {
     // The first file of a tar archive starts at byte 512.
     const damaged = Buffer.from(archive)
     damaged[600]! ^= 4
-    assert.match((await verify(damaged)).text, /(^|\s)-\/shard-000\d\.jsonl\.gz/)
+    assert.match((await verify(damaged)).text, /(^|\s)-\/shard-000\d\.blocks/)
     const tar = spawn('tar', ['t'], { stdio: ['pipe', 'pipe', 'inherit'] })
     tar.stdin.end(archive)
     const names = await text(tar.stdout)
-    assert.match(names, /^(shard-000\d\.jsonl\.gz\n){4}manifest\.json\n$/)
+    assert.match(names, /^(shard-000\d\.blocks\n){4}manifest\.json\n$/)
   })
 
   it('is rejected with the name of the file that has a flipped bit', async () => {
@@ -261,7 +258,7 @@ describe('a backup', () => {
     }
   })
 
-  it('writes only the records appended since an earlier backup, and no trimmed ones', async () => {
+  it('writes, as JSON lines, only the records appended since an earlier backup, and no trimmed ones', async () => {
     await client.streams.create('long', { partitions: 1 })
     const produce = (count: number) => client.produce('long', Array(count).fill('x'.repeat(10_000)))
     let day = 0
@@ -270,7 +267,7 @@ describe('a backup', () => {
     const next = async (start: number, end: number) => {
       const since = day === 0 ? [] : ['--since', dayOf(day)]
       const directory = dayOf(++day)
-      assert.equal((await run('backup', directory, ...since)).exit, 0)
+      assert.equal((await run('backup', directory, '--format', 'jsonl', ...since)).exit, 0)
       assert.equal((await run('backup', 'verify', directory)).exit, 0)
       const offsets = (await linesOf(directory)).flatMap(({ stream, offset }) =>
         stream === 'long' ? (offset ?? []) : [],
@@ -297,6 +294,76 @@ describe('a backup', () => {
     assert.ok((await run('backup', 'verify', dayOf(day))).out.includes(file))
     assert.deepEqual(await next(35, 82), ['35-82 new'])
     await client.streams.delete('long')
+  })
+
+  it('links the start of a record file from an earlier backup, unless that differs or is damaged', async () => {
+    await client.streams.create('grown', { partitions: 1 })
+    const values: string[] = []
+    const produce = (count: number) => {
+      values.push(...Array.from({ length: count }, () => randomBytes(7_500).toString('base64')))
+      return client.produce('grown', values.slice(-count))
+    }
+    let week = 0
+    const weekOf = (number: number) => join(baseDir, `week-${number}`)
+    const piecesOf = async (directory: string) => {
+      const manifest = (await readManifest(directory, 'manifest.json'))!
+      const { id } = manifest.streams.find(({ name }) => name === 'grown')!
+      const parts = manifest.shards.flatMap(({ snapshot }) => snapshot!.parts)
+      return { manifest, pieces: parts.find(({ name }) => name.startsWith(`log.${id}.`))!.pieces! }
+    }
+    const next = async () => {
+      const since = week === 0 ? [] : ['--since', weekOf(week)]
+      const directory = weekOf(++week)
+      assert.equal((await run('backup', directory, ...since)).exit, 0)
+      assert.equal((await run('backup', 'verify', directory)).exit, 0)
+      const records = (await linesOf(directory)).filter(line => line.stream === 'grown' && 'offset' in line)
+      assert.deepEqual(
+        records.map(({ value }) => value),
+        values,
+      )
+      const { pieces } = await piecesOf(directory)
+      const links = await Promise.all(pieces.map(({ file }) => stat(join(directory, file))))
+      return links.map(({ nlink }) => (nlink > 1 ? 'shared' : 'new'))
+    }
+    await produce(120)
+    assert.deepEqual(await next(), ['new'])
+    await produce(40)
+    assert.deepEqual(await next(), ['shared', 'new'])
+    await produce(2)
+    assert.deepEqual(await next(), ['shared', 'shared'])
+    await writeFile(join(weekOf(week), (await piecesOf(weekOf(week))).pieces[1]!.file), 'damaged')
+    assert.deepEqual(await next(), ['shared', 'new'])
+    // The file of another replica has the same name and other bytes.
+    const { manifest, pieces } = await piecesOf(weekOf(week))
+    Object.assign(pieces[1]!, { crc: (pieces[1]!.crc ^ 1) >>> 0 })
+    await writeManifest(weekOf(week), 'manifest.json', manifest)
+    await produce(1)
+    assert.deepEqual(await next(), ['new'])
+    assert.equal((await run('backup', 'verify', weekOf(week - 1))).exit, 0)
+    await client.streams.delete('grown')
+  })
+
+  it('reports a full disk, and resumes once there is space', { skip: !existsSync('/dev/full') }, async () => {
+    const directory = join(baseDir, 'full-disk')
+    await mkdir(directory)
+    await symlink('/dev/full', join(directory, 'shard-0003.blocks.new'))
+    const { exit, err } = await run('backup', directory)
+    assert.equal(exit, 1)
+    assert.match(err, /full-disk: there is no space for the backup \(ENOSPC.*free some and run it again/)
+    assert.equal((await run('backup', 'verify', directory)).exit, 1)
+    assert.equal((await run('backup', directory)).exit, 0)
+    assert.equal((await run('backup', 'verify', directory)).exit, 0)
+  })
+
+  it('is rejected if it has the rows of a later release', async () => {
+    const directory = join(baseDir, 'later')
+    assert.equal((await run('backup', directory)).exit, 0)
+    const manifest = (await readManifest(directory, 'manifest.json'))!
+    await writeManifest(directory, 'manifest.json', {
+      ...manifest,
+      feature_level: manifest.feature_level! + 1,
+    })
+    assert.match((await run('backup', 'verify', directory)).err, /feature level \d+.*use a newer release/)
   })
 
   it('does not touch a directory that holds a complete backup or unrelated files', async () => {

@@ -8,7 +8,6 @@ import { sourceOf } from '../../../src/cli/backup/backup.ts'
 import { Nodes } from '../../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
-import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 
@@ -46,12 +45,10 @@ describe('scheduled backups', () => {
     const schedule = () =>
       new BackupSchedule({
         directory: join(directory, 'backups'),
-        work: join(directory, 'work'),
         intervalMs: 3_600_000,
         keep: 2,
         clock,
         log: silentLogger,
-        openState: async directory => new LmdbStateStore({ directory, isTemporary: true }),
         reserveBytes,
         isResponsible: () => true,
         latest: () => created.at(-1) ?? null,

@@ -61,7 +61,7 @@ describe('a backup of databases', () => {
     from = await startCluster({ nodes: 1, shardCount: 2 })
     to = await startCluster({ nodes: 1, shardCount: 4 })
     await send(from, 'SET a zero')
-    await run(from, 'backup', path('plain'), '--full-speed')
+    await run(from, 'backup', path('plain'), '--format', 'jsonl', '--full-speed')
     await send(
       from,
       `SELECT 1; SET a one PXAT 4000000000000; RPUSH long ${long}; SELECT 3; HSET a f three; XADD s 1-1 f v`,
@@ -75,11 +75,13 @@ describe('a backup of databases', () => {
   })
 
   it('has a format that earlier releases reject only if it needs one', async () => {
-    await run(from, 'backup', path('later'), '--since', path('full'), '--full-speed')
+    const inLines = ['--format', 'jsonl', '--full-speed']
+    await run(from, 'backup', path('lines-1'), '--since', path('full'), ...inLines)
+    await run(from, 'backup', path('lines-2'), '--since', path('lines-1'), ...inLines)
     const formats = await Promise.all(
-      ['plain', 'full', 'later'].map(async name => (await finishedManifest(path(name))).format),
+      ['plain', 'lines-1', 'lines-2', 'full'].map(async name => (await finishedManifest(path(name))).format),
     )
-    assert.deepEqual(formats, [2, 3, 3])
+    assert.deepEqual(formats, [2, 3, 3, 6])
   })
 
   it('is restored into another shard count, but not over keys of any database', async () => {

@@ -8,7 +8,6 @@ import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { credentials } from '@grpc/grpc-js'
 import { readManifest } from '../../../src/backup/format/manifest.ts'
-import { readLines } from '../../../src/backup/format/shard-file.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { exportSubcommand } from '../../../src/cli/backup/export.ts'
 import { importSubcommand } from '../../../src/cli/backup/import.ts'
@@ -21,6 +20,7 @@ import { AdminClient, type RestoreRequest } from '../../../src/gen/roundhouse/v1
 import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
+import { linesIn } from '../backup-lines.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
 const subcommands = [
@@ -66,15 +66,15 @@ describe('a restore', () => {
   }
 
   it('rejects a damaged backup before writing anything, and restores the intact part on request', async () => {
-    const path = join(directory, 'shard-0002.jsonl.gz')
+    const path = join(directory, 'shard-0002.blocks')
     const whole = await readFile(path)
     await writeFile(path, whole.subarray(0, whole.length - 1))
     const { exit, err } = await attempt(to, 'restore', directory)
     assert.equal(exit, 1)
-    assert.match(err, /shard-0002\.jsonl\.gz/)
+    assert.match(err, /shard-0002\.blocks/)
     assert.equal(await target.run('DBSIZE'), 0)
     const rest = await attempt(to, 'restore', directory, '--skip-damaged', '--prefix', 'key:')
-    assert.match(rest.err, /^skipped: .*shard-0002\.jsonl\.gz/)
+    assert.match(rest.err, /^skipped: .*shard-0002\.blocks/)
     const lost = (await readManifest(directory, 'manifest.json'))!.shards[2]!
     const count = Number(await target.run('DBSIZE'))
     assert.ok(count < 50 && count >= 50 - lost.keys, `${count} keys`)
@@ -120,6 +120,27 @@ describe('a restore', () => {
     assert.deepEqual(opened, [0, 1, 2, 2, 3])
     assert.equal(await readFile(path, 'utf8'), await run(from, 'export'))
     assert.match((await attempt(from, 'export', '--file', path)).err, /it exists/)
+  })
+
+  it('has the same contents in both formats, which `export` reads without a cluster', async () => {
+    const lines = join(baseDir, 'lines')
+    const counts = async (...args: string[]) => {
+      const { started, finished, bytes, ...rest } = JSON.parse(
+        await run(from, 'backup', ...args, '-o', 'json'),
+      )
+      return rest
+    }
+    assert.deepEqual(
+      await counts(lines, '--format', 'jsonl', '--full-speed'),
+      await counts('verify', directory),
+    )
+    assert.deepEqual(await linesOf(lines), await linesOf(directory))
+    for (const choice of [[], ['--prefix', 'key:1'], ['--stream', 'orders']]) {
+      const shell = fakeShell({ ROUNDHOUSE_NODE: 'not an address' })
+      assert.equal(await runCli(['export', '--from', directory, ...choice], shell, subcommands), 0)
+      assert.equal(shell.stdout.text(), await run(from, 'export', ...choice))
+    }
+    assert.match((await attempt(from, 'export', '--from', lines)).err, /already in JSON lines/)
   })
 
   it('reproduces every key, expiry, record, position and offset in a cluster with a different shard count', async () => {
@@ -407,8 +428,6 @@ async function clear(client: Client): Promise<void> {
 
 /** Returns the distinct lines of all files in a fixed order, without the values that a cluster reassigns. */
 async function linesOf(directory: string): Promise<string[]> {
-  const lines: string[] = []
-  for (const { file } of (await readManifest(directory, 'manifest.json'))!.shards)
-    for await (const line of readLines(directory, file)) lines.push(line.replace(/"stream_id":\d+,/, ''))
+  const lines = (await linesIn(directory)).map(line => line.replace(/"stream_id":\d+,/, ''))
   return [...new Set(lines)].sort()
 }

@@ -181,7 +181,7 @@ describe('stream keys on three nodes', () => {
         'EXEC',
       )
       const saved = await write('XINFO STREAM f FULL COUNT 0')
-      await cli('backup', join(directory, 'b'), '--full-speed')
+      await cli('backup', join(directory, 'b'), '--format', 'jsonl', '--full-speed')
       assert.equal((await finishedManifest(join(directory, 'b'))).format, 3)
       await write('DEL f')
       await cli('restore', join(directory, 'b'), '--prefix', 'f')

@@ -81,10 +81,13 @@ describe('Kafka records', () => {
       assert.equal(((await (await fetch(url)).json()) as { partitioner: string }).partitioner, 'murmur2', how)
       assert.ok((await fetch(url, { method: 'DELETE' })).ok)
     }
-    await cli(source, `backup ${directory}`)
-    assert.equal(JSON.parse(readFileSync(join(directory, 'manifest.json'), 'utf8')).backup.format, 4)
-    await cli(target, `restore ${directory}`)
-    await check('backup')
+    for (const [name, format] of Object.entries({ jsonl: 4, physical: 6 })) {
+      const path = join(directory, name)
+      await cli(source, `backup ${path} --format ${name} --full-speed`)
+      assert.equal(JSON.parse(readFileSync(join(path, 'manifest.json'), 'utf8')).backup.format, format)
+      await cli(target, `restore ${path}`)
+      await check(`${name} backup`)
+    }
     await cli(target, 'import -', await cli(source, 'export'))
     await check('export')
     await cli(target, `mirror --from ${source} --once`)

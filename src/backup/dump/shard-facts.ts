@@ -1,0 +1,77 @@
+/**
+ * Finds what the manifest says about a shard while its blocks pass by, without decoding most of them. Rows are sorted, so a
+ * block has rows of only one namespace if the next block starts in the same one. Only a few small namespaces are needed.
+ */
+
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { databaseOfRow, rowInDatabase } from '../../keyspace/rows/database-rows.ts'
+import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { prefixes } from '../../keyspace/rows/rows.ts'
+import { recordCount } from '../../keyspace/streams/partitions.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { unpackRows } from '../../storage/state/row-codec.ts'
+import { BlockSplitter } from '../format/block-splitter.ts'
+import type { ShardEntry } from '../format/manifest.ts'
+import { clockOf } from './dump.ts'
+
+const wanted: readonly string[] = [prefixes.clock, prefixes.partition, prefixes.objects, prefixes.prepared]
+
+const isWanted = (row: string) => wanted.includes(rowInDatabase(row)[0]!)
+
+const isSameNamespace = (one: string, other: string) =>
+  databaseOfRow(one) === databaseOfRow(other) && rowInDatabase(one)[0] === rowInDatabase(other)[0]
+
+/** Takes the rows parts of a snapshot in order, in chunks of any size. Its methods throw CORRUPT. */
+export class FactRows {
+  private readonly splitter: BlockSplitter
+  private readonly found = new MemoryRows()
+  private last: { readonly firstRow: string; readonly block: Bytes } | null = null
+
+  constructor(where: string) {
+    this.splitter = new BlockSplitter(where)
+  }
+
+  add(chunk: Bytes): void {
+    for (const block of this.splitter.add(chunk)) {
+      const [first] = unpackRows(block, this.splitter.corrupt)
+      const { last } = this
+      if (last !== null && (isWanted(last.firstRow) || !isSameNamespace(last.firstRow, first!.key)))
+        this.collect(last.block)
+      this.last = { firstRow: first!.key, block }
+    }
+  }
+
+  endPart(): void {
+    this.splitter.endPart()
+  }
+
+  /** Returns the rows of the wanted namespaces. */
+  end(): RowStore {
+    if (this.last !== null) this.collect(this.last.block)
+    return this.found
+  }
+
+  private collect(block: Bytes): void {
+    for (const { key, value } of unpackRows(block, this.splitter.corrupt))
+      if (isWanted(key)) this.found.put(key, Uint8Array.from(value))
+  }
+}
+
+export type ShardCounts = Pick<ShardEntry, 'keys' | 'places' | 'records' | 'groups' | 'databases'>
+
+/** The shard's own counts, which include expired data that is not removed yet. Only the given streams count. */
+export function countsOf(rows: RowStore, streams: ReadonlyMap<number, string>): ShardCounts {
+  const keyspace = new Keyspace(rows)
+  keyspace.startRead(0, clockOf(rows), null)
+  const sum = (counts: readonly number[]) => counts.reduce((all, count) => all + count, 0)
+  const used = keyspace.everyDatabase().filter(({ keys }) => keys.count > 0)
+  const databases = used.map(({ database }) => database).filter(database => database !== 0)
+  return {
+    keys: sum(used.map(({ keys }) => keys.count)),
+    places: sum(keyspace.geoObjects.namespaces().map(({ count }) => count)),
+    records: sum([...keyspace.partitions.all()].filter(({ stream }) => streams.has(stream)).map(recordCount)),
+    groups: keyspace.groups.count,
+    ...(databases.length === 0 ? {} : { databases }),
+  }
+}

@@ -1,0 +1,178 @@
+/** Writes a shard's copy into a physical backup (format/snapshot-file.ts) as it arrives from the node. */
+import { RoundhouseError } from '../../errors.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { crc32 } from '../../lib/crc.ts'
+import type { SnapshotPart } from '../../shard/ports.ts'
+import { isRowsPart } from '../../storage/state/snapshot-format.ts'
+import { encodeFrame, frameBytesMax } from '../format/frames.ts'
+import {
+  type FileEntry,
+  type PartEntry,
+  type PieceEntry,
+  type ShardEntry,
+  shardName,
+} from '../format/manifest.ts'
+import { type NewFile, writeNewFile } from '../format/new-file.ts'
+import { takeOver } from '../format/shard-file.ts'
+import type { Pace } from './pace.ts'
+import type { CopyOfShard, ReadCopy } from './pull.ts'
+import { FactRows } from './shard-facts.ts'
+
+/** A shorter end of a record file stays in the shard's file until it has grown, so that pieces do not become many. */
+const pieceBytesMin = 256 * 1024
+
+export interface SnapshotRun {
+  readonly directory: string
+  readonly signal: AbortSignal
+  readonly pace: Pace
+  readonly read: ReadCopy
+  /** The same shard in an earlier backup. */
+  readonly earlier: { readonly directory: string; readonly parts: readonly PartEntry[] } | null
+  /** Called with the size of what was taken from the earlier backup instead of read. */
+  readonly onReused: (bytes: number) => void
+  /** Called with the rows that shard-facts.ts collects, before any record file is read. */
+  readonly checkFacts: (rows: RowStore) => void
+}
+
+export interface WrittenSnapshot extends FileEntry, Required<Pick<ShardEntry, 'snapshot'>> {
+  readonly facts: RowStore
+}
+
+/** The first `end` bytes of a part, and their CRC. */
+type Prefix = Pick<PieceEntry, 'end' | 'crc'>
+
+const nothing: Prefix = { end: 0, crc: 0 }
+
+/** Throws CORRUPT if a part does not arrive as the node has described it. */
+export async function writeSnapshot(
+  shard: number,
+  copy: CopyOfShard,
+  run: SnapshotRun,
+): Promise<WrittenSnapshot> {
+  const writer = new PartWriter(shard, copy, run)
+  const entries = new Map<SnapshotPart, PartEntry>()
+  let facts!: RowStore
+  const file = await writeNewFile(run.directory, `shard-${shardName(shard)}.blocks`, async out => {
+    const rows = new FactRows(`the copy of shard ${shard} on ${copy.node}`)
+    for (const part of copy.parts.filter(({ name }) => isRowsPart(name)))
+      entries.set(part, await writer.writeRows(part, out, rows))
+    facts = rows.end()
+    run.checkFacts(facts)
+    for (const part of copy.parts)
+      if (!entries.has(part)) entries.set(part, await writer.writeRecords(part, out))
+  })
+  return { ...file, snapshot: { term: copy.term, parts: copy.parts.map(part => entries.get(part)!) }, facts }
+}
+
+class PartWriter {
+  private readonly shard: number
+  private readonly copy: CopyOfShard
+  private readonly run: SnapshotRun
+  private readonly earlierPieces: ReadonlyMap<string, readonly PieceEntry[]>
+
+  constructor(shard: number, copy: CopyOfShard, run: SnapshotRun) {
+    this.shard = shard
+    this.copy = copy
+    this.run = run
+    this.earlierPieces = new Map(run.earlier?.parts.map(({ name, pieces = [] }) => [name, pieces]))
+  }
+
+  async writeRows(part: SnapshotPart, out: NewFile, rows: FactRows): Promise<PartEntry> {
+    const at = out.bytes
+    if (!(await this.writeRest(part, nothing, out, chunk => rows.add(chunk)))) throw this.mismatch(part)
+    rows.endPart()
+    return { ...part, at }
+  }
+
+  /**
+   * Only the CRC of the whole part shows that the earlier pieces still belong to it. They do not if another node leads the
+   * shard now, because each replica salts its files, or if `recover --unsafe` has lost records.
+   */
+  async writeRecords(part: SnapshotPart, out: NewFile): Promise<PartEntry> {
+    const linked = await this.linkPieces(part)
+    const entry =
+      (await this.complete(part, linked, out)) ?? (linked.length > 0 ? await this.redo(part, out) : null)
+    if (entry === null) throw this.mismatch(part)
+    return entry
+  }
+
+  private redo(part: SnapshotPart, out: NewFile): Promise<PartEntry | null> {
+    this.run.onReused(-part.bytes)
+    return this.complete(part, [], out)
+  }
+
+  private async linkPieces({ name, bytes }: SnapshotPart): Promise<PieceEntry[]> {
+    const { earlier, directory, signal, pace, onReused } = this.run
+    const linked: PieceEntry[] = []
+    for (const piece of this.earlierPieces.get(name) ?? []) {
+      if (piece.end > bytes || !(await takeOver(earlier!.directory, piece, directory, signal))) break
+      onReused(piece.end - (linked.at(-1)?.end ?? 0))
+      linked.push(piece)
+      await pace(0)
+    }
+    return linked
+  }
+
+  /** Writes what follows the pieces. Returns null if the CRC of the whole differs. */
+  private async complete(
+    part: SnapshotPart,
+    pieces: readonly PieceEntry[],
+    out: NewFile,
+  ): Promise<PartEntry | null> {
+    const before = pieces.at(-1) ?? nothing
+    const at = out.bytes
+    if (part.bytes - before.end < pieceBytesMin) {
+      // If the CRC differs, the frame stays in the shard's file, and no part refers to it.
+      const isIntact = await this.writeRest(part, before, out)
+      return isIntact ? { ...part, at, ...(pieces.length === 0 ? {} : { pieces }) } : null
+    }
+    const numbers = [shardName(this.shard), ...(part.name.match(/\d+/g) ?? []), before.end]
+    let isIntact = false
+    const file = await writeNewFile(this.run.directory, `records-${numbers.join('-')}.blocks`, async own => {
+      isIntact = await this.writeRest(part, before, own)
+    })
+    return isIntact ? { ...part, at, pieces: [...pieces, { ...file, end: part.bytes, crc: part.crc }] } : null
+  }
+
+  /** Returns whether the CRC of the whole part is right. The next chunk is fetched while one is written. */
+  private async writeRest(
+    part: SnapshotPart,
+    before: Prefix,
+    out: NewFile,
+    visit?: (chunk: Bytes) => void,
+  ): Promise<boolean> {
+    const { signal, pace } = this.run
+    let { end, crc } = before
+    let next = this.fetch(part, end)
+    while (next !== null) {
+      const chunk: Bytes = await next
+      signal.throwIfAborted()
+      end += chunk.length
+      next = this.fetch(part, end)
+      const startedMs = performance.now()
+      crc = crc32(chunk, crc)
+      visit?.(chunk)
+      await out.write(...(await encodeFrame(chunk, crc)))
+      await pace(performance.now() - startedMs)
+    }
+    return crc === part.crc
+  }
+
+  private fetch(part: SnapshotPart, position: number): Promise<Bytes> | null {
+    const length = Math.min(frameBytesMax, part.bytes - position)
+    if (length === 0) return null
+    const fetched = this.run.read(this.copy, part.name, position, length).then(chunk => {
+      if (chunk.length !== length) throw this.mismatch(part)
+      return chunk
+    })
+    // If writing fails first, nothing waits for this chunk.
+    fetched.catch(() => {})
+    return fetched
+  }
+
+  private mismatch({ name }: SnapshotPart): RoundhouseError {
+    const where = `${name} of shard ${this.shard} as received from ${this.copy.node}`
+    return new RoundhouseError('CORRUPT', { where, what: 'checksum mismatch' })
+  }
+}

@@ -1,0 +1,106 @@
+/**
+ * The files of a physical backup are sequences of frames (little-endian). A frame holds the next bytes of one snapshot part.
+ *
+ *     frame = length u32 | stored length u32 | CRC-32 u32 | stored bytes
+ *
+ * The stored bytes are a Brotli stream if there are fewer than `length`, and the original bytes otherwise. The CRC covers the
+ * original bytes of the part from its start through this frame. It therefore also detects a frame that is missing or out of
+ * place, and that of the last frame is the CRC that the node computed for the whole part.
+ */
+import { open } from 'node:fs/promises'
+import { promisify } from 'node:util'
+import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
+import { RoundhouseError } from '../../errors.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { crc32 } from '../../lib/crc.ts'
+
+export const frameBytesMax = 1024 * 1024
+const headBytes = 12
+
+/** Compression can cost more than the rest of a backup and a restore together, so it must save at least a third. */
+const ratioMax = 2 / 3
+/** The share of a frame that is compressed to predict its ratio. */
+const sampleBytes = 32 * 1024
+
+const decompress = promisify(brotliDecompress)
+
+/** At this quality and window, Brotli compresses as well as the fastest level of gzip, at two to four times its speed. */
+const compress = (bytes: Bytes): Promise<Buffer> =>
+  promisify(brotliCompress)(bytes, {
+    chunkSize: Math.max(constants.Z_MIN_CHUNK, bytes.length),
+    params: { [constants.BROTLI_PARAM_QUALITY]: 1, [constants.BROTLI_PARAM_LGWIN]: 16 },
+  })
+
+/** Returns the head and the stored bytes. `crc` is that of the part through `bytes`. */
+export async function encodeFrame(bytes: Bytes, crc: number): Promise<readonly Bytes[]> {
+  const stored = await storedForm(bytes)
+  const head = Buffer.alloc(headBytes)
+  head.writeUInt32LE(bytes.length, 0)
+  head.writeUInt32LE(stored.length, 4)
+  head.writeUInt32LE(crc, 8)
+  return [head, stored]
+}
+
+async function storedForm(bytes: Bytes): Promise<Bytes> {
+  if (bytes.length > 2 * sampleBytes) {
+    const middle = bytes.length >>> 1
+    const sample = await compress(bytes.subarray(middle, middle + sampleBytes))
+    if (sample.length > ratioMax * sampleBytes) return bytes
+  }
+  const compressed = await compress(bytes)
+  return compressed.length > ratioMax * bytes.length ? bytes : compressed
+}
+
+export interface Frame {
+  readonly bytes: Buffer
+  /** The CRC of the part through this frame. */
+  readonly crc: number
+  /** The position of the next frame in the file. */
+  readonly next: number
+}
+
+/** Reads `length` bytes at `position` of a file; fewer at its end. */
+export type ReadAt = (position: number, length: number) => Promise<Buffer>
+
+/** `crcBefore` is the CRC of the part up to this frame, and `where` names the file. Throws CORRUPT. */
+export async function decodeFrame(
+  read: ReadAt,
+  position: number,
+  crcBefore: number,
+  where: string,
+): Promise<Frame> {
+  const corrupt = (what: string) =>
+    new RoundhouseError('CORRUPT', { where, what: `the frame at byte ${position} ${what}` })
+  const head = await read(position, headBytes)
+  if (head.length < headBytes) throw corrupt('is truncated')
+  const [length, storedLength, crc] = [head.readUInt32LE(0), head.readUInt32LE(4), head.readUInt32LE(8)]
+  if (storedLength === 0 || storedLength > length || length > frameBytesMax)
+    throw corrupt('has an invalid length')
+  let bytes = await read(position + headBytes, storedLength)
+  if (bytes.length < storedLength) throw corrupt('is truncated')
+  if (storedLength < length) {
+    const limits = { chunkSize: Math.max(constants.Z_MIN_CHUNK, length), maxOutputLength: length }
+    bytes = await decompress(bytes, limits).catch(() => {
+      throw corrupt('cannot be decompressed')
+    })
+  }
+  if (bytes.length !== length || crc32(bytes, crcBefore) !== crc) throw corrupt('does not match its checksum')
+  return { bytes, crc, next: position + headBytes + storedLength }
+}
+
+/** Holds the file open only during the call, so that a reader can stop at any frame. Throws CORRUPT. */
+export async function readFrame(path: string, position: number, crcBefore: number): Promise<Frame> {
+  const file = await open(path, 'r').catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOENT') throw error
+    throw new RoundhouseError('CORRUPT', { where: path, what: 'it is missing' })
+  })
+  const read: ReadAt = async (at, length) => {
+    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafeSlow(length), 0, length, at)
+    return buffer.subarray(0, bytesRead)
+  }
+  try {
+    return await decodeFrame(read, position, crcBefore, path)
+  } finally {
+    await file.close()
+  }
+}

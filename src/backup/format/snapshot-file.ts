@@ -1,0 +1,48 @@
+/**
+ * A shard of a physical backup is the snapshot that its leader would send to a new replica, stored as frames (frames.ts).
+ *
+ * A part starts with its *pieces*, each in a file of its own, and the shard's file has the rest. Only record files have
+ * pieces. They grow at their ends and never change otherwise, so the next backup links the pieces and adds one.
+ */
+import { join } from 'node:path'
+import { RoundhouseError } from '../../errors.ts'
+import { isRowsPart } from '../../storage/state/snapshot-format.ts'
+import { BlockSplitter } from './block-splitter.ts'
+import { readFrame } from './frames.ts'
+import type { PartEntry, ShardEntry } from './manifest.ts'
+
+/** Yields the part's original bytes in chunks of at most 1 MiB, each after it is verified. Throws CORRUPT. */
+export async function* readPart(
+  directory: string,
+  shard: ShardEntry,
+  part: PartEntry,
+): AsyncGenerator<Buffer> {
+  const runs = [
+    ...(part.pieces ?? []).map(({ file, end, crc }) => ({ file, at: 0, end, crc })),
+    { file: shard.file, at: part.at, end: part.bytes, crc: part.crc },
+  ]
+  let length = 0
+  let crc = 0
+  for (const run of runs) {
+    const path = join(directory, run.file)
+    for (let { at } = run; length < run.end; ) {
+      const frame = await readFrame(path, at, crc)
+      length += frame.bytes.length
+      crc = frame.crc
+      at = frame.next
+      // The last chunk is withheld unless the whole is right.
+      if (length < run.end || (length === run.end && crc === run.crc)) yield frame.bytes
+    }
+    if (length !== run.end || crc !== run.crc)
+      throw new RoundhouseError('CORRUPT', { where: path, what: `${part.name} does not match the manifest` })
+  }
+}
+
+/** Yields the shard's verified blocks of packed rows (storage/state/row-codec.ts), in key order. Throws CORRUPT. */
+export async function* readRowBlocks(directory: string, shard: ShardEntry): AsyncGenerator<Buffer> {
+  const splitter = new BlockSplitter(join(directory, shard.file))
+  for (const part of shard.snapshot!.parts.filter(({ name }) => isRowsPart(name))) {
+    for await (const chunk of readPart(directory, shard, part)) yield* splitter.add(chunk)
+    splitter.endPart()
+  }
+}

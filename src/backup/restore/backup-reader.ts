@@ -1,0 +1,92 @@
+import { mkdtemp } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { RoundhouseError } from '../../errors.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import { type DumpChoice, dump } from '../dump/dump.ts'
+import { Puller, type ReadCopy } from '../dump/pull.ts'
+import type { ShardEntry } from '../format/manifest.ts'
+import { isOutOfSpace } from '../format/new-file.ts'
+import { readLines } from '../format/shard-file.ts'
+import { readPart } from '../format/snapshot-file.ts'
+
+/** Reads the shards of a backup without a cluster. Those of a physical backup are installed into a temporary state store. */
+export class BackupReader {
+  private readonly directory: string
+  private readonly signal: AbortSignal
+  private puller: Promise<Puller> | null = null
+
+  constructor(directory: string, signal: AbortSignal) {
+    this.directory = directory
+    this.signal = signal
+  }
+
+  /**
+   * Provides the shard's lines for the duration of `use`. `streams` and `choice` are as for `dump`, and only save work: a
+   * backup in JSON lines yields all lines. Throws CORRUPT, and BACKUP if there is no temporary space.
+   */
+  withLines(
+    shard: ShardEntry,
+    streams: ReadonlyMap<number, string>,
+    choice: DumpChoice,
+    use: (lines: AsyncIterable<string>) => Promise<void>,
+  ): Promise<void> {
+    if (shard.snapshot === undefined) return use(this.interruptible(readLines(this.directory, shard.file)))
+    const counts = { keys: 0, places: 0, records: 0, groups: 0 }
+    return this.withRows(shard, rows => use(this.interruptible(dump(rows, streams, counts, choice))))
+  }
+
+  private async *interruptible(lines: AsyncIterable<string> | Iterable<string>): AsyncGenerator<string> {
+    for await (const line of lines) {
+      this.signal.throwIfAborted()
+      yield line
+    }
+  }
+
+  private async withRows<Result>(
+    shard: ShardEntry,
+    use: (rows: RowStore) => Promise<Result>,
+  ): Promise<Result> {
+    const { term, parts } = shard.snapshot!
+    const copy = { node: '', id: shard.sha256.slice(0, 32), index: shard.index, term, parts }
+    let isOpen = false
+    try {
+      this.puller ??= openPuller()
+      return await (await this.puller).with(shard.shard, copy, this.readerOf(shard), rows => {
+        isOpen = true
+        return use(rows)
+      })
+    } catch (error) {
+      if (isOpen || !isOutOfSpace(error)) throw error
+      const why = `there is no space to unpack shard ${shard.shard} (${(error as Error).message}); set TMPDIR to a larger disk`
+      throw new RoundhouseError('BACKUP', { directory: tmpdir(), why })
+    }
+  }
+
+  async close(): Promise<void> {
+    const puller = await this.puller?.catch(() => null)
+    await puller?.close()
+  }
+
+  /** A state store reads each part once, from start to end. */
+  private readerOf(shard: ShardEntry): ReadCopy {
+    const parts = new Map(
+      shard.snapshot!.parts.map(part => [part.name, readPart(this.directory, shard, part)]),
+    )
+    let rest: Buffer = Buffer.alloc(0)
+    return async (_copy, name, _position, length) => {
+      this.signal.throwIfAborted()
+      if (rest.length === 0) rest = (await parts.get(name)!.next()).value
+      const bytes = rest.subarray(0, length)
+      rest = rest.subarray(length)
+      return bytes
+    }
+  }
+}
+
+async function openPuller(): Promise<Puller> {
+  // LMDB is loaded on demand, because most restores do not need it.
+  const { LmdbStateStore } = await import('../../storage/state/lmdb-state.ts')
+  const directory = await mkdtemp(join(tmpdir(), 'roundhouse-unpack-'))
+  return new Puller(new LmdbStateStore({ directory, isTemporary: true }), directory)
+}

@@ -1,0 +1,56 @@
+/** The files of a physical backup: frames, and the blocks of rows inside them. */
+import assert from 'node:assert/strict'
+import { FactRows } from '../../src/backup/dump/shard-facts.ts'
+import { decodeFrame, encodeFrame } from '../../src/backup/format/frames.ts'
+import { crc32 } from '../../src/lib/crc.ts'
+import { rowsPartOf } from '../backup/rows-part.ts'
+import { decodes, type Family, settles } from './family.ts'
+import { Mutator } from './mutate.ts'
+
+const frames: Family = {
+  name: 'backup-frame',
+  rejects: 'CORRUPT',
+  share: 0.1,
+  open: async random => {
+    const originals = [random.bytes(300), Buffer.from('a row, '.repeat(200)), new Uint8Array(500_000)]
+    const encoded = await Promise.all(originals.map(bytes => encodeFrame(bytes, crc32(bytes))))
+    const mutator = new Mutator(encoded.map(chunks => Buffer.concat(chunks)))
+    return {
+      run: random => {
+        const file = Buffer.from(mutator.next(random))
+        const decoded = decodeFrame(async (at, length) => file.subarray(at, at + length), 0, 0, 'a file')
+        return settles(
+          ['CORRUPT'],
+          decoded.then(({ bytes }) => assert.ok(originals.some(original => bytes.equals(original)))),
+        )
+      },
+    }
+  },
+}
+
+const blocks: Family = {
+  name: 'backup-blocks',
+  rejects: 'CORRUPT',
+  share: 0.5,
+  open: async random => {
+    const rows = ['cclock', 'd\x01ckeys', 'ka', 'kb', 'kc', 'qbikes'].map(
+      row => [row, random.bytes(8)] as const,
+    )
+    const mutator = new Mutator([rowsPartOf(rows, 2), rowsPartOf(rows, 6)])
+    return {
+      run: random => {
+        const part = mutator.next(random)
+        const split = random.below(part.length + 1)
+        return decodes(['CORRUPT'], () => {
+          const facts = new FactRows('a copy')
+          facts.add(part.subarray(0, split))
+          facts.add(part.subarray(split))
+          facts.endPart()
+          facts.end()
+        })
+      },
+    }
+  },
+}
+
+export const backupFamilies: readonly Family[] = [frames, blocks]
