@@ -2,21 +2,42 @@
  * Fetches snapshot chunks from one peer, over a dedicated StreamCommand call on a dedicated connection. Responses
  * arrive in request order, so a queue of pending requests is the only state. An error or timeout on the stream fails
  * all pending requests; their callers retry and resume where they stopped.
+ *
+ * The stream leaves no garbage: it assembles all responses in one buffer, and its chunks are disposable (lib/disposable.ts).
  */
-import { type ClientDuplexStream, Metadata, type ServiceError } from '@grpc/grpc-js'
+import type { Socket } from 'node:net'
+import type { ChannelCredentials } from '@grpc/grpc-js'
+import { crc32 } from '@node-rs/crc32'
+import { peerHeader } from '../auth/peer-proof.ts'
 import { isErrorCode, RemoteError, RoundhouseError } from '../errors.ts'
 import { CommandRequest, CommandResponse } from '../gen/clusterpb/cluster.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
-import { crc32 } from '../lib/crc.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
+import { disposable } from '../lib/disposable.ts'
+import { dial } from '../net/dial.ts'
+import { framePrefixBytes, writeMessage } from '../net/grpc/frame.ts'
 import { decodeMessage, encodeMessage } from '../net/grpc/proto-io.ts'
+import { ClientConnection } from '../net/http2/client-connection.ts'
+import { errorCodes } from '../net/http2/frame.ts'
+import { requestBlock, statusIn } from '../net/http2/grpc-call.ts'
+import type { Stream } from '../net/http2/stream.ts'
 import type { Transfer } from '../node/ports.ts'
 import { writeTransfer } from './call-codec.ts'
-import { cancelSoon } from './cancel.ts'
-import type { Channel } from './channel.ts'
+import { channelOptions } from './channel.ts'
 
 const path = '/clusterpb.ClusterNode/StreamCommand'
+/** Allows 400 MB/s at a round-trip time of 20 ms. */
+const receiveWindowBytes = 8 * 1024 * 1024
+
+export interface BulkStreamOptions {
+  readonly address: string
+  readonly credentials: ChannelCredentials
+  readonly proof: string | null
+  readonly clock: Clock
+  /** Called once, when the stream can deliver no more chunks. */
+  readonly onEnd: () => void
+}
 
 interface Waiting {
   readonly transfer: Transfer
@@ -25,114 +46,151 @@ interface Waiting {
 }
 
 export class BulkStream {
-  private readonly channel: Channel
-  private readonly clock: Clock
-  private readonly stream: ClientDuplexStream<Buffer, Buffer>
-  private readonly call: { readonly neverSent: () => boolean; readonly end: () => void }
+  private readonly options: BulkStreamOptions
+  private readonly abortDial: () => void
+  private connection: ClientConnection | null = null
+  private stream: Stream | null = null
   private readonly waiting: Waiting[] = []
-  private readonly onEnd: () => void
+  private readonly prefix = Buffer.alloc(framePrefixBytes)
+  private responses = Buffer.alloc(0)
+  /** What is being received, either `prefix` or a response, and how much of it has arrived. */
+  private target: Buffer = this.prefix
+  private filled = 0
   private isOver = false
   private requestedAtMs = 0
 
-  /** `onEnd` is called once, when the stream can deliver no more chunks. */
-  constructor(channel: Channel, clock: Clock, onEnd: () => void) {
-    this.channel = channel
-    this.clock = clock
-    this.onEnd = onEnd
-    this.call = channel.startCall()
-    const raw = (bytes: Buffer) => bytes
-    this.stream = channel.client.makeBidiStreamRequest(path, raw, raw, new Metadata(), {})
-    this.stream.on('data', (bytes: Buffer) => this.settle(bytes))
-    this.stream.on('error', (error: ServiceError) =>
-      this.finish(channel.failure(error, this.call.neverSent(), 'StreamCommand', 0)),
+  constructor(options: BulkStreamOptions) {
+    this.options = options
+    this.abortDial = dial(options.address, options.credentials, (error, socket) =>
+      socket === null ? this.close(error!.message) : this.connected(socket),
     )
-    this.stream.on('end', () => this.finish(this.closed()))
   }
 
   /** Time since the last request, or 0 while a request is pending. */
   get idleMs(): number {
-    return this.waiting.length > 0 ? 0 : this.clock.now() - this.requestedAtMs
+    return this.waiting.length > 0 ? 0 : this.options.clock.now() - this.requestedAtMs
   }
 
+  /** Must not be called after `onEnd`. */
   fetch(transfer: Transfer, timeoutMs: number): Promise<Bytes> {
-    if (this.isOver) return Promise.reject(this.closed())
-    this.requestedAtMs = this.clock.now()
+    const { clock, address } = this.options
+    this.requestedAtMs = clock.now()
     const chunk = deferred<Bytes>()
-    const cancelTimeout = this.clock.after(timeoutMs, () => {
-      const { snapshot, part, position } = transfer
-      const what = `${snapshot}/${part} at ${position} from ${this.channel.address}`
-      this.channel.recordTimeout()
+    const cancelTimeout = clock.after(timeoutMs, () => {
+      const what = `${transfer.snapshot}/${transfer.part} at ${transfer.position} from ${address}`
       this.finish(new RoundhouseError('DEADLINE', { afterMs: timeoutMs, what }))
     })
     this.waiting.push({ transfer, chunk, cancelTimeout })
-    this.stream.write(encodeMessage(CommandRequest, writeTransfer(transfer)))
+    this.send(transfer)
     return chunk.promise
   }
 
-  close(): void {
-    this.finish(this.closed())
+  close(why = 'the stream was closed'): void {
+    this.finish(new RoundhouseError('UNREACHABLE', { address: this.options.address, why }))
   }
 
-  private settle(bytes: Buffer): void {
-    this.channel.recordResponse()
+  private connected(socket: Socket): void {
+    const { address, credentials, proof } = this.options
+    this.connection = new ClientConnection(socket, {
+      receiveWindowBytes,
+      isInputTransient: true,
+      onSettings: () => {},
+      onClosed: reason => this.close(reason ?? 'the connection broke'),
+    })
+    const more = proof === null ? [] : [peerHeader, proof]
+    this.stream = this.connection.request(requestBlock(path, address, credentials._isSecure(), more), {
+      headers: list => {
+        const status = statusIn(list)
+        if (status !== null) this.close(status.text || 'the peer ended the stream')
+      },
+      data: bytes => this.received(bytes),
+      complete: () => this.close('the peer ended the stream'),
+      closed: () => this.close('the peer ended the stream'),
+    })
+    for (const { transfer } of this.waiting) this.send(transfer)
+  }
+
+  private send(transfer: Transfer): void {
+    if (this.stream !== null)
+      writeMessage(this.stream, encodeMessage(CommandRequest, writeTransfer(transfer)))
+  }
+
+  private received(bytes: Buffer): void {
+    for (let at = 0; !this.isOver; ) {
+      const { target, prefix } = this
+      const copied = bytes.copy(target, this.filled, at)
+      at += copied
+      this.filled += copied
+      if (this.filled < target.length) return
+      this.filled = 0
+      this.target = prefix
+      if (target !== prefix) this.settle(target)
+      else this.startResponse()
+    }
+  }
+
+  private startResponse(): void {
+    const length = this.prefix.readUInt32BE(1)
+    if (this.prefix[0] !== 0 || length > channelOptions['grpc.max_receive_message_length']) {
+      this.finish(broken(this.options.address, 'a response is compressed or too large'))
+      return
+    }
+    if (length > this.responses.length) this.responses = Buffer.alloc(length)
+    this.target = this.responses.subarray(0, length)
+  }
+
+  private settle(response: Buffer): void {
+    const { address } = this.options
     const next = this.waiting.shift()
     if (next === undefined) {
-      this.finish(this.broken('unsolicited response'))
+      this.finish(broken(address, 'unsolicited response'))
       return
     }
     next.cancelTimeout()
     try {
-      next.chunk.resolve(this.check(bytes, next.transfer))
+      next.chunk.resolve(disposable(chunkIn(response, next.transfer, address)))
     } catch (error) {
-      next.chunk.reject(error instanceof Error ? error : this.broken(String(error)))
-    }
-  }
-
-  private check(bytes: Buffer, { part, position, length }: Transfer): Bytes {
-    const { error, code, response, id } = this.decode(bytes)
-    if (error !== '') {
-      if (isErrorCode(code)) throw new RemoteError(code, error)
-      throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${this.channel.address}: ${error}` })
-    }
-    if (response?.$case !== 'value') throw this.broken('the response has no chunk')
-    const chunk = response.value
-    const where = `${part} at ${position} from ${this.channel.address}`
-    if (chunk.length > length) {
-      throw new RoundhouseError('CORRUPT', {
-        where,
-        what: `received ${chunk.length} bytes but requested ${length}`,
-      })
-    }
-    if (BigInt(crc32(chunk)) !== id)
-      throw new RoundhouseError('CORRUPT', { where, what: 'checksum mismatch' })
-    return chunk
-  }
-
-  private decode(bytes: Buffer): CommandResponse {
-    try {
-      return decodeMessage(CommandResponse, bytes)
-    } catch {
-      throw this.broken('the response is not a valid clusterpb.CommandResponse')
+      next.chunk.reject(error as Error)
     }
   }
 
   private finish(error: Error): void {
     if (this.isOver) return
     this.isOver = true
-    cancelSoon(this.stream)
+    this.connection?.destroy(errorCodes.none)
+    this.abortDial()
     for (const { chunk, cancelTimeout } of this.waiting.splice(0)) {
       cancelTimeout()
       chunk.reject(error)
     }
-    this.call.end()
-    this.onEnd()
+    this.options.onEnd()
   }
+}
 
-  private closed(): RoundhouseError {
-    return new RoundhouseError('UNREACHABLE', { address: this.channel.address, why: 'the stream was closed' })
+/** Returns a copy of the verified chunk in a response from `address`. Throws CORRUPT, or the error that the response reports. */
+export function chunkIn(bytes: Buffer, { part, position, length }: Transfer, address: string): Bytes {
+  const { error, code, response, id } = decode(bytes, address)
+  if (error !== '') {
+    if (isErrorCode(code)) throw new RemoteError(code, error)
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${address}: ${error}` })
   }
+  if (response?.$case !== 'value') throw broken(address, 'the response has no chunk')
+  const chunk = response.value
+  const corrupt = (what: string) =>
+    new RoundhouseError('CORRUPT', { where: `${part} at ${position} from ${address}`, what })
+  if (chunk.length > length) throw corrupt(`received ${chunk.length} bytes but requested ${length}`)
+  if (BigInt(crc32(chunk)) !== id) throw corrupt('checksum mismatch')
+  return chunk
+}
 
-  private broken(what: string): RoundhouseError {
-    return new RoundhouseError('CORRUPT', { where: `the stream from ${this.channel.address}`, what })
+function decode(bytes: Buffer, address: string): CommandResponse {
+  try {
+    return decodeMessage(CommandResponse, bytes)
+  } catch {
+    throw broken(address, 'the response is not a valid clusterpb.CommandResponse')
   }
+}
+
+function broken(address: string, what: string): RoundhouseError {
+  return new RoundhouseError('CORRUPT', { where: `the stream from ${address}`, what })
 }

@@ -63,10 +63,10 @@ export interface LinkOptions {
   /** Overrides `linkLimits.queuedBytesMax`. */
   readonly queuedBytesMax?: number | undefined
   /**
-   * The node's other channel pools. When this link connects, their channels to the peer may still be dead or in
-   * backoff, so they are renewed.
+   * The node's channel pool. When this link connects, its channel to the peer may still be dead or in
+   * backoff, so it is renewed.
    */
-  readonly channels: readonly Channels[]
+  readonly channels: Channels
   readonly identity: () => Identity
   readonly clock: Clock
   readonly random: Random
@@ -203,7 +203,7 @@ export class Link {
 
   private opened(socket: Socket): void {
     const { clock, channels, identity } = this.options
-    for (const each of channels) each.renew(this.address)
+    channels.renew(this.address)
     const connection = new ClientConnection(socket, {
       receiveWindowBytes: linkLimits.receiveWindowBytes,
       onSettings: () => {},

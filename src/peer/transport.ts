@@ -56,7 +56,6 @@ export class GrpcPeers implements Peers {
   private readonly options: GrpcPeersOptions
   private readonly credentials: ChannelCredentials
   private readonly channels: Channels
-  private readonly bulkChannels: Channels
   private readonly links = new Map<string, Link>()
   private readonly bulk = new Map<string, BulkStream>()
   /** The newest stream for each address. An older one may still be waiting for responses. */
@@ -74,7 +73,6 @@ export class GrpcPeers implements Peers {
     const { proof = null } = options
     const now = () => options.clock.now()
     this.channels = new Channels(credentials, now, proof)
-    this.bulkChannels = new Channels(credentials, now, proof)
     this.scheduleSweep()
   }
 
@@ -174,14 +172,15 @@ export class GrpcPeers implements Peers {
   }
 
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {
-    let stream = this.bulk.get(address)
-    if (stream === undefined) {
-      const created = new BulkStream(this.bulkChannels.to(address), this.options.clock, () => {
-        if (this.bulk.get(address) === created) this.bulk.delete(address)
-      })
-      this.bulk.set(address, created)
-      stream = created
-    }
+    if (this.isClosed)
+      return Promise.reject(
+        new RoundhouseError('UNREACHABLE', { address, why: 'this node is shutting down' }),
+      )
+    const { clock, proof = null } = this.options
+    const { credentials } = this
+    const onEnd = () => this.bulk.delete(address)
+    const stream = this.bulk.get(address) ?? new BulkStream({ address, credentials, proof, clock, onEnd })
+    this.bulk.set(address, stream)
     return stream.fetch(transfer, timeoutMs)
   }
 
@@ -197,7 +196,7 @@ export class GrpcPeers implements Peers {
       ...this.counters,
       queuedBytes,
       links: this.links.size,
-      channels: this.channels.size + this.bulkChannels.size,
+      channels: this.channels.size + this.bulk.size,
     }
   }
 
@@ -209,7 +208,6 @@ export class GrpcPeers implements Peers {
     for (const stream of this.unclosedCallStreams) stream.close('this node is shutting down')
     this.links.clear()
     this.channels.close()
-    this.bulkChannels.close()
     return Promise.resolve()
   }
 
@@ -225,8 +223,7 @@ export class GrpcPeers implements Peers {
     const onRefused = () => {
       for (const listener of this.refusedListeners) listener(node)
     }
-    const { credentials, counters } = this
-    const channels = [this.channels, this.bulkChannels]
+    const { credentials, counters, channels } = this
     const onLost = (reason: string) => this.options.onLost?.(node, address, reason)
     const link = new Link({
       address,
@@ -255,7 +252,6 @@ export class GrpcPeers implements Peers {
       for (const stream of [...this.bulk.values()]) if (stream.idleMs >= idleMs) stream.close()
       for (const [address, stream] of this.callStreams) if (stream.isSpent) this.callStreams.delete(address)
       this.channels.closeUnused(idleMs)
-      this.bulkChannels.closeUnused(idleMs)
       this.scheduleSweep()
     })
   }

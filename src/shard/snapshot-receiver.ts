@@ -1,6 +1,7 @@
 import { hasCode, RoundhouseError } from '../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { type Clock, sleep } from '../lib/clock.ts'
+import { dispose } from '../lib/disposable.ts'
 import type { Durations } from '../lib/durations.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Message, Snapshot as RaftSnapshot } from '../raft/types.ts'
@@ -223,6 +224,7 @@ export class SnapshotReceiver {
         if (incoming.isCanceled) return
         staged.write(next.part, next.position, bytes)
         this.counters.bytesReceived += bytes.length
+        dispose(bytes)
         const { clock, isQuiet, syncMs } = this.options
         this.pace.note(isQuiet() ? 0 : Math.max(clock.now() - sentMs, syncMs()))
         failures = 0

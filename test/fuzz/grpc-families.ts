@@ -1,5 +1,3 @@
-/** Fuzzes gRPC input: from any client that reaches the port, from peers, and in the responses of peers. */
-import { EventEmitter } from 'node:events'
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import { decodeText, readReply as readClientReply } from '../../src/client/commands/reply.ts'
 import { CallError } from '../../src/client/core/call-error.ts'
@@ -25,7 +23,7 @@ import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
 import { encodeRichStatus } from '../../src/net/grpc/rich-status.ts'
 import { remoteErrorOf, statusOf } from '../../src/net/grpc/status.ts'
 import type { Call } from '../../src/node/ports.ts'
-import { BulkStream } from '../../src/peer/bulk.ts'
+import { chunkIn } from '../../src/peer/bulk.ts'
 import {
   readResponse,
   writeChunk,
@@ -33,7 +31,6 @@ import {
   writeResponse,
   writeTransfer,
 } from '../../src/peer/call-codec.ts'
-import type { Channel } from '../../src/peer/channel.ts'
 import { decodeFrame, encodeFrames, encodeHandshake, readHandshake } from '../../src/peer/frames.ts'
 import { readMembers, writeMember } from '../../src/peer/member-codec.ts'
 import { decodeRound, encodeRound } from '../../src/peer/round-codec.ts'
@@ -45,7 +42,6 @@ import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 import { decodes, type Family, type Outcome } from './family.ts'
 import {
   FakeStream,
-  frozenClock,
   handlersOn,
   OneShard,
   peerHandlers,
@@ -586,22 +582,12 @@ const chunks: Family = {
     )
     const known = new Set([bytes, other].map(each => Buffer.from(each).toString('hex')).concat(''))
     const mutator = new Mutator(corpus)
-    const stream = Object.assign(new EventEmitter(), { write: () => true, cancel: () => {} })
-    const channel = {
-      address: '10.0.0.9:8080',
-      startCall: () => ({ neverSent: () => false, end: () => {} }),
-      client: { makeBidiStreamRequest: () => stream },
-      recordResponse: () => {},
-    } as unknown as Channel
-    let bulk: BulkStream | null = null
     return {
-      run: async each => {
-        bulk ??= new BulkStream(channel, frozenClock, () => {})
+      run: each => {
         const transfer = { shard: 1, snapshot: 's', part: 'rows.0', position: 0, length: 200 }
-        const chunk = bulk.fetch(transfer, 1_000)
-        stream.emit('data', Buffer.from(mutator.next(each)))
         try {
-          const got = Buffer.from(await chunk).toString('hex')
+          const chunk = chunkIn(Buffer.from(mutator.next(each)), transfer, '10.0.0.9:8080')
+          const got = Buffer.from(chunk).toString('hex')
           // A response without bytes has the checksum 0, which is correct for empty data.
           if (!known.has(got)) throw new Error(`a chunk that nobody wrote: ${got}`)
           return 'taken'
@@ -611,7 +597,6 @@ const chunks: Family = {
           throw error
         }
       },
-      close: () => bulk?.close(),
     }
   },
 }

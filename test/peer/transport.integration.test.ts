@@ -7,6 +7,7 @@ import { ClusterNodeService, CommandResponse } from '../../src/gen/clusterpb/clu
 import type { MemberRecord } from '../../src/gossip/member.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { type Clock, systemClock } from '../../src/lib/clock.ts'
+import { disposable } from '../../src/lib/disposable.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import type { Call, CallResult } from '../../src/node/ports.ts'
 import { Channel } from '../../src/peer/channel.ts'
@@ -494,6 +495,22 @@ describe('a peer', () => {
       assert.deepEqual(Buffer.concat(chunks), data)
     })
 
+    it('serves chunks that span many frames and socket reads, and frees what it has sent', async () => {
+      const part = Buffer.from(new Prng(1).bytes(4_000_000))
+      const sent: Uint8Array[] = []
+      h.service.onReadChunk = async ({ position, length }) => {
+        sent.push(disposable(Buffer.from(part.subarray(position, position + length))))
+        return sent.at(-1)!
+      }
+      const chunks = await Promise.all(
+        Array.from({ length: 8 }, (_, i) =>
+          peers.fetchChunk(h.address, { ...transfer, position: i * 500_000, length: 500_000 }, 10_000),
+        ),
+      )
+      assert.ok(Buffer.concat(chunks).equals(part))
+      assert.ok(sent.every(({ length }) => length === 0))
+    })
+
     it('reports a missing snapshot, and the stream stays open', async () => {
       h.service.onReadChunk = async ({ snapshot, position, length }) => {
         if (snapshot !== 's1') throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot })
@@ -564,9 +581,9 @@ describe('a peer', () => {
     sweeps.pop()!()
     assert.equal(own.stats().channels, 2)
     ahead += idleMs + 1
+    await own.fetchChunk(h.address, transfer, 2000)
     sweeps.pop()!()
     assert.equal(own.stats().channels, 1)
-    sweeps.pop()!()
     ahead += idleMs + 1
     sweeps.pop()!()
     assert.equal(own.stats().channels, 0)

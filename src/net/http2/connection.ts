@@ -12,6 +12,7 @@
  */
 import type { Duplex } from 'node:stream'
 import { ChurnMap } from '../../lib/churn-map.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
 import {
   ConnectionError,
   encodeHeaderFrames,
@@ -33,6 +34,8 @@ import type { Stream } from './stream.ts'
 export interface ConnectionOptions {
   /** The receive window of the connection and of each stream. */
   readonly receiveWindowBytes: number
+  /** Frees received bytes at once (lib/disposable.ts). The streams' receivers must copy what they retain. */
+  readonly isInputTransient?: boolean
   /** Called on the peer's first SETTINGS frame, which shows that it speaks HTTP/2. */
   readonly onSettings: () => void
   /** Reports a change in the bytes buffered for an incomplete header block. A negative value releases bytes. */
@@ -90,7 +93,7 @@ export abstract class Connection {
   protected isDraining = false
   protected isClosed = false
   private readonly options: ConnectionOptions
-  private readonly reader = new FrameReader()
+  private readonly reader: FrameReader
   private readonly decoder = new HeaderDecoder({ listBytesMax: headerListBytesMax })
   private hasSettings = false
   /** Streams whose final frame is queued but not yet written. */
@@ -114,10 +117,12 @@ export abstract class Connection {
   constructor(socket: Duplex, options: ConnectionOptions) {
     this.socket = socket
     this.options = options
+    this.reader = new FrameReader(options.isInputTransient)
     this.output = new Output(socket, () => this.pump())
     this.receiveWindow = options.receiveWindowBytes
     let failure: string | null = null
     socket.on('data', (bytes: Buffer) => this.take(bytes))
+    if (options.isInputTransient === true) socket.on('data', (bytes: Buffer) => dispose(disposable(bytes)))
     socket.on('end', () => this.socket.destroy())
     socket.on('error', error => {
       failure = error.message
@@ -379,7 +384,7 @@ export abstract class Connection {
     }
     if ((flag & flags.endHeaders) !== 0) this.takeBlock(id, flag, block)
     else {
-      this.continued = { stream: id, flag, parts: [block], bytes: block.length }
+      this.continued = { stream: id, flag, parts: [Buffer.from(block)], bytes: block.length }
       this.options.onHeld?.(block.length)
     }
   }
@@ -388,7 +393,7 @@ export abstract class Connection {
     const { continued } = this
     if (continued === null || continued.stream !== id)
       throw protocol('CONTINUATION without a preceding HEADERS')
-    continued.parts.push(part)
+    continued.parts.push(Buffer.from(part))
     continued.bytes += part.length
     this.options.onHeld?.(part.length)
     if (continued.bytes > headerBlockBytesMax || continued.parts.length > continuationsMax)

@@ -116,14 +116,20 @@ export function encodeHeaderFrames(stream: number, block: Uint8Array, isLast: bo
   return frames.length === 1 ? frames[0]! : Buffer.concat(frames)
 }
 
-/** The payload is a view of bytes that are never overwritten. */
+/** The payload is a view of bytes that are never overwritten, unless the reader is transient. */
 export type FrameHandler = (type: number, flag: number, stream: number, payload: Buffer) => void
 
 /** Splits incoming chunks into frames. Only a frame that spans chunks is copied, and at most one frame is buffered. */
 export class FrameReader {
   /** An incomplete frame, of which `filled` bytes have arrived. It grows to the full size once the header is known. */
-  private partial = Buffer.alloc(frameHeaderBytes)
+  private partial: Buffer = Buffer.alloc(frameHeaderBytes)
   private filled = 0
+  private readonly reused: Buffer | null
+
+  /** A transient reader assembles all frames in one buffer, so a payload is valid only while it is being handled. */
+  constructor(isTransient = false) {
+    this.reused = isTransient ? Buffer.allocUnsafeSlow(frameHeaderBytes + framePayloadMax) : null
+  }
 
   /** Calls `take` for each complete frame. Throws ConnectionError. */
   read(chunk: Buffer, take: FrameHandler): void {
@@ -154,7 +160,8 @@ export class FrameReader {
     let at = from + this.copy(chunk, from)
     if (this.filled === frameHeaderBytes && this.partial.length === frameHeaderBytes) {
       const header = this.partial
-      this.partial = Buffer.allocUnsafeSlow(frameBytes(header, 0))
+      const bytes = frameBytes(header, 0)
+      this.partial = this.reused?.subarray(0, bytes) ?? Buffer.allocUnsafeSlow(bytes)
       this.partial.set(header)
       at += this.copy(chunk, at)
     }

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { disposable } from '../../lib/disposable.ts'
 import type { Snapshot, SnapshotManifest } from '../../shard/ports.ts'
 
 /** A checkpoint copied to files (snapshots/<id>/<part>), readable by position until it is released. */
@@ -30,7 +31,7 @@ export class FileSnapshot implements Snapshot {
       file = openSync(join(this.directory, part), 'r')
       this.files.set(part, file)
     }
-    const bytes = new Uint8Array(Math.max(0, Math.min(length, known.bytes - position)))
+    const bytes = disposable(Buffer.allocUnsafeSlow(Math.max(0, Math.min(length, known.bytes - position))))
     let filled = 0
     while (filled < bytes.length) {
       const got = readSync(file, bytes, filled, bytes.length - filled, position + filled)

@@ -4,6 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
+import { crc32 } from '@node-rs/crc32'
 import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { type Caller, requireIdentity, requireNode } from '../../auth/caller.ts'
@@ -18,7 +19,7 @@ import {
   HeartbeatRequest,
   HeartbeatResponse,
 } from '../../gen/clusterpb/cluster.ts'
-import { crc32 } from '../../lib/crc.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { Respond } from '../../net/grpc/server-call.ts'
 import { factsOf, isExpected, statusOf } from '../../net/grpc/status.ts'
@@ -266,7 +267,11 @@ export class ClusterNodeHandlers {
       if (message.transfer === undefined) throw misplacedTransfer()
       return service
         .readChunk(readTransfer(message.transfer))
-        .then(bytes => encodeMessage(CommandResponse, writeChunk(bytes, crc32(bytes))))
+        .then(bytes => {
+          const response = encodeMessage(CommandResponse, writeChunk(bytes, crc32(bytes)))
+          dispose(bytes)
+          return disposable(response)
+        })
         .catch((error: unknown) => this.inBand(message.id, error))
     } catch (error) {
       return this.inBand(message.id, error)

@@ -9,6 +9,7 @@
  *
  *   requests in → [ done | running | done | running ] → responses out, from the left, up to the first running one
  */
+import { dispose } from '../../lib/disposable.ts'
 import type { ServerCall } from '../../net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
 import type { CallMemory } from '../shared/connections.ts'
@@ -145,6 +146,7 @@ export class OrderedWindow<Request extends Sized> {
     const slot = this.slots[this.head++]!
     this.bytes -= slot.bytes
     this.memory.add(-slot.bytes)
+    dispose(slot.response as Buffer)
     this.pace.ended()
     // Slots are removed in batches, because a shift per response would move the whole window each time.
     if (this.head === this.slots.length || this.head > this.limits.requestsMax) {
