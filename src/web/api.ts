@@ -63,14 +63,19 @@ export function selectedDatabase(): number {
   return isDatabase(database) ? database : 0
 }
 
-/** Runs a command, given as a list of arguments or as one line. */
-export async function run(command: readonly JsonBytes[] | string, signal?: AbortSignal): Promise<Reply> {
+/** Posts JSON to a route that acts on the selected database. */
+export async function post<Value>(path: string, body: unknown, signal?: AbortSignal): Promise<Value> {
   const database = selectedDatabase()
-  const response = await call(database === 0 ? '/command' : `/command?database=${database}`, {
+  const response = await call(database === 0 ? path : `${path}?database=${database}`, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
-    body: JSON.stringify({ command }),
-    ...(signal === undefined ? {} : { signal }),
+    body: JSON.stringify(body),
+    signal: signal ?? null,
   })
   return response.json()
+}
+
+/** Runs a command, given as a list of arguments or as one line. */
+export function run(command: readonly JsonBytes[] | string, signal?: AbortSignal): Promise<Reply> {
+  return post('/command', { command }, signal)
 }

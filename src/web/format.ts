@@ -40,6 +40,17 @@ export function durationText(ms: number): string {
   return `${Math.round(seconds / 86_400)} days`
 }
 
+/** `0–3, 7`, from ascending integers. */
+export function rangesText(numbers: readonly number[]): string {
+  const ranges: [first: number, last: number][] = []
+  for (const number of numbers) {
+    const range = ranges.at(-1)
+    if (range?.[1] === number - 1) range[1] = number
+    else ranges.push([number, number])
+  }
+  return ranges.map(([first, last]) => (first === last ? first : `${first}–${last}`)).join(', ')
+}
+
 /** Describes a shard without a known leader. */
 export const leaderlessText: Readonly<Record<ShardState, string>> = {
   serving: 'leader unknown',

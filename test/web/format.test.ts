@@ -2,10 +2,14 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { listText } from '../../src/lib/plural.ts'
 import { commandLine } from '../../src/web/command-line.ts'
-import { bytesText, countText, durationText, latencyText } from '../../src/web/format.ts'
+import { bytesText, countText, durationText, latencyText, rangesText } from '../../src/web/format.ts'
 import { patternOf, readable } from '../../src/web/text.ts'
 
 describe('formatted numbers', () => {
+  it('join consecutive partitions into ranges', () => {
+    assert.deepEqual([[], [4], [0, 1, 2, 3, 7, 9, 10]].map(rangesText), ['', '4', '0–3, 7, 9–10'])
+  })
+
   it('have few digits and a unit', () => {
     assert.deepEqual([0, 0.25, 42, 9_999, 12_345, 999_400, 2.5e6].map(countText), [
       ...['0', '0.3', '42', '9,999', '12.3k', '999k', '2.5M'],

@@ -54,6 +54,7 @@ describe('the web UI in a browser', { skip }, () => {
       const page = await open(address)
       await page.getByRole('heading', { name: 'Healthy' }).waitFor()
       await page.getByText('3 of 3 nodes up, 32 of 32 shards available').waitFor()
+      await page.getByText('No scheduled backup has been taken.').waitFor()
       const ring = (await page.getByRole('slider').boundingBox())!
       assert.ok(ring.y + ring.height <= 800 && ring.x + ring.width <= 1280, JSON.stringify(ring))
       await page
@@ -107,6 +108,12 @@ describe('the web UI in a browser', { skip }, () => {
       await page.goto(`http://${address}/#/keys/session`)
       await page.getByRole('row', { name: 'token abc in 10 h' }).waitFor()
       await page.getByRole('row', { name: 'user ada never' }).waitFor()
+      const listed = page.getByRole('listitem')
+      await page.reload()
+      await listed.filter({ hasText: /^eventsstream$/ }).waitFor()
+      await page.getByRole('textbox', { name: 'Command' }).fill('EXPIRE session 7200')
+      await page.getByRole('button', { name: 'Run' }).click()
+      await listed.filter({ hasText: /^sessionhash, expires in 2 h$/ }).waitFor()
 
       await run(`MSET ${Array.from({ length: 1_100 }, (_, i) => `{many}${i} 1`).join(' ')}`)
       const prefix = page.getByRole('searchbox', { name: 'Key prefix' })
@@ -121,6 +128,7 @@ describe('the web UI in a browser', { skip }, () => {
       await page.getByRole('combobox', { name: 'Database' }).selectOption('2')
       await page.getByRole('link', { name: 'job', exact: true }).click()
       await page.getByText('database 2, shard').waitFor()
+      await listed.filter({ hasText: /^jobstring$/ }).waitFor()
       assert.equal(await value.inputValue(), 'queued')
       assert.equal(await page.getByRole('link', { name: 'json', exact: true }).count(), 0)
       await end(page)
@@ -159,6 +167,85 @@ describe('the web UI in a browser', { skip }, () => {
         const width = await page.evaluate<number>('document.documentElement.scrollWidth')
         assert.ok(width <= 390, `${hash} is ${width} pixels wide`)
       }
+      await end(page)
+    }),
+  )
+
+  it(
+    'shows the members and offsets of a group, and seeks records by offset and time',
+    shared(async ({ nodes }) => {
+      const { address } = nodes[0]!
+      const post = async (path: string, body: string, type = 'application/json') => {
+        const options = { method: 'POST', headers: { 'content-type': type }, body }
+        const response = await fetch(`http://${address}${path}`, options)
+        assert.ok(response.ok, await response.clone().text())
+        return response.json() as Promise<{ reply: unknown }>
+      }
+      const run = (command: string) => post('/command', JSON.stringify({ command }))
+      const append = (partition: number, count: number) =>
+        post(
+          `/streams/bills/records?partition=${partition}`,
+          Array.from({ length: count }, (_, i) => `{"value":"bill ${i}"}`).join('\n'),
+        )
+      const created = await fetch(`http://${address}/streams/bills?partitions=3`, { method: 'PUT' })
+      const { id } = (await created.json()) as { id: number }
+      await append(1, 60)
+      await append(0, 5)
+      await run(`GROUP.RESET billing ${id} 0 5 ${id} 1 58`)
+      await run(`GROUP.JOIN billing worker-1 300000 STICKY ${id} 3`)
+
+      const page = await open(address, '#/streams/bills', { timezoneId: 'Asia/Tokyo' })
+      const rowsOf = async (name: string) => {
+        const rows = page.getByRole('table', { name }).locator('tbody tr')
+        await rows.first().waitFor()
+        return (await rows.allInnerTexts()).map(text => text.split(/\s+/).join(' '))
+      }
+      assert.deepEqual(await rowsOf('Members of billing'), ['worker-1 0–2 2'])
+      assert.deepEqual(await rowsOf('Offsets of billing'), [
+        '0 5 5 0 worker-1',
+        '1 58 60 2 worker-1',
+        '2 none 0 0 worker-1',
+      ])
+
+      const offsets = page.getByRole('list', { name: 'Records, oldest first' }).locator('.offset')
+      const shows = async (first: string, count: number) => {
+        await offsets
+          .first()
+          .filter({ hasText: new RegExp(`^${first}$`) })
+          .waitFor()
+        assert.equal(await offsets.count(), count)
+      }
+      const seek = async (text: string, partition: string) => {
+        await page.getByRole('textbox', { name: 'Offset or time' }).fill(text)
+        await page.getByRole('combobox', { name: 'Partition' }).selectOption(partition)
+        await page.getByRole('button', { name: 'Seek' }).click()
+      }
+      await page.getByTitle('Show the unread records').click()
+      await shows('1/58', 2)
+      await seek('7', '1')
+      await shows('1/7', 50)
+      await page.getByRole('button', { name: 'Next' }).click()
+      await shows('1/57', 3)
+      assert.ok(await page.getByRole('button', { name: 'Next' }).isDisabled())
+      await page.getByRole('button', { name: 'Previous' }).click()
+      await shows('1/7', 50)
+      await seek('7', 'all')
+      await page.getByRole('alert').getByText('Select a partition.').waitFor()
+
+      // The time that the list shows is local, and the form accepts it.
+      const shown = await page.locator('.tail time').first().innerText()
+      const tokyoMs = Date.parse(`${shown.replace(' ', 'T')}+09:00`)
+      assert.ok(Math.abs(tokyoMs - Date.now()) < 3_600_000, shown)
+      await seek(shown, '1')
+      await shows('1/0', 50)
+      await seek('2999-01-01', 'all')
+      await page.getByText('There are no records from this position on.').waitFor()
+      await page.getByRole('button', { name: 'Live tail' }).click()
+      await page.getByRole('list', { name: 'Records, newest first' }).waitFor()
+
+      await page.setViewportSize({ width: 390, height: 844 })
+      const clipped = `[...document.querySelectorAll('html, .scroll')].filter(each => each.scrollWidth > each.clientWidth).length`
+      assert.equal(await page.evaluate(clipped), 0)
       await end(page)
     }),
   )

@@ -31,16 +31,20 @@ export interface StreamView extends StreamSummary {
   }[]
   /** Null if the caller may not read the groups or they are unavailable. */
   readonly groups: readonly GroupView[] | null
+  /** It includes the groups that did not fit in `groups`. */
+  readonly groupCount: number
 }
 
 export interface GroupView {
   readonly name: string
   readonly state: 'empty' | 'moving' | 'stable'
-  readonly members: number
+  /** Their IDs. A member may have no partition of this stream. */
+  readonly members: readonly string[]
   /** Indexed by partition. */
   readonly parts: readonly {
     readonly committed: number | null
-    readonly lag: number
+    /** Null while the partition does not respond. */
+    readonly lag: number | null
     readonly member: string | null
   }[]
 }

@@ -15,6 +15,7 @@ import { bytesText, countText, durationText, latencyText, leaderlessText } from 
 import { ErrorMessage, Facts, Heads, Meter, NodeName, useAction } from '../parts.tsx'
 import { Ring } from '../ring/ring.tsx'
 import { Actions, VerdictBanner } from '../verdict.tsx'
+import { BackupWarning } from './backup-warning.tsx'
 
 const busiestMax = 5
 /** Shown while the cluster is empty and unused. */
@@ -36,6 +37,7 @@ export function ClusterView({ overview }: { readonly overview: Overview }) {
       <section class="overview">
         <div class="summary">
           <VerdictBanner verdict={cluster.verdict} />
+          <BackupWarning overview={overview} />
           <Totals overview={overview} />
           <Moves overview={overview} />
           <Nodes overview={overview} />

@@ -1,8 +1,9 @@
 /** One key: its value, expiry and location. Strings can be edited directly, and other types with a command. */
 
-import { useMemo, useState } from 'preact/hooks'
+import { useEffect, useMemo, useState } from 'preact/hooks'
 import { shardOfDatabase } from '../../api/databases.ts'
 import type { JsonBytes } from '../../api/json/bytes.ts'
+import type { KeyFacts } from '../../api/json/key-facts.ts'
 import { slotOf } from '../../api/slot.ts'
 import { amount } from '../../lib/plural.ts'
 import { run, selectedDatabase } from '../api.ts'
@@ -17,9 +18,7 @@ const columns = 100
 /** Longer strings are read-only, and are loaded completely only on request. */
 const editableBytes = 64 * 1024
 
-interface Content {
-  readonly type: string
-  readonly ttlMs: number
+interface Content extends KeyFacts {
   readonly size: number
   /** Null unless the key is a string. */
   readonly value: JsonBytes | null
@@ -50,28 +49,29 @@ async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal)
   return { ...common, ...rest, size, value, revision }
 }
 
-export function KeyView({
-  name,
-  suggested,
-  onChange,
-}: {
+interface Props {
   readonly name: JsonBytes
   /** The initial name for a new key. */
   readonly suggested: string
   /** Called after a key is created or deleted. */
   readonly onChange: () => void
-}) {
-  if (name === '') return <NewKey suggested={suggested} onChange={onChange} />
-  return <ShownKey name={name} onChange={onChange} />
+  readonly onLoad: (facts: KeyFacts) => void
 }
 
-function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onChange: () => void }) {
+export function KeyView(props: Props) {
+  return props.name === '' ? <NewKey {...props} /> : <ShownKey {...props} />
+}
+
+function ShownKey({ name, onChange, onLoad }: Props) {
   const [isWholeWanted, setWholeWanted] = useState(false)
   const {
     value: content,
     problem,
     reload,
   } = useLoaded(`${isWholeWanted} ${textOf(name)}`, signal => load(name, isWholeWanted, signal))
+  useEffect(() => {
+    if (content !== null) onLoad(content)
+  }, [content])
   const back = (
     <a class="back" href="#/keys">
       All keys

@@ -8,6 +8,7 @@ import { type Problem, problemOf, run, selectedDatabase } from '../api.ts'
 import { ErrorMessage } from '../parts.tsx'
 import { keyAddress, patternOf, textOf } from '../text.ts'
 import { KeyView } from './key.tsx'
+import { factsText, useKeyFacts } from './key-facts.ts'
 
 const pageKeys = 200
 const typingMs = 200
@@ -48,6 +49,7 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
   const [isSearching, setSearching] = useState(true)
   const [problem, setProblem] = useState<Problem | null>(null)
   const [round, setRound] = useState(0)
+  const [facts, learn] = useKeyFacts(found.keys)
   const load = async (from: Found, signal: AbortSignal) => {
     setSearching(true)
     try {
@@ -103,6 +105,7 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
               <a href={keyAddress(key)} aria-current={textOf(key) === textOf(selected) ? 'true' : undefined}>
                 {textOf(key)}
               </a>
+              <small>{factsText(facts.get(keyAddress(key)))}</small>
             </li>
           ))}
         </ul>
@@ -118,6 +121,7 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
           name={selected}
           suggested={prefix}
           onChange={() => setRound(round + 1)}
+          onLoad={loaded => learn([selected], [loaded])}
         />
       </section>
     </div>

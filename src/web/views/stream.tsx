@@ -1,11 +1,15 @@
 /** One stream: its latest records, partitions and consumer groups. */
 import { useState } from 'preact/hooks'
-import type { GroupView, StreamView as View } from '../../api/json/stream-view.ts'
+import type { StreamView as View } from '../../api/json/stream-view.ts'
 import { amount } from '../../lib/plural.ts'
 import { call, get } from '../api.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'
-import { Command, ErrorMessage, Form, Heads, NodeName, useAction, useLoaded } from '../parts.tsx'
+import { Command, ErrorMessage, Form, NodeName, useAction, useLoaded } from '../parts.tsx'
+import type { Cursor } from '../seek.ts'
+import { Table } from '../table.tsx'
+import { Group } from './group.tsx'
+import { Pages, SeekForm } from './records.tsx'
 import { retentionText } from './streams.tsx'
 import { Tail } from './tail.tsx'
 
@@ -14,6 +18,14 @@ const everyMs = 1_000
 export function StreamView({ name, live }: { readonly name: string; readonly live: Live }) {
   const path = `/page/streams/${encodeURIComponent(name)}`
   const { value: stream, problem, reload } = useLoaded(path, signal => get<View>(path, signal), everyMs)
+  /** Empty while the live tail is shown. */
+  const [cursors, setCursors] = useState<readonly Cursor[]>([])
+  const [seeks, setSeeks] = useState(0)
+  const seek = (cursor: Cursor) => {
+    setCursors([cursor])
+    // The new key makes the pages load again, even at the same position.
+    setSeeks(seeks + 1)
+  }
   if (stream === null)
     return (
       <>
@@ -35,53 +47,41 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
         {partitioner}.
       </p>
       {problem !== null && <ErrorMessage problem={problem} />}
-      <Tail name={name} parts={parts} />
+      <SeekForm partitions={parts.length} onSeek={seek} />
+      {cursors.length === 0 ? (
+        <Tail name={name} parts={parts} />
+      ) : (
+        <Pages key={seeks} stream={stream} cursors={cursors} onChange={setCursors} />
+      )}
       <Append name={name} onDone={reload} />
       <h2>Partitions</h2>
-      <div class="scroll">
-        <table class="wide">
-          <Heads
-            heads={[
-              ['Partition', 'number'],
-              'Leader',
-              ['Records', 'number'],
-              ['', 'share-cell', 'Relative size'],
-              ['First offset', 'number'],
-              ['Next offset', 'number'],
-              ['Size', 'number'],
-              'Last record',
-            ]}
-          />
-          <tbody>
-            {parts.map(({ partition, shard, leader, start, end, records, bytes, lastMs, error }) => (
-              <tr key={partition}>
-                <th scope="row" class="number">
-                  <a href={`#/shards/${shard}`}>{partition}</a>
-                </th>
-                <td>
-                  <NodeName nodes={live.overview?.cluster.nodes ?? []} name={leader} />
-                </td>
-                {error === null ? (
-                  <>
-                    <td class="number">{countText(records)}</td>
-                    <td class="share-cell">
-                      <i class="share" style={{ width: `${(100 * records) / max}%` }} />
-                    </td>
-                    <td class="number">{start}</td>
-                    <td class="number">{end}</td>
-                    <td class="number">{bytesText(bytes)}</td>
-                    <td>{lastMs === 0 ? '–' : agoText(lastMs)}</td>
-                  </>
-                ) : (
-                  <td class="bad" colSpan={6}>
-                    {error}
-                  </td>
-                )}
-              </tr>
-            ))}
-          </tbody>
-        </table>
-      </div>
+      <Table
+        label="Partitions"
+        heads={[
+          ['Partition', 'number'],
+          'Leader',
+          ['Records', 'number'],
+          ['', 'share-cell', 'Relative size'],
+          ['First offset', 'number'],
+          ['Next offset', 'number'],
+          ['Size', 'number'],
+          'Last record',
+        ]}
+        rows={parts.map(({ partition, shard, leader, start, end, records, bytes, lastMs, error }) => [
+          <a href={`#/shards/${shard}`}>{partition}</a>,
+          <NodeName nodes={live.overview?.cluster.nodes ?? []} name={leader} />,
+          ...(error === null
+            ? [
+                countText(records),
+                <i class="share" style={{ width: `${(100 * records) / max}%` }} />,
+                start,
+                end,
+                bytesText(bytes),
+                lastMs === 0 ? '–' : agoText(lastMs),
+              ]
+            : [<span class="bad name">{error}</span>]),
+        ])}
+      />
       <h2>Consumer groups</h2>
       {groups === null ? (
         <p>The consumer groups cannot be shown. Their shard has no leader, or you do not have access.</p>
@@ -91,44 +91,22 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
           <Command words={['consume', name, '--group', 'NAME', '--follow']} />
         </p>
       ) : (
-        groups.map(group => <Group key={group.name} group={group} unit={isCompacted ? 'offset' : 'record'} />)
+        groups.map(group => (
+          <Group
+            key={group.name}
+            group={group}
+            stream={stream}
+            onSeek={(partition, offset) => seek({ [partition]: String(offset) })}
+          />
+        ))
+      )}
+      {groups !== null && stream.groupCount > groups.length && (
+        <p>
+          These are {groups.length} of {amount(stream.groupCount, 'group')}. To list all, run:{' '}
+          <Command words={['stream', 'groups', name]} />
+        </p>
       )}
     </>
-  )
-}
-
-function Group({
-  group: { name, state, members, parts },
-  unit,
-}: {
-  readonly group: GroupView
-  readonly unit: string
-}) {
-  const lag = parts.reduce((sum, part) => sum + part.lag, 0)
-  const max = Math.max(1, ...parts.map(part => part.lag))
-  return (
-    <section class="group">
-      <h3>{name}</h3>
-      <p>
-        {lag === 0 ? 'Caught up' : `${amount(lag, unit)} behind`}, {amount(members, 'member')}
-        {state === 'moving' ? ', reassigning partitions' : ''}.
-      </p>
-      <ol class="lags" start={0}>
-        {parts.map(({ lag, member }, partition) => (
-          <li
-            key={partition}
-            class={member === null ? 'free' : ''}
-            title={member === null ? 'Not assigned' : `Read by ${member}`}
-          >
-            <span class="column">
-              <i style={{ height: `${(100 * lag) / max}%` }} />
-            </span>
-            <small>{partition}</small>
-            <span class="unseen">: {amount(lag, unit)} behind</span>
-          </li>
-        ))}
-      </ol>
-    </section>
   )
 }
 

@@ -3,7 +3,8 @@ import type { StreamSummary } from '../../api/json/stream-view.ts'
 import { get } from '../api.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'
-import { Command, ErrorMessage, Heads, useLoaded } from '../parts.tsx'
+import { Command, ErrorMessage, useLoaded } from '../parts.tsx'
+import { Table } from '../table.tsx'
 
 const everyMs = 3_000
 
@@ -31,37 +32,28 @@ export function StreamsView({ live }: { readonly live: Live }) {
           </p>
         </div>
       ) : (
-        <div class="scroll">
-          <table class="wide">
-            <Heads
-              heads={[
-                'Stream',
-                ['Partitions', 'number'],
-                ['Records', 'number'],
-                ['Size', 'number'],
-                'Retention',
-                'Largest lag',
-              ]}
-            />
-            <tbody>
-              {streams.map(({ name, partitions, records, bytes, retentionMs, retentionBytes }) => {
-                const lag = lags.find(each => each.stream === name && each.records > 0)
-                return (
-                  <tr key={name}>
-                    <th scope="row">
-                      <a href={`#/streams/${encodeURIComponent(name)}`}>{name}</a>
-                    </th>
-                    <td class="number">{partitions}</td>
-                    <td class="number">{records === null ? '–' : countText(records)}</td>
-                    <td class="number">{bytes === null ? '–' : bytesText(bytes)}</td>
-                    <td>{retentionText(retentionMs, retentionBytes)}</td>
-                    <td>{lag === undefined ? '–' : `${lag.group}: ${countText(lag.records)}`}</td>
-                  </tr>
-                )
-              })}
-            </tbody>
-          </table>
-        </div>
+        <Table
+          label="Streams"
+          heads={[
+            'Stream',
+            ['Partitions', 'number'],
+            ['Records', 'number'],
+            ['Size', 'number'],
+            'Retention',
+            'Largest lag',
+          ]}
+          rows={streams.map(({ name, partitions, records, bytes, retentionMs, retentionBytes }) => {
+            const lag = lags.find(each => each.stream === name && each.records > 0)
+            return [
+              <a href={`#/streams/${encodeURIComponent(name)}`}>{name}</a>,
+              partitions,
+              records === null ? '–' : countText(records),
+              bytes === null ? '–' : bytesText(bytes),
+              retentionText(retentionMs, retentionBytes),
+              lag === undefined ? '–' : `${lag.group}: ${countText(lag.records)}`,
+            ]
+          })}
+        />
       )}
     </>
   )

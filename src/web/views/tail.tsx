@@ -3,26 +3,16 @@
  * it skipped, so that the browser is not flooded.
  */
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { JsonBytes } from '../../api/json/bytes.ts'
 import type { StreamView } from '../../api/json/stream-view.ts'
 import { amount } from '../../lib/plural.ts'
-import { call, type Problem, problemOf } from '../api.ts'
+import { type Problem, problemOf } from '../api.ts'
 import { ErrorMessage } from '../parts.tsx'
-import { readable, textOf } from '../text.ts'
-
-interface ShownRecord {
-  readonly partition: number
-  readonly offset: number
-  readonly timestamp: string
-  readonly key?: JsonBytes
-  readonly value: JsonBytes
-  readonly headers?: Readonly<Record<string, unknown>>
-}
+import type { ShownRecord } from '../seek.ts'
+import { RecordList, readRecords } from './records.tsx'
 
 /** The most offsets read per partition and update. */
 const recordsAtOnce = 20
 const shownMax = 100
-const shortChars = 400
 
 export function Tail({ name, parts }: { readonly name: string; readonly parts: StreamView['parts'] }) {
   const [records, setRecords] = useState<readonly ShownRecord[]>([])
@@ -50,12 +40,7 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
     const all = parts.map(
       ({ partition, end }) => cursor.find(each => each.startsWith(`${partition}:`)) ?? `${partition}:${end}`,
     )
-    const path = `/streams/${encodeURIComponent(name)}/records?max=${count}&from=${encodeURIComponent(all.join(','))}`
-    const text = await (await call(path)).text()
-    const found = text
-      .split('\n')
-      .filter(Boolean)
-      .map(line => JSON.parse(line) as ShownRecord)
+    const found = await readRecords(name, { max: String(count), from: all.join(',') })
     for (const { partition, offset } of found) next.current.set(partition, offset + 1)
     const newest = found.sort((a, b) =>
       a.timestamp < b.timestamp ? 1 : a.timestamp > b.timestamp ? -1 : b.offset - a.offset,
@@ -91,32 +76,8 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
       {records.length === 0 ? (
         <p class="waiting">No recent records. New ones appear here as they arrive.</p>
       ) : (
-        // biome-ignore lint/a11y/noNoninteractiveTabindex: the list scrolls
-        <ol tabIndex={0} aria-label="Records, newest first">
-          {records.map(({ partition, offset, timestamp, key, value }) => (
-            <li key={`${partition}/${offset}`}>
-              <time dateTime={timestamp}>{new Date(timestamp).toLocaleTimeString('en-GB')}</time>
-              <span class="offset">
-                {partition}/{offset}
-              </span>
-              <span class="key">{key === undefined ? '' : textOf(key)}</span>
-              <Value text={textOf(value)} />
-            </li>
-          ))}
-        </ol>
+        <RecordList label="Records, newest first" records={records} />
       )}
     </section>
-  )
-}
-
-function Value({ text }: { readonly text: string }) {
-  const isJson = /^\s*[[{]/.test(text)
-  const [isOpen, setOpen] = useState(false)
-  if (text.length <= shortChars && !isJson) return <span class="value">{text}</span>
-  return (
-    <details class="value" onToggle={event => setOpen(event.currentTarget.open)}>
-      <summary>{text.length > shortChars ? `${text.slice(0, shortChars)}…` : text}</summary>
-      {isOpen && <pre class="user-text">{readable(text)}</pre>}
-    </details>
   )
 }

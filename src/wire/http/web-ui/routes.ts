@@ -5,6 +5,7 @@ import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'
 import { assetResponse } from './files.ts'
+import { keyFactsRoute } from './keys.ts'
 import { streamUiRoutes } from './streams.ts'
 
 /** Prompts for credentials. No other route does so if anonymous callers have some rights. */
@@ -39,6 +40,7 @@ export function webUiRoutes(options: ProtocolOptions, monitored: Service): reado
       need: 'client',
       serve: (request, [name]) => assetResponse(request, name!),
     },
+    keyFactsRoute(options),
     ...streamUiRoutes(options),
   ]
 }

@@ -41,7 +41,7 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
   const groupsOf = async (
     service: Service,
     { stream, partitions }: StreamDescription,
-  ): Promise<GroupView[]> => {
+  ): Promise<Pick<StreamView, 'groups' | 'groupCount'>> => {
     const listed = await call(service, 'GROUP.LIST', String(stream.id))
     const names = listed.kind === 'list' ? listed.items.map(({ key }) => toUtf8(key!)) : []
     const groups = await Promise.all(
@@ -52,7 +52,8 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
         return [groupView(name, JSON.parse(toUtf8(reply.value)) as DescribedGroup, stream.id, partitions)]
       }),
     )
-    return groups.flat()
+    const shown = groups.flat()
+    return { groups: shown, groupCount: shown.length + Math.max(0, names.length - groupsMax) }
   }
 
   const view = async (service: Service, name: string): Promise<StreamView> => {
@@ -71,7 +72,7 @@ export function streamUiRoutes({ clock, messageTimeoutMs }: ProtocolOptions): re
         error: each.error,
       })),
       // Reading a stream does not imply the right to see its groups, and their shard may have no leader.
-      groups: await groupsOf(service, description).catch(() => null),
+      ...(await groupsOf(service, description).catch(() => ({ groups: null, groupCount: 0 }))),
     }
   }
 
@@ -125,14 +126,14 @@ function groupView(
   return {
     name,
     state,
-    members: members.length,
-    parts: partitions.map(({ partition, start, end }) => {
+    members: members.map(({ member }) => member),
+    parts: partitions.map(({ partition, start, end, error }) => {
       const isOwner = ({ assigned }: DescribedGroup['members'][number]) =>
         assigned.some(each => each.stream === stream && each.partitions.includes(partition))
       const row = offsets.find(each => each.stream === stream && each.partition === partition)
       return {
         committed: row?.offset ?? null,
-        lag: partitionLag({ start, end }, row?.offset ?? null) ?? 0,
+        lag: error === null ? partitionLag({ start, end }, row?.offset ?? null) : null,
         member: members.find(isOwner)?.member ?? null,
       }
     }),

@@ -1,0 +1,64 @@
+/** The types and expiries for the web UI's list of keys. */
+import { bytesOfJson } from '../../../api/json/bytes.ts'
+import { type KeyFacts, keyFactsMax } from '../../../api/json/key-facts.ts'
+import { hasCode, RoundhouseError } from '../../../errors.ts'
+import { type Bytes, toUtf8 } from '../../../lib/bytes.ts'
+import type { ProtocolOptions } from '../../shared/options.ts'
+import { type HttpRequest, json } from '../exchange.ts'
+import { databaseOf, databaseQuery } from '../query.ts'
+import { runner } from '../run.ts'
+import type { Route } from '../service.ts'
+
+/** A key has up to 1,024 bytes, and JSON may escape each byte as six. */
+const bodyBytesMax = keyFactsMax * 8 * 1024
+
+export function keyFactsRoute(options: ProtocolOptions): Route {
+  const run = runner(options)
+  // These are separate reads because a transaction could lock the keys, and would fail with any one shard.
+  const factsOf = async (request: HttpRequest, key: Bytes): Promise<KeyFacts | null> => {
+    try {
+      const [{ reply: type }, { reply: ttl }] = await Promise.all([
+        run(request, 'TYPE', [key]),
+        run(request, 'PTTL', [key]),
+      ])
+      if (type.kind !== 'value' || ttl.kind !== 'count') return null
+      return { type: toUtf8(type.value), ttlMs: Number(ttl.count) }
+    } catch (error) {
+      if (hasCode(error)) return null
+      throw error
+    }
+  }
+  return {
+    method: 'POST',
+    path: '/page/keys',
+    summary: 'The types and expiries of keys, for the web UI',
+    query: databaseQuery,
+    need: 'client',
+    async serve(request) {
+      // An invalid database fails the request, not each key.
+      databaseOf(request.query)
+      const keys = parseKeys(await request.body(bodyBytesMax))
+      return json(await Promise.all(keys.map(key => factsOf(request, key))))
+    },
+  }
+}
+
+function parseKeys(body: Buffer): Bytes[] {
+  const invalid = () =>
+    new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'body',
+      accepted: `a JSON list of up to ${keyFactsMax} keys`,
+    })
+  let given: unknown
+  try {
+    given = JSON.parse(body.toString())
+  } catch {
+    throw invalid()
+  }
+  if (!Array.isArray(given) || given.length > keyFactsMax) throw invalid()
+  return given.map(each => {
+    const key = bytesOfJson(each)
+    if (key === null) throw invalid()
+    return key
+  })
+}
