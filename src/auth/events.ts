@@ -1,7 +1,4 @@
-/**
- * Reports logins, rejections and administrative calls to the log and the audit stream, with rate limits. Each audit event
- * is a durable write. Unknown user names are omitted, because a mistyped name may be a password.
- */
+/** Reports logins, rejections and administrative calls to the log and the audit stream, with rate limits. */
 import { LRUCache } from 'lru-cache'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'

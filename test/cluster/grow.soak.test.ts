@@ -1,6 +1,6 @@
 /**
  * Three nodes with the default timers and 64 shards grow to 16 under writes, lose one, and shrink to three of the new nodes.
- * It prints the figures of docs/operations/sizing.md. GROW_NODES, GROW_MIB and GROW_IDLE_S set the
+ * It prints the idle cost and the duration of each step. GROW_NODES, GROW_MIB and GROW_IDLE_S set the
  * largest size, the amount of data and the idle windows.
  */
 import assert from 'node:assert/strict'

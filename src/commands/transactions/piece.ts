@@ -25,7 +25,8 @@ import { partitionOf } from '../shared/stream-arguments.ts'
 
 /**
  * The part of a transaction that runs on one shard. It carries its own time, random seed and feature level, so it gives
- * the same replies whenever and wherever it runs on the same values.
+ * the same replies whenever and wherever it runs on the same values. It holds commands instead of rows, so that
+ * revisions, notifications and counters belong to the entry that applies it.
  *
  * ```
  *  varint time · varint seed · flags(1) · [varint level] · varint count · each: varint position · sized command ·

@@ -48,7 +48,10 @@ const leastRecentLevel = 6
 /** Sequence numbers wrap around to 0. */
 export const sequenceCount = 2 ** 31
 
-/** A producer ID is its creation time in ms times this, plus a counter. It is a safe integer until the year 2248. */
+/**
+ * A producer ID is its creation time in ms times this, plus a counter. It is a safe integer until the year 2248. The time
+ * distinguishes a new producer, which must start at sequence 0, from one that the shard has forgotten.
+ */
 export const producerIdsPerMs = 1_024
 export const producerCreatedMs = (producer: number) => Math.floor(producer / producerIdsPerMs)
 

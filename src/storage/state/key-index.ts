@@ -1,6 +1,7 @@
 /**
  * An in-memory index of a replica's header rows. It saves the LMDB lookup of a key that is missing, and of the row
  * that a plain SET replaces. The index holds whole keys, so its results are exact, and replicas agree whatever each of them has indexed.
+ * Blind writes are not an option, because key counts and expiries must be exact at every log index.
  *
  * ```
  *  slots     hash(4) position(4)              open addressing with linear probing; position 0 is an empty slot

@@ -100,6 +100,32 @@ describe('the web UI', () => {
     h.service.status = status
   })
 
+  it('reports no lag for a partition that does not respond, and counts the groups that it omits', async () => {
+    await h.call('PUT', '/streams/jobs?partitions=2')
+    const { streams, onExecute } = h.service
+    const { stream, partitions } = await streams.describe('jobs')
+    const parts = [
+      { ...partitions[0]!, end: 7 },
+      { ...partitions[1]!, error: 'no leader' },
+    ]
+    const { describe } = streams
+    streams.describe = async () => ({ stream, partitions: parts })
+    const items = Array.from({ length: 60 }, (_, i) => ({ key: Buffer.from(`g${i}`) }))
+    const value = Buffer.from(JSON.stringify({ state: 'empty', members: [], offsets: [] }))
+    h.service.onExecute = async ({ command }) => ({
+      reply: command === 'GROUP.LIST' ? { kind: 'list', items } : { kind: 'value', value },
+      revision: 0,
+      lagMs: 0,
+    })
+    const { groups, groupCount } = JSON.parse((await h.call('GET', '/page/streams/jobs')).text) as StreamView
+    h.service.onExecute = onExecute
+    streams.describe = describe
+    assert.deepEqual(
+      [groups!.length, groupCount, groups![0]!.parts.map(({ lag }) => lag)],
+      [50, 60, [7, null]],
+    )
+  })
+
   it('counts the records of a compacted stream, not its offsets', async () => {
     await h.call('PUT', '/streams/prices?partitions=1')
     const { streams } = h.service
