@@ -44,6 +44,8 @@ interface Led {
   readonly followers: Map<number, FollowerLag>
   /** The last index at the last review. */
   reviewedIndex: number
+  /** The last review found that every member had applied `reviewedIndex`. */
+  wasAtRest: boolean
   isHurried: boolean
   throttle: WriteThrottle | null
 }
@@ -111,18 +113,27 @@ export class CatchUp {
     // Heartbeats are not exactly on time, and an early one must not postpone the review to the next.
     if (nowMs - this.reviewedAtMs < 0.9 * reviewMs) return false
     this.reviewedAtMs = nowMs
-    for (const replica of this.led.keys())
+    this.led.forEach((_, replica) => {
       if (!replica.isLeader || this.replicas.get(replica.id) !== replica) this.led.delete(replica)
+    })
+    const reviewed: Replica[] = []
     let trailing = 0
     for (const replica of this.replicas.all()) {
       if (!replica.isLeader) continue
-      for (const follower of this.led.get(replica)?.followers.values() ?? []) follower.age()
+      const led = this.ledBy(replica)
+      // Most shards of most nodes are idle, and reviewing them again would change nothing.
+      if (led.wasAtRest && led.reviewedIndex === replica.raft.lastIndex && isAtRest(replica)) continue
+      const trailingBefore = trailing
+      for (const follower of led.followers.values()) follower.age()
       for (const { sync } of this.observe(replica).followers.values()) if (sync !== 'in_sync') trailing++
+      led.wasAtRest = trailing === trailingBefore && isAtRest(replica)
+      reviewed.push(replica)
     }
     const pressure = trailing === 0 ? null : this.pressure()
     const lags: Lag[] = []
     this.throttledCount = 0
-    for (const [replica, led] of this.led) {
+    for (const replica of reviewed) {
+      const led = this.ledBy(replica)
       this.measure(replica, led, nowMs, trailing)
       this.regulate(replica, led, pressure)
       if (trailing > 0) lags.push(...lagsOf(replica, led))
@@ -185,6 +196,7 @@ export class CatchUp {
       inherited: raft.retention,
       followers: new Map(),
       reviewedIndex: lastIndex,
+      wasAtRest: false,
       isHurried: false,
       throttle: null,
     }
@@ -253,6 +265,16 @@ export class CatchUp {
     led.throttle.bytesPerSecond = Math.min(...rates)
     this.throttledCount++
   }
+}
+
+/** Whether every member responds and has applied the leader's whole log. */
+function isAtRest({ id, appliedIndex, raft: { lastIndex, raft } }: Replica): boolean {
+  let isEqual = appliedIndex === lastIndex
+  raft.tracker.progress.forEach(({ match, unapplied, isRecentlyActive, wasActiveBefore }, member) => {
+    if (member !== id)
+      isEqual &&= match === lastIndex && unapplied === 0 && (isRecentlyActive || wasActiveBefore)
+  })
+  return isEqual
 }
 
 function isHelped({ sync, isCatchingUp }: FollowerLag): boolean {
