@@ -77,7 +77,7 @@ const batches: Family = {
           if (input.length >= batchAt.records && random.below(16) > 0) sealed(input)
           const { bytes, count } = decodeBatch(input).records
           assert.equal(unpack(bytes).length, count)
-          unpack(bytes).forEach(validateRecord)
+          unpack(bytes).forEach(each => void validateRecord(each))
           const first = fetched(bytes)
           assert.doesNotThrow(() => assert.deepEqual(fetched(decodeBatch(first).records.bytes), first))
           assert.doesNotThrow(() => {

@@ -36,12 +36,12 @@ export function optionalAmountOf(bytes: Bytes, description: string): number | nu
 /**
  * Throws INVALID_ARGUMENT for a malformed record. That is the caller's error and not corruption, as nothing was stored.
  */
-export function checkRecord(record: Bytes): void {
+export function checkRecord(bytes: Bytes, from = 0, to = bytes.length): void {
   try {
-    validateRecord(record)
+    validateRecord(bytes, from, to)
   } catch {
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `record of ${record.length} bytes`,
+      what: `record of ${to - from} bytes`,
       accepted: 'a record with its checksum',
     })
   }

@@ -87,7 +87,7 @@ export function checkPacked(packed: Bytes, recordsMax: number, options: PackedRu
       const bytes = walk.to - walk.from
       if (bytes > recordBytesMax)
         throw new RoundhouseError('TOO_LARGE', { what: 'record', bytes, max: recordBytesMax })
-      checkRecord(packed.subarray(walk.from, walk.to))
+      checkRecord(packed, walk.from, walk.to)
     }
   } catch (error) {
     throw error instanceof Malformed ? notPacked(error.message) : error

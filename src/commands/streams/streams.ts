@@ -32,7 +32,7 @@ const streamAppend = write({
   sinceOf: args => levelOfRecords(args, 3, 1),
   check(args) {
     partitionOf(args)
-    args.slice(3).forEach(checkRecord)
+    for (const record of args.slice(3)) checkRecord(record)
   },
   run: (keyspace, args) =>
     count(keyspace.partitions.append(partitionOf(args), args[0]!, [pack(args.slice(3))])),

@@ -60,8 +60,8 @@ export class RecordPositions {
   }
 
   /** Parses a record that has no stamp. Throws CORRUPT. */
-  ofRecord(record: Bytes): this {
-    return this.parse(record, 0, record.length, false)
+  ofRecord(bytes: Bytes, from = 0, to = bytes.length): this {
+    return this.parse(bytes, from, to, false)
   }
 
   get hasExtensions(): boolean {

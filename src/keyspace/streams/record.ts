@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import { crc32 } from '../../lib/crc.ts'
+import { crc32, crc32Part } from '../../lib/crc.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
 import { varintBytes, writeVarint } from '../../lib/varint.ts'
 import { RecordPositions, recordFlags, sumBytes } from './record-positions.ts'
@@ -161,14 +161,14 @@ export function decodeRecord(bytes: Bytes): RecordBody {
 }
 
 /** Performs the checks of `decodeRecord` without building a result. Throws CORRUPT. */
-export function validateRecord(bytes: Bytes): void {
-  checkChecksum(bytes)
-  positions.ofRecord(bytes)
+export function validateRecord(bytes: Bytes, from = 0, to = bytes.length): void {
+  checkChecksum(bytes, from, to)
+  positions.ofRecord(bytes, from, to)
 }
 
 /** Throws CORRUPT on a checksum mismatch. */
-export function checkChecksum(bytes: Bytes): void {
-  if (bytes.length < sumBytes || sumAt(bytes, 0) !== crc32(bytes.subarray(sumBytes)))
+export function checkChecksum(bytes: Bytes, from = 0, to = bytes.length): void {
+  if (to - from < sumBytes || sumAt(bytes, from) !== crc32Part(bytes, from + sumBytes, to))
     throw new RoundhouseError('CORRUPT', { where: 'a record', what: 'its checksum' })
 }
 
