@@ -34,23 +34,29 @@ export function crc32Part(bytes: Bytes, from: number, to: number, seed = 0): num
     : crc32(bytes.subarray(from, to), seed)
 }
 
-/**
- * Like `crc32Part`, and faster for short ranges, because a DataView reads four bytes at once. It repeats the step of
- * `crc32Short`, because a shared function makes both about 2% slower.
- */
+/** `crc32OfView` is faster than zlib up to this length. */
+const viewBytesMax = 320
+
+/** Like `crc32Part`, and faster for short ranges, because a DataView reads four bytes at once. */
 export function crc32OfView(view: DataView, from: number, to: number, seed = 0): number {
-  if (to - from > shortBytesMax)
+  if (to - from > viewBytesMax)
     return crc32(new Uint8Array(view.buffer, view.byteOffset + from, to - from), seed)
-  const steps = table
+  const steps = wideTable
   let crc = ~seed
   let at = from
-  for (; at + 4 <= to; at += 4) {
-    crc ^= view.getInt32(at, true)
+  // Eight bytes per step.
+  for (; at + 8 <= to; at += 8) {
+    const low = crc ^ view.getInt32(at, true)
+    const high = view.getInt32(at + 4, true)
     crc =
-      steps[768 + (crc & 0xff)]! ^
-      steps[512 + ((crc >> 8) & 0xff)]! ^
-      steps[256 + ((crc >> 16) & 0xff)]! ^
-      steps[crc >>> 24]!
+      steps[1792 + (low & 0xff)]! ^
+      steps[1536 + ((low >> 8) & 0xff)]! ^
+      steps[1280 + ((low >> 16) & 0xff)]! ^
+      steps[1024 + (low >>> 24)]! ^
+      steps[768 + (high & 0xff)]! ^
+      steps[512 + ((high >> 8) & 0xff)]! ^
+      steps[256 + ((high >> 16) & 0xff)]! ^
+      steps[high >>> 24]!
   }
   for (; at < to; at++) crc = (crc >>> 8) ^ steps[(crc ^ view.getUint8(at)) & 0xff]!
   return ~crc >>> 0
@@ -79,12 +85,16 @@ function timesX(factor: number): number {
   return (factor >>> 1) ^ (polynomial & -(factor & 1))
 }
 
-/** Four tables of 256 entries: the CRC of a byte that is followed by zero to three more bytes. A plain array is faster here than a typed one. */
-const table = Array.from({ length: 1024 }, (_, at) => {
+/** An entry of consecutive tables of 256 entries. Table n has the CRC of each byte that is followed by n more bytes. */
+function tableEntry(_: unknown, at: number): number {
   let crc = at & 0xff
   for (let bit = 0; bit < 8 * (1 + (at >> 8)); bit++) crc = timesX(crc)
   return crc
-})
+}
+
+/** A plain array is faster here than a typed one. */
+const table = Array.from({ length: 4 * 256 }, tableEntry)
+const wideTable = Int32Array.from({ length: 8 * 256 }, tableEntry)
 
 /** Multiplies modulo the CRC polynomial. */
 function product(a: number, b: number): number {

@@ -26,7 +26,7 @@ describe('CRC-32', () => {
     ))
 
   it('of a range of a DataView matches zlib, for every length and alignment', () => {
-    const bytes = Uint8Array.from({ length: 140 }, (_, i) => i * 151).subarray(3)
+    const bytes = Uint8Array.from({ length: 340 }, (_, i) => i * 151).subarray(3)
     const view = new DataView(bytes.buffer, bytes.byteOffset)
     for (let from = 0; from < 4; from++)
       for (let to = from + 1; to <= bytes.length; to++)

@@ -122,7 +122,8 @@ export class BlockAppender {
   /** Verifies each row and adds it to `digest`. Salts the checksums in `block`, which cannot be used afterward. */
   append(block: Bytes, salt: number, digest: RowDigest, fail: Fail): void {
     const view = viewOf(block)
-    const { buffer, byteOffset } = block
+    // lmdb-js writes the range [start, end) of a value that has these fields, so a row needs no view of its own.
+    const value = Object.assign(new Uint8Array(block.buffer), { start: 0, end: 0 })
     this.block = block
     for (let at = 0; at < block.length; ) {
       const keyAt = at + headBytes
@@ -137,12 +138,10 @@ export class BlockAppender {
       view.setUint32(keyEnd, checksum ^ salt, true)
       this.keyAt = keyAt
       this.keyEnd = keyEnd
+      value.start = block.byteOffset + keyEnd
+      value.end = block.byteOffset + at
       // The declared result is void, but it says whether the row was written.
-      const isWritten: unknown = this.rows.putSync(
-        0,
-        new Uint8Array(buffer, byteOffset + keyEnd, at - keyEnd),
-        appending,
-      )
+      const isWritten: unknown = this.rows.putSync(0, value, appending)
       if (isWritten !== true) throw fail('rows are out of order')
       digest.add(checksum)
     }
