@@ -1,7 +1,12 @@
 import type { CatchUp } from './catch-up.ts'
+import { initialIndex } from './configuration.ts'
 import type { HostLimits, HostOptions } from './host-options.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
+
+/** Beyond this size, a log costs a new replica more to apply than a snapshot costs to install. */
+const replayedBytesMax = 256 * 1024
+const firstEntryIndex = initialIndex + 1
 
 /**
  * Decides how much of a replica's checkpointed log the journal retains. The fuller the journal, the less:
@@ -28,7 +33,8 @@ export class Compactor {
 
   /** Compacts the replica's log, except for its latest `retained` checkpointed entries and those that others need. */
   compact(replica: Replica, retained = this.limits.entriesRetained): void {
-    const index = checkpointOf(replica) - retained
+    const indexMin = this.isTooLongToReplay(replica) ? firstEntryIndex : 0
+    const index = Math.max(checkpointOf(replica) - retained, indexMin)
     const neededAfter = this.neededAfter(replica)
     if (neededAfter < index) this.waiting.add(replica)
     else this.waiting.delete(replica)
@@ -70,6 +76,11 @@ export class Compactor {
     if (through < journal.firstIndex(replica.id)) return
     const term = journal.term(replica.id, through)
     if (term !== undefined) journal.compact(replica.id, through, term)
+  }
+
+  /** Such a log loses its first entry, which only a new replica needs. That replica then gets a snapshot. */
+  private isTooLongToReplay({ id, raft }: Replica): boolean {
+    return raft.firstIndex === firstEntryIndex && this.options.journal.bytesAfter(id, 0) > replayedBytesMax
   }
 
   private isPinned(id: number): boolean {

@@ -90,7 +90,7 @@ export function initialConfiguration(group: number, first: Member): Configuratio
   return { group, index: initialIndex, operation: 0, members: [first], confState }
 }
 
-const initialIndex = 1
+export const initialIndex = 1
 
 /** The initial log position of a replica that was created with this configuration and has no checkpoint. */
 export function initialPosition({ index }: Configuration): { readonly index: number; readonly term: number } {
