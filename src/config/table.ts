@@ -330,7 +330,7 @@ export const table = {
   rebalanceBytesPerSecond: setting(
     'rebalance_bandwidth',
     size('64KiB', '64GiB'),
-    64 * 2 ** 20,
+    512 * 2 ** 20,
     'Maximum rate, in bytes per second, at which this node receives snapshots. It does not apply to a shard whose writes would outgrow the journal during the transfer.',
     { isSafeByDefault: true },
   ),

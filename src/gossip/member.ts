@@ -56,6 +56,13 @@ export interface ReplicaLag {
   readonly isThrottled: boolean
 }
 
+/** The progress of the rebalancing, as far as one node sends the data (node/cluster/move-meter.ts). */
+export interface MoveProgress {
+  readonly doneBytes: number
+  readonly leftBytes: number
+  readonly bytesPerSecond: number
+}
+
 /** The details that a node reports about itself. They may change while it runs. */
 export interface MemberDetails {
   /** The host:port for peers. `clientAddress` is the one advertised to clients. */
@@ -87,6 +94,8 @@ export interface MemberDetails {
   readonly overdueLocks?: readonly OverdueLocks[]
   /** The lagging replicas of the shards that it leads. Releases before 0.6 neither send nor relay them. */
   readonly lags?: readonly ReplicaLag[]
+  /** Null or absent while nothing moves. Releases before 0.6 neither send nor relay it. */
+  readonly moves?: MoveProgress | null
 }
 
 export interface MemberRecord extends MemberDetails {
@@ -153,6 +162,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     (record.disk === undefined || diskStates.includes(record.disk)) &&
     overdueLocks.length <= leadsMax &&
     overdueLocks.every(({ shard, keys, primary }) => [shard, keys, primary].every(isUint32)) &&
+    movesCells(record).every(isCount) &&
     lags.length <= lagsMax &&
     lags.every(isWellFormedLag) &&
     leads.length <= leadsMax &&
@@ -202,10 +212,15 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
     compareTexts(locksText(a), locksText(b)) ||
     compareTexts(lagsText(a), lagsText(b)) ||
+    compareTexts(movesCells(a).join(), movesCells(b).join()) ||
     compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.rules ?? '', b.rules ?? '') ||
     compareTexts(a.version ?? '', b.version ?? '')
   )
+}
+
+export function movesCells({ moves }: MemberRecord): number[] {
+  return moves == null ? [] : [moves.doneBytes, moves.leftBytes, moves.bytesPerSecond]
 }
 
 function locksText({ overdueLocks = [] }: MemberRecord): string {

@@ -6,6 +6,7 @@
  *    "redis":port (if it serves Redis Cluster), "rules":digest (if it has access rules),
  *    "expires":earliest expiry of its TLS certificates, in ms since 1970,
  *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas,
+ *    "moves":[bytes sent, bytes left, bytes per second] (during a rebalancing),
  *    "lags":[[node, [shard, state, flags, bytes, seconds left + 1 or 0, shard, …]], …] (flags: 1 voter, 2 hurried, 4 throttled)}
  *
  * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
@@ -23,6 +24,7 @@ import {
   type MemberDetails,
   type MemberRecord,
   memberStates,
+  movesCells,
   noLoad,
   type OverdueLocks,
   type ReplicaLag,
@@ -74,6 +76,7 @@ function nodeOf(record: MemberRecord): Node {
         ? record.overdueLocks.flatMap(({ shard, keys, primary }) => [shard, keys, primary])
         : undefined,
       lags: record.lags?.length ? writeLags(record.lags) : undefined,
+      moves: record.moves ? movesCells(record) : undefined,
     }),
   }
 }
@@ -184,7 +187,14 @@ function readHints(text: string): Hints {
     ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
     ...readLocks(hints?.locks),
     ...readLags(hints?.lags),
+    ...readMoves(hints?.moves),
   }
+}
+
+function readMoves(value: unknown): Pick<MemberDetails, 'moves'> {
+  const cells = numbers(value, 3, 3)
+  if (cells === null || !cells.every(Number.isSafeInteger)) return {}
+  return { moves: { doneBytes: cells[0]!, leftBytes: cells[1]!, bytesPerSecond: cells[2]! } }
 }
 
 function readLocks(value: unknown): Pick<MemberDetails, 'overdueLocks'> {

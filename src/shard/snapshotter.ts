@@ -68,6 +68,8 @@ export class Snapshotter {
   /** Hands work back to the loop. */
   private readonly complete: (work: () => void) => void
   private readonly senders = new Map<Replica, Sender>()
+  /** The total size of the copies so far, and what their replicas occupied on disk. */
+  private readonly sizes = { copiedBytes: 1, storedBytes: 1 }
   readonly counters = { sent: 0, bytesSent: 0 }
 
   constructor(options: SnapshotterOptions, complete: (work: () => void) => void) {
@@ -142,7 +144,14 @@ export class Snapshotter {
     if (!sender.waiting.has(to)) return null
     // The copy will be of this checkpoint or a later one.
     const index = sender.copyingIndex ?? replica.state.checkpointed?.index ?? 0
-    return { index, bytesLeft: replica.state.storedBytes, isActive: true }
+    return { index, bytesLeft: this.expectedBytesOf(replica), isActive: true }
+  }
+
+  /** Estimates the size of a copy. Rows take less space in it than in pages, by about as much as in earlier copies. */
+  expectedBytesOf(replica: Replica): number {
+    return Math.round(
+      replica.state.storedBytes * Math.min(1, this.sizes.copiedBytes / this.sizes.storedBytes),
+    )
   }
 
   /** Whether the replica needs a checkpoint soon, regardless of its memtable size. */
@@ -174,6 +183,8 @@ export class Snapshotter {
         return
       }
       this.counters.sent++
+      this.sizes.copiedBytes += bytesFrom(snapshot, 0)
+      this.sizes.storedBytes += replica.state.storedBytes
       durations.observe('make', clock.now() - startedMs)
       for (const to of receivers) this.start(sender, to, snapshot)
       for (const to of receivers) replica.raft.retry(to)

@@ -37,6 +37,8 @@ export interface ClusterPart {
     readonly state: 'idle' | 'running' | 'paused' | 'blocked'
     readonly movesDone: number
     readonly movesTotal: number
+    readonly bytesDone: number
+    readonly bytesTotal: number
     readonly bytesPerSecond: number
     readonly etaSeconds: number | null
     readonly blockedBy: string | null

@@ -165,7 +165,7 @@ export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): strin
     const description = movesTotal === 0 ? 'nothing to move now' : moved
     return `${colors.yellow(state)}: ${description}; "roundhouse rebalance resume" resumes it`
   }
-  return `${state === 'running' ? state : colors.yellow(state)}: ${moved}, ${detailOf(rebalance)}`
+  return `${state === 'running' ? state : colors.yellow(state)}: ${[moved, detailOf(rebalance)].filter(Boolean).join(', ')}`
 }
 
 export function shardsTable(

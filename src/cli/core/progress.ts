@@ -62,9 +62,11 @@ export class ProgressBar {
 export function detailOf(rebalance: RebalanceStatus): string {
   const bytes = `${bytesText(Number(rebalance.bytesDone))} of ${bytesText(Number(rebalance.bytesTotal))}`
   if (rebalance.state === 'paused') return `paused (run "roundhouse rebalance resume"), ${bytes}`
-  const parts = [bytes]
+  // Leaders of release 0.5 report no bytes.
+  const hasBytes = rebalance.bytesTotal > 0n
+  const parts = hasBytes ? [bytes] : []
   if (rebalance.state === 'running') {
-    parts.push(`${bytesText(rebalance.bytesPerSecond)}/s`)
+    if (hasBytes) parts.push(`${bytesText(rebalance.bytesPerSecond)}/s`)
     if (rebalance.etaS !== undefined) parts.push(`${secondsText(rebalance.etaS)} left`)
   }
   if (rebalance.blockedBy !== '') parts.push(`waiting for: ${rebalance.blockedBy}`)

@@ -14,6 +14,7 @@ import type { Heartbeat } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { Membership } from './membership.ts'
+import { MoveMeter } from './move-meter.ts'
 import type { NodeTable } from './node-table.ts'
 import type { ProcessGuard } from './process-guard.ts'
 import type { ClusterView } from './status.ts'
@@ -43,6 +44,7 @@ interface HeartbeatsOptions {
  */
 export class Heartbeats {
   private readonly options: HeartbeatsOptions
+  private readonly moveMeter: MoveMeter
   private isSearching = false
   /** As of the last round. */
   private operations = 0
@@ -51,6 +53,7 @@ export class Heartbeats {
 
   constructor(options: HeartbeatsOptions) {
     this.options = options
+    this.moveMeter = new MoveMeter(options.host, options.node.journal, options.node.clock)
   }
 
   /** Runs one round of gossip. */
@@ -67,6 +70,7 @@ export class Heartbeats {
         rules,
         overdueLocks: this.options.overdueLocks(),
         lags: this.options.host.catchUp.lags.slice(0, lagsMax),
+        moves: this.moveMeter.measure(this.options.controller.plan()?.moves ?? []),
         ...tls,
         ...this.accidents(),
       }),

@@ -23,13 +23,22 @@ export interface RebalanceInput {
   readonly movesMax: number
 }
 
+/** A replica that remains to be created. It has no ID until its operation is open. */
+export interface Move {
+  readonly shard: number
+  readonly node: string
+  readonly replica: number | null
+}
+
 export interface RebalancePlan {
   readonly target: Placement
   readonly operations: readonly OpenRequest[]
-  /** The number of replicas that remain to be created, including those in progress. */
-  readonly movesLeft: number
+  /** Includes those in progress. */
+  readonly moves: readonly Move[]
   /** How many of those wait for a node that is down or full. */
   readonly movesBlocked: number
+  /** Whether a move that can proceed replaces a lost replica. */
+  readonly isRebuilding: boolean
   /** Why the remaining work cannot proceed, or null if it can. */
   readonly blockedBy: string | null
 }
@@ -89,15 +98,17 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   if (meta !== null) operations.push(meta)
   const receiving = new Map<string, number>()
   let open = 0
-  let movesLeft = 0
+  const moves: Move[] = []
   const blocked: string[] = []
+  const hasLost = (shard: number) =>
+    hasLostReplica(metadata.shards.get(shard), node => isDown(node) && !held.has(node))
   for (const [group, record] of metadata.shards) {
     if (group === metaGroup || record.operation === null) continue
     open++
     const known = new Set(membersOf(record).map(member => member.replica))
     for (const member of [...record.operation.voters, ...record.operation.learners]) {
       if (known.has(member.replica)) continue
-      movesLeft++
+      moves.push({ shard: group, node: member.node, replica: member.replica })
       receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
       const blocker = blockerOf(member.node)
       if (blocker !== null) blocked.push(`shard ${group} is waiting for ${member.node}, ${blocker}`)
@@ -106,15 +117,17 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   const { replicationFactor } = metadata.settings
   const voterCount = votersFor(replicationFactor, held.size)
   const zones = new Map(metadata.nodes.map(({ nodeId, zone }) => [nodeId, zone]))
-  for (let shard = 0; shard < metadata.settings.shardCount; shard++) {
+  // Shards that have lost a replica get the free slots first.
+  const shards = [...target.shards.keys()].sort((a, b) => Number(hasLost(b)) - Number(hasLost(a)))
+  for (const shard of shards) {
     const record = metadata.shards.get(shard)
     const wanted = target.shards[shard]
     if (record === undefined || wanted === undefined) continue
     const complete = difference(shard, record, wanted.replicas, voterCount, zones)
     const current = record.operation
     if (current === null && complete !== null) {
-      movesLeft += addedBy(complete).length
       for (const { node } of addedBy(complete)) {
+        moves.push({ shard, node, replica: null })
         const blocker = blockerOf(node)
         if (blocker !== null) blocked.push(`shard ${shard} must move to ${node}, ${blocker}`)
       }
@@ -141,10 +154,16 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   return {
     target,
     operations,
-    movesLeft,
+    moves,
     movesBlocked: blocked.length,
-    blockedBy: movesLeft > 0 && blocked.length > 0 ? blocked[0]! : null,
+    isRebuilding: moves.some(({ shard, node }) => hasLost(shard) && blockerOf(node) === null),
+    blockedBy: blocked[0] ?? null,
   }
+}
+
+function hasLostReplica(record: ShardRecord | undefined, isGone: (node: string) => boolean): boolean {
+  if (record === undefined) return false
+  return membersOf(record).some(({ node, replica }) => record.unfit.includes(replica) || isGone(node))
 }
 
 function addedBy({ voters, learners }: OpenRequest): OpenRequest['voters'] {

@@ -1,6 +1,6 @@
 import { slotsOfShard } from '../../api/slot.ts'
 import type { Detector } from '../../gossip/detector.ts'
-import type { MemberRecord, ReplicaLag } from '../../gossip/member.ts'
+import type { MemberRecord, MemberState, MoveProgress, ReplicaLag } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
 import { type ClusterMetadata, membersOf, metaGroup, storeExpected } from '../../metadata/metadata.ts'
@@ -21,8 +21,8 @@ const lateHeartbeatsMax = 3
 const quietOperationsPerSecondMax = 10
 /** Releases before this feature level report no operations, however busy they are. */
 const operationsLevel = 6
-/** The limit of the uint32 that carries the duration. */
-const leaderlessMsMax = 2 ** 32 - 1
+/** The limit of the fields that carry durations. */
+const uint32Max = 2 ** 32 - 1
 
 /** The cluster as this node sees it. Sources, in order of precedence: local replicas, gossip, cluster metadata. */
 export class ClusterView {
@@ -157,10 +157,14 @@ export class ClusterView {
     return lagging.sort((a, b) => a.shard - b.shard)
   }
 
-  /** Whether no node has clients that a snapshot could delay. A new node has none itself, but the senders may. */
+  /**
+   * Whether snapshots need not pause for clients. A new node has none itself, but the senders may. While a lost replica is
+   * rebuilt, no snapshot pauses, because the rebuild may be waiting for the slots of other moves.
+   */
   isQuiet(): boolean {
+    if (this.controller.plan()?.isRebuilding === true) return true
     const isBusy = ({ state, load }: MemberRecord) =>
-      state !== 'dead' && state !== 'left' && load.operationsPerSecond > quietOperationsPerSecondMax
+      !isGone(state) && load.operationsPerSecond > quietOperationsPerSecondMax
     return (
       (this.controller.metadata?.level ?? 0) >= operationsLevel && !this.detector.view.records().some(isBusy)
     )
@@ -207,7 +211,7 @@ export class ClusterView {
       leader: leader?.nodeId ?? null,
       ...(since === undefined
         ? {}
-        : { leaderlessMs: Math.min(Math.round(this.clock.now() - since), leaderlessMsMax) }),
+        : { leaderlessMs: Math.min(Math.round(this.clock.now() - since), uint32Max) }),
       ...(locked ? { locked: { keys: locked.keys, primary: locked.primary } } : {}),
       voters: this.votersOf(group),
       learners:
@@ -264,41 +268,50 @@ export class ClusterView {
     }
     const isOpen = [...metadata.shards.values()].some(record => record.operation !== null)
     const isDraining = metadata.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
-    const isMoving = plan.movesLeft > 0 || isOpen || plan.operations.length > 0 || isDraining
+    const isMoving = plan.moves.length > 0 || isOpen || plan.operations.length > 0 || isDraining
     if (!isMoving) {
       this.run = null
       return { ...idle, state: metadata.isPaused ? 'paused' : 'idle' }
     }
     this.run ??= { startedMs: this.clock.now(), doneBefore: metadata.movesDone, epoch: metadata.epoch }
     const movesDone = metadata.movesDone - this.run.doneBefore
-    const movesTotal = movesDone + plan.movesLeft
-    const bytesPerReplica = this.bytesPerReplica()
+    const movesTotal = movesDone + plan.moves.length
+    const { doneBytes, leftBytes, bytesPerSecond } = this.moveProgress()
     const seconds = (this.clock.now() - this.run.startedMs) / 1000
-    const bytesDone = Math.round(movesDone * bytesPerReplica)
-    const rate = seconds > 0 ? movesDone / seconds : 0
+    // No bytes remain while the last snapshots are installed, and leaders of release 0.5 report none.
+    const secondsLeft =
+      leftBytes > 0 && bytesPerSecond > 0
+        ? leftBytes / bytesPerSecond
+        : (seconds * plan.moves.length) / movesDone
     return {
       state: metadata.isPaused ? 'paused' : plan.blockedBy !== null ? 'blocked' : 'running',
       movesDone,
       movesTotal,
       movesBlocked: plan.movesBlocked,
-      bytesDone,
-      bytesTotal: Math.round(movesTotal * bytesPerReplica),
-      bytesPerSecond: seconds > 0 ? bytesDone / seconds : 0,
-      etaSeconds: rate > 0 ? Math.ceil(plan.movesLeft / rate) : null,
+      bytesDone: doneBytes,
+      bytesTotal: doneBytes + leftBytes,
+      bytesPerSecond,
+      etaSeconds: Number.isFinite(secondsLeft) ? Math.min(Math.ceil(secondsLeft), uint32Max) : null,
       blockedBy: metadata.isPaused ? 'paused by the operator' : plan.blockedBy,
     }
   }
 
-  /** The average size of a replica, according to gossip. */
-  private bytesPerReplica(): number {
-    let replicas = 0
-    let bytes = 0
-    for (const { load } of this.detector.view.records()) {
-      replicas += load.replicas
-      bytes += load.storedBytes
+  /** The sum of what the leaders report (move-meter.ts). */
+  private moveProgress(): MoveProgress {
+    const sum = { doneBytes: 0, leftBytes: 0, bytesPerSecond: 0 }
+    for (const { state, moves } of this.detector.view.records()) {
+      if (moves == null || isGone(state)) continue
+      sum.doneBytes += moves.doneBytes
+      sum.leftBytes += moves.leftBytes
+      sum.bytesPerSecond += moves.bytesPerSecond
     }
-    return replicas === 0 ? 0 : bytes / replicas
+    return sum
   }
+}
+
+/** The last record of such a node says nothing about the present. */
+function isGone(state: MemberState): boolean {
+  return state === 'dead' || state === 'left'
 }
 
 const idle: RebalanceStatus = {

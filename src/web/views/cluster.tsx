@@ -212,14 +212,21 @@ function Lagging({ overview: { cluster } }: { readonly overview: Overview }) {
 }
 
 function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
-  const { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy } = cluster.rebalance
+  const { state, movesDone, movesTotal, bytesDone, bytesTotal, bytesPerSecond, etaSeconds, blockedBy } =
+    cluster.rebalance
   const isPaused = state === 'paused'
   const [turn, problem] = useAction(() =>
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
   )
+  const progress = [
+    `${movesDone} of ${amount(movesTotal, 'replica')} moved`,
+    bytesTotal > 0 && `${bytesText(bytesDone)} of ${bytesText(bytesTotal)}`,
+    bytesPerSecond > 0 && `${bytesText(Math.round(bytesPerSecond))}/s`,
+    etaSeconds !== null && `about ${durationText(etaSeconds * 1_000)} left`,
+  ]
   const description = {
     idle: 'No replicas are moving.',
-    running: `${movesDone} of ${amount(movesTotal, 'replica')} moved${etaSeconds === null ? '' : `, about ${durationText(etaSeconds * 1_000)} left`}${bytesPerSecond > 0 ? `, ${bytesText(Math.round(bytesPerSecond))}/s` : ''}.`,
+    running: `${progress.filter(Boolean).join(', ')}.`,
     paused:
       movesTotal > movesDone
         ? `Paused with ${amount(movesTotal - movesDone, 'replica')} to move.`
@@ -231,8 +238,8 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
       <h2>Rebalancing</h2>
       <p>{description}</p>
       <progress
-        max={Math.max(1, movesTotal)}
-        value={movesDone}
+        max={bytesTotal || Math.max(1, movesTotal)}
+        value={bytesTotal > 0 ? bytesDone : movesDone}
         aria-label="Replicas moved"
         hidden={movesTotal === 0}
       />

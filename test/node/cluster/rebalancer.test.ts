@@ -75,8 +75,8 @@ function changed(
 
 describe('the plan of a cluster', () => {
   it('is empty for one node', () => {
-    const { operations, movesLeft, blockedBy } = plan(new MetaShard().found().metadata)
-    assert.deepEqual({ operations, movesLeft, blockedBy }, { operations: [], movesLeft: 0, blockedBy: null })
+    const { operations, moves, blockedBy } = plan(new MetaShard().found().metadata)
+    assert.deepEqual({ operations, moves, blockedBy }, { operations: [], moves: [], blockedBy: null })
   })
 
   it('gives a second node a learner of every shard', () => {
@@ -86,7 +86,7 @@ describe('the plan of a cluster', () => {
       assert.deepEqual(request.voters, [{ node: 'node1', replica: 2 + request.group }])
       assert.deepEqual(request.learners, [{ node: 'node2', replica: null }])
     }
-    assert.equal(result.movesLeft, settings.shardCount)
+    assert.equal(result.moves.length, settings.shardCount)
   })
 
   it('has three voters once a third node joins, and keeps the existing replicas', () => {
@@ -109,8 +109,8 @@ describe('the plan of a cluster', () => {
 
   it('is empty once it has been carried out', () => {
     for (const count of [1, 2, 3, 4, 5]) {
-      const { operations, movesLeft, blockedBy } = plan(cluster(count).metadata)
-      assert.deepEqual([operations, movesLeft, blockedBy], [[], 0, null], `${count} nodes`)
+      const { operations, moves, blockedBy } = plan(cluster(count).metadata)
+      assert.deepEqual([operations, moves.length, blockedBy], [[], 0, null], `${count} nodes`)
     }
   })
 
@@ -163,7 +163,7 @@ describe('the plan of a cluster', () => {
   it('reports what blocks it when a shard must move to a node that is down', () => {
     const result = plan(cluster(3).admit('node4').metadata, { down: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
-    assert.equal(result.movesLeft, 6)
+    assert.equal(result.moves.length, 6)
     assert.match(result.blockedBy ?? '', /^shard \d+ must move to node4, which is down$/)
   })
 
@@ -172,7 +172,7 @@ describe('the plan of a cluster', () => {
     meta.run('META.PAUSE', { isPaused: true })
     const result = plan(meta.metadata)
     assert.deepEqual(shardsOf(result), [])
-    assert.equal(result.movesLeft, 6)
+    assert.equal(result.moves.length, 6)
   })
 })
 
@@ -180,19 +180,19 @@ describe('operations in progress', () => {
   it('never exceed the concurrency limit', () => {
     const meta = cluster(3).admit('node4')
     const first = plan(meta.metadata, { movesMax: 2 })
-    assert.deepEqual([shardsOf(first).length, first.movesLeft], [2, 6])
+    assert.deepEqual([shardsOf(first).length, first.moves.length], [2, 6])
     for (const request of first.operations) meta.open(request)
     const second = plan(meta.metadata, { movesMax: 2 })
-    assert.deepEqual([shardsOf(second).length, second.movesLeft], [0, 6])
+    assert.deepEqual([shardsOf(second).length, second.moves.length], [0, 6])
     meta.close(shardsOf(first)[0]!.group)
     const third = plan(meta.metadata, { movesMax: 2 })
-    assert.deepEqual([shardsOf(third).length, third.movesLeft], [1, 5])
+    assert.deepEqual([shardsOf(third).length, third.moves.length], [1, 5])
   })
 
   it('add at most twelve replicas to one node at a time', () => {
     const meta = cluster(3, 64).admit('node4')
     const first = plan(meta.metadata, { movesMax: 100 })
-    assert.deepEqual([shardsOf(first).length, first.movesLeft], [12, 48])
+    assert.deepEqual([shardsOf(first).length, first.moves.length], [12, 48])
     for (const request of first.operations) meta.open(request)
     assert.deepEqual(shardsOf(plan(meta.metadata, { movesMax: 100 })), [])
   })
@@ -200,8 +200,8 @@ describe('operations in progress', () => {
   it('are not opened twice on one shard', () => {
     const meta = cluster(3).admit('node4')
     for (const request of plan(meta.metadata).operations) meta.open(request)
-    const { operations, movesLeft, blockedBy } = plan(meta.metadata)
-    assert.deepEqual([operations, movesLeft, blockedBy], [[], 6, null])
+    const { operations, moves, blockedBy } = plan(meta.metadata)
+    assert.deepEqual([operations, moves.length, blockedBy], [[], 6, null])
   })
 
   it('finish before a changed target is applied, as long as they can finish', () => {
@@ -235,6 +235,24 @@ describe('operations in progress', () => {
       assert.ok(!nodes([...request.voters, ...request.learners]).includes('node4'))
     }
     assert.equal(shardsOf(result).length, replacing.length, 'no more than the limit besides')
+  })
+
+  it('start with the shards that have lost a replica', () => {
+    const { metadata } = cluster(3).admit('node4')
+    const last = settings.shardCount - 1
+    const unfit = [metadata.shards.get(last)!.voters[0]!.replica]
+    const before = plan(metadata, { movesMax: 1 })
+    const after = plan(changed(metadata, new Map([[last, { unfit }]])), { movesMax: 1 })
+    assert.deepEqual([shardsOf(before)[0]!.group === last, before.isRebuilding], [false, false])
+    assert.deepEqual([shardsOf(after).map(({ group }) => group), after.isRebuilding], [[last], true])
+  })
+
+  it('are a rebuild if a node is lost and another can take its replicas', () => {
+    const isRebuilding = (count: number, around: Around) => plan(cluster(count).metadata, around).isRebuilding
+    assert.equal(isRebuilding(4, { lost: ['node4'] }), true)
+    assert.equal(isRebuilding(4, { down: ['node4'] }), false)
+    assert.equal(isRebuilding(3, { lost: ['node3'] }), false)
+    assert.equal(isRebuilding(4, { lost: ['node4'], full: ['node1', 'node2', 'node3'] }), false)
   })
 
   it('keep the replicas that they created when they are replaced', () => {
@@ -382,7 +400,7 @@ describe('a node whose disk is full', () => {
     const meta = cluster(3).admit('node4')
     const result = plan(meta.metadata, { full: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
-    assert.equal(result.movesLeft, (settings.shardCount * 3) / 4)
+    assert.equal(result.moves.length, (settings.shardCount * 3) / 4)
     assert.match(result.blockedBy!, /^shard \d+ must move to node4, whose disk is full or nearly full$/)
     // The meta shard is small, and a node cannot be a member without it.
     meta.join('node5')
@@ -497,7 +515,7 @@ describe('a shard that lacks two replicas', () => {
     })
 
   it('reports how many of its moves are blocked', () => {
-    const { movesLeft, movesBlocked } = plan(recovered(false), { down: ['node3'] })
-    assert.deepEqual([movesLeft, movesBlocked], [2 * settings.shardCount, settings.shardCount])
+    const { moves, movesBlocked } = plan(recovered(false), { down: ['node3'] })
+    assert.deepEqual([moves.length, movesBlocked], [2 * settings.shardCount, settings.shardCount])
   })
 })

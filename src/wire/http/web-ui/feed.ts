@@ -220,7 +220,8 @@ export class Feed {
     const down = downNodes(message)
     const { clusterId, timeMs, level, nodes, meta, rebalance, backups } = status
     const completeMs = backups.find(({ error }) => error === '')?.finishedMs ?? null
-    const { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy } = rebalance
+    const { state, movesDone, movesTotal, bytesDone, bytesTotal, bytesPerSecond, etaSeconds, blockedBy } =
+      rebalance
     return {
       clusterId,
       nodeId: this.service.nodeId,
@@ -228,7 +229,16 @@ export class Feed {
       level,
       metaLeader: meta.leader,
       nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
-      rebalance: { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy },
+      rebalance: {
+        state,
+        movesDone,
+        movesTotal,
+        bytesDone,
+        bytesTotal,
+        bytesPerSecond,
+        etaSeconds,
+        blockedBy,
+      },
       lagging: lagByNode(message.lagging),
       lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),
