@@ -214,6 +214,23 @@ export function guardedService(service: Service, guard: Guard): Service {
       },
     },
     copies: guardedCopies(service, authorize, guard),
+    images: {
+      async write(chunk) {
+        authorize('admin', 'cluster')
+        return service.images.write(chunk)
+      },
+      async install(request) {
+        authorize('admin', 'cluster')
+        // These are the rights that writing the same data with commands would need.
+        const outcome = await service.images.install(request, ({ keys, streams: ids }) => {
+          for (const [database] of keys) authorize('write', keyObject(database, '*'))
+          for (const id of ids) authorizeAppend('admin', streamObject(id))
+        })
+        if (outcome === 'installed' && request.bytes > 0)
+          guard.onAdministered(`restore shard ${request.shard}`, null)
+        return outcome
+      },
+    },
   }
   return guarded
 }

@@ -11,6 +11,7 @@ import { metaCommands } from '../metadata/commands.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
 import { Host } from '../shard/host.ts'
 import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
+import { ImageInstalls } from './backup/image-installs.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
 import { Administration } from './cluster/administration.ts'
 import { ClusterClock } from './cluster/cluster-clock.ts'
@@ -99,6 +100,7 @@ export class Node implements Service, PeerService {
   private readonly termination: Termination
   private readonly stopCheck: StopCheck
   readonly copies: ShardCopies
+  readonly images: ImageInstalls
   readonly metrics: MetricsSampler
   readonly replication: Replication
   readonly scanCursors: ScanCursors
@@ -299,6 +301,7 @@ export class Node implements Service, PeerService {
       catalog: (command, args) => this.fences.execute(command, args),
     })
     this.copies = new ShardCopies(context, this.router.transactions.coordinator.admission)
+    this.images = new ImageInstalls(context)
     this.streams = new Streams({ ...context, router: this.router })
     this.fences = new Fences({
       ...context,
@@ -380,6 +383,7 @@ export class Node implements Service, PeerService {
       resolver: this.router.transactions.resolver,
       scanCursors: this.scanCursors,
       copies: this.copies,
+      images: this.images,
       streams: this.streams,
       watches: this.watches,
       movements: this.movements,
@@ -422,7 +426,10 @@ export class Node implements Service, PeerService {
       this.watches.fit()
       this.movements.fit()
     })
-    intervals.every(ShardCopies.idleCheckMs, () => this.copies.dropIdle())
+    intervals.every(ShardCopies.idleCheckMs, () => {
+      this.copies.dropIdle()
+      this.images.dropIdle()
+    })
     intervals.every(MetricsSampler.pollMs, () => this.metrics.sample())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
@@ -554,6 +561,8 @@ export class Node implements Service, PeerService {
 
   /** Waits as long as a journal write takes now, so that receivers pull more slowly from a busy disk (shard/pull-pace.ts). */
   async readChunk({ shard, snapshot, part, position, length }: Transfer): Promise<Bytes> {
+    const image = this.host.images.read(shard, snapshot, part, position, length)
+    if (image !== null) return image
     const { syncMs } = this.host
     if (syncMs > 0 && !this.host.catchUp.isHurried(shard))
       await sleep(this.options.clock, Math.min(syncMs, chunkPauseMsMax))

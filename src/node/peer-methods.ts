@@ -6,11 +6,12 @@
  * release rejects a method that it does not know with UNKNOWN_COMMAND.
  */
 import { RoundhouseError } from '../errors.ts'
+import { type Image, isImageId, isPartName } from '../keyspace/rows/image.ts'
 import type { JoinRequest } from '../metadata/commands.ts'
 import type { NodeRecord } from '../metadata/metadata.ts'
 import type { Lag } from '../shard/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
-import type { NodeMetrics, Peers, ShardBarrier, ShardCopy, VerifyResult } from './ports.ts'
+import type { InstallOutcome, NodeMetrics, Peers, ShardBarrier, ShardCopy, VerifyResult } from './ports.ts'
 import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
@@ -66,6 +67,13 @@ export type BarrierStep = (typeof barrierSteps)[number]
 
 export interface LeaderBarrier extends ShardBarrier {
   readonly shard: number
+}
+
+export interface ImageRequest {
+  readonly shard: number
+  readonly image: Image
+  /** The node to which the client has uploaded it. */
+  readonly source: string
 }
 
 /** A long poll for the records of a partition after `offset`. */
@@ -135,6 +143,15 @@ const optional =
 
 const replicaAtIndex = { group: isInteger, replica: isInteger, index: isCount }
 
+const imageRequest = {
+  shard: isCount,
+  image: (value: unknown) => {
+    const { id, parts } = (value ?? {}) as Partial<Image>
+    return isImageId(id) && Array.isArray(parts) && parts.every(part => isPartName(part?.name))
+  },
+  source: isName,
+}
+
 const readChanges = method<ChangesRequest, ChangesJson>({
   shard: isCount,
   after: value => value === -1 || isCount(value),
@@ -201,6 +218,8 @@ const peerMethods = {
     index: optional(isCount),
   }),
   'drop-copy': method<{ id: string }>({ id: isString }),
+  'install-image': method<ImageRequest, { readonly outcome: InstallOutcome }>(imageRequest),
+  'fetch-image': method<ImageRequest, { readonly isComplete: boolean }>(imageRequest),
 
   // Streams and watches
   'STREAM.WAIT': method<WaitRequest, { readonly end: number }>({

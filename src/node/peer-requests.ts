@@ -3,6 +3,7 @@ import { type JoinRequest, metaCommands } from '../metadata/commands.ts'
 import { levelOfNode } from '../metadata/feature-level.ts'
 import { expectedOf, type NodeRecord } from '../metadata/metadata.ts'
 import type { Host } from '../shard/host.ts'
+import type { ImageInstalls } from './backup/image-installs.ts'
 import type { ShardCopies } from './backup/shard-copies.ts'
 import type { Controller } from './cluster/controller.ts'
 import type { Membership } from './cluster/membership.ts'
@@ -55,6 +56,7 @@ interface PeerRequestsOptions {
   readonly scriptKill: ScriptKill
   readonly scanCursors: ScanCursors
   readonly copies: ShardCopies
+  readonly images: ImageInstalls
   readonly streams: Streams
   readonly watches: Watches
   readonly movements: Watches
@@ -104,6 +106,8 @@ export class PeerRequests {
       cut: ({ step }) => copies.runBarrierStep(step),
       'copy-shard': ({ shard, index }) => copies.createLocally(shard, index ?? null),
       'drop-copy': ({ id }) => copies.release(id),
+      'install-image': request => options.images.lead(request),
+      'fetch-image': request => options.images.fetch(request),
 
       'STREAM.WAIT': request => options.streams.serveWait(request),
       'WATCH.READ': request => options.watches.serveRead(request),

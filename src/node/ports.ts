@@ -2,6 +2,7 @@ import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { Reply } from '../commands/command.ts'
 import type { Operation } from '../commands/machine/envelope.ts'
 import type { DiskState, MemberRecord, ReplicaLag } from '../gossip/member.ts'
+import type { Image } from '../keyspace/rows/image.ts'
 import type { BatchSequence } from '../keyspace/streams/producers.ts'
 import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -145,6 +146,7 @@ export interface Service {
   readonly metrics: MetricsService
   /** Shard copies for backups (backup/shard-copies.ts). */
   readonly copies: CopyService
+  readonly images: ImageService
   /** True if the node has joined, is not stopping, and its disk responds. Other nodes do not affect this. */
   isHealthy(): boolean
   /** True if `isHealthy` and the node can reach a quorum of at least one shard. */
@@ -242,6 +244,35 @@ export interface CopyService {
    * in progress.
    */
   restore(request: RestoreRequest | null): Promise<string>
+}
+
+export interface ImageChunk {
+  /** Chosen by the client. */
+  readonly id: string
+  /** The total size of the earlier chunks, of all parts. */
+  readonly position: number
+  readonly part: string
+  readonly data: Bytes
+  readonly crc: number
+}
+
+export interface InstallRequest {
+  readonly id: string
+  readonly shard: number
+  /** The total size of the chunks. With 0, nothing is installed, and the outcome can be `vacant`. */
+  readonly bytes: number
+  /** See `Image.revision`. */
+  readonly revision: number
+}
+
+/** `installed`: a majority has the image durably. `occupied`: the shard has other data, and is unchanged. */
+export type InstallOutcome = 'pending' | 'installed' | 'occupied' | 'vacant'
+
+/** Both calls can be repeated, but only at the same node. They throw NO_SUCH_TRANSFER if it has lost the upload. */
+export interface ImageService {
+  write(chunk: ImageChunk): Promise<void>
+  /** `authorize` may reject the image by throwing. */
+  install(request: InstallRequest, authorize?: (image: Image) => void): Promise<InstallOutcome>
 }
 
 export interface Transfer {
@@ -473,6 +504,8 @@ export interface StreamOptions {
   readonly configs?: TopicConfigs
   /** The minimum ID for the new stream. By default it gets the next free one. */
   readonly leastId?: number
+  /** The slot of each partition. By default the partitions are spread over the shards. */
+  readonly slots?: readonly number[]
   /** If true, an existing stream with this name is not an error. */
   readonly ifMissing: boolean
 }

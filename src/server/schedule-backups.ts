@@ -66,6 +66,7 @@ export function scheduleBackups(settings: Settings, node: Node, log: Logger): Ba
                 ...partitionerField(partitioner),
                 ...compressionField(compressionOf(rest)),
                 ...kafkaConfigsField(rest.configs),
+                ...(rest.slots === undefined ? {} : { slots: rest.slots }),
               }),
             )
         },

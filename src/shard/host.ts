@@ -12,6 +12,7 @@ import { DirtyReplicas } from './dirty-replicas.ts'
 import { Elections } from './elections.ts'
 import { storesData } from './full-disk.ts'
 import { type HostLimits, type HostOptions, hostLimits, type Loop } from './host-options.ts'
+import { Images } from './images.ts'
 import { JournalWriter } from './journal-writer.ts'
 import { leaderRunLimits } from './leader-runs.ts'
 import type { PeerMessage, ReplicaRecovery, RoundFrame } from './ports.ts'
@@ -46,6 +47,7 @@ const lateCommitMs = 20
 export class Host implements Loop {
   readonly snapshotter: Snapshotter
   readonly snapshotReceiver: SnapshotReceiver
+  readonly images: Images
   readonly catchUp: CatchUp
   readonly checkpointer: Checkpointer
   readonly applier: Applier
@@ -106,6 +108,7 @@ export class Host implements Loop {
       loop: this,
       journal,
       snapshotFor: (replica, to) => snapshotter.offer(replica, to),
+      loadImage: (replica, load, entry) => this.images.load(replica, load, entry),
       onHalt: replica => {
         this.ready.dropMessagesOf(replica)
         onProgress(replica)
@@ -121,6 +124,7 @@ export class Host implements Loop {
     this.catchUp = new CatchUp(options, this.limits, replicas, snapshotter, this.uncommitted)
     this.compactor = new Compactor(options, this.limits, replicas, this.catchUp)
     this.checkpointer = new Checkpointer(options, this.limits, this, replicas, snapshotter, this.compactor)
+    this.images = new Images(options, this, replicas, this.compactor)
     this.ready = new ReadyHandler({
       host: options,
       loop: this,
@@ -136,6 +140,7 @@ export class Host implements Loop {
         this.elections.campaign(replica)
       this.compactor.compact(replica)
       this.snapshotReceiver.recovered(replica)
+      this.images.recovered(replica)
     })
   }
 
@@ -437,6 +442,7 @@ export class Host implements Loop {
   private reviewed(): void {
     this.compactor.retry()
     this.snapshotReceiver.discardLeftovers()
+    this.images.review()
     const isSending = this.catchUp.lags.some(({ state, isHurried }) => state === 'snapshot' && isHurried)
     this.options.state.hurry(isSending || this.snapshotReceiver.isHurried || this.options.isQuiet())
   }
@@ -507,9 +513,11 @@ export class Host implements Loop {
         this.acknowledged(replica)
         continue
       }
-      if (message.kind === 'MsgApp')
+      if (message.kind === 'MsgApp') {
+        if (!this.images.admits(replica, message, from)) continue
         replica.raft.raft.acceptsLateCommits =
           this.applier.isUnread(replica, nowMs) && !replica.waitsForDeadlines
+      }
       if (message.kind === 'MsgSnap') this.snapshotReceiver.receive(replica, message)
       else replica.step(message)
       if (isIdleHeartbeat(message)) this.takeNow(replica)

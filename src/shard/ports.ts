@@ -1,3 +1,4 @@
+import type { Image, ImageLoad } from '../keyspace/rows/image.ts'
 import type { RowStore } from '../keyspace/rows/row-store.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Entry, HardState, Message } from '../raft/types.ts'
@@ -87,6 +88,8 @@ export interface RowsDigest {
 }
 
 export interface StateStore {
+  /** Null if the store has no disk for files. */
+  readonly images: ImageStore | null
   /** The replicas with a durable checkpoint here. */
   replicas(): readonly number[]
   /** The replica's rows as of its last checkpoint; empty rows for a new replica. */
@@ -128,6 +131,11 @@ export interface ReplicaState extends RowStore {
   stage(manifest: SnapshotManifest): StagedSnapshot
   /** Deletes whatever unfinished attempts have left, also before a restart. */
   discardStaged(): void
+  /**
+   * Atomically and durably replaces the replica's rows and records with those of `load`, and `checkpointed` with `meta`. A
+   * NO_SPACE rejection changes nothing and may be retried. Rejects with CORRUPT if the image is damaged or missing.
+   */
+  load(load: ImageLoad, meta: CheckpointMeta): Promise<void>
 }
 
 export interface SnapshotManifest {
@@ -170,6 +178,29 @@ export interface StagedSnapshot {
    */
   install(): Promise<void>
   discard(): void
+}
+
+// --- Images (images.ts) -------------------------------------------------------------------------------------------
+
+/** The files of a node's images. A disk error is NO_SPACE or NOT_READY, and the image must then be removed. */
+export interface ImageStore {
+  /** The IDs of all images that have files, complete or not. */
+  list(): readonly string[]
+  upload(id: string): ImageUpload
+  /** Writes and syncs `chunks`. An image has one write at a time. */
+  write(id: string, part: string, position: number, chunks: readonly Bytes[]): Promise<void>
+  /** Makes the written parts durable. */
+  seal(id: string): Promise<void>
+  read(id: string, part: string, position: number, length: number): Bytes
+  remove(id: string): Promise<void>
+}
+
+/** Checks and stores an image from a client. Both methods reject with CORRUPT if the image could not be loaded. */
+export interface ImageUpload {
+  /** Appends to a part. A chunk of rows holds whole packed rows. */
+  write(part: string, chunk: Bytes, crc: number): Promise<void>
+  /** Makes the image durable, and describes it. */
+  finish(revision: number): Promise<Image>
 }
 
 // --- FreeSpace -----------------------------------------------------------------------------------------------------------

@@ -1,5 +1,6 @@
 import type { Command, CommandTable, Reply } from '../commands/command.ts'
 import { followsChunks } from '../commands/effects/entry.ts'
+import { encodeImageEntry, hasLoaded } from '../commands/machine/image-entry.ts'
 import {
   type Applied,
   clockEnvelope,
@@ -9,6 +10,7 @@ import {
 } from '../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { MovementRing } from '../keyspace/geo/movements.ts'
+import type { Image, ImageLoad } from '../keyspace/rows/image.ts'
 import type { SessionUsage } from '../keyspace/sessions.ts'
 import type { Locks } from '../keyspace/transactions/locks.ts'
 import { ChangeRing } from '../keyspace/watch/changes.ts'
@@ -72,6 +74,8 @@ export interface ReplicaOptions {
   readonly applied: { readonly index: number; readonly term: number }
   /** Returns a snapshot for replica `to`, or null while one is being prepared. */
   readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
+  /** Starts the load that an image entry waits for. `imageLoaded` reports its end. */
+  readonly loadImage: (replica: Replica, load: ImageLoad, entry: Entry) => void
   /** Called when the replica halts. A lasting halt must survive restarts. */
   readonly onHalt: (replica: Replica, reason: string, isPermanent: boolean) => void
   /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
@@ -518,6 +522,31 @@ export class Replica {
     return this.rules.verify === 'pass' ? this.writes.pass(envelope) : this.writes.proposeOwn(envelope)
   }
 
+  /** Use `Images.propose`, which retains the image. Like a sweep, the entry would outdate a batch in progress. */
+  proposeImage(image: Image): boolean {
+    const timestampMs = this.isLeader && this.rules.upkeep === 'go' ? this.stampMs() : null
+    return timestampMs !== null && this.raft.propose(encodeImageEntry({ timestampMs, image })) === 'ok'
+  }
+
+  /** What the applied entries say about an image. */
+  outcomeOfImage(image: Image): 'installed' | 'occupied' | 'vacant' {
+    if (hasLoaded(this.state, image)) return 'installed'
+    const stampMs = this.stampMs()
+    if (stampMs === null) throw this.clockUnknown()
+    return this.machine.accepts(image, stampMs) ? 'vacant' : 'occupied'
+  }
+
+  /** The load without which the entry that is partly applied cannot continue, or null. */
+  get awaitedLoad(): ImageLoad | null {
+    return this.isPartial ? this.machine.awaitedLoad : null
+  }
+
+  imageLoaded(): void {
+    this.machine.awaitedLoad = null
+    // A follower must not wait for further entries.
+    this.gatheredBytes = gatheredBytesMax
+  }
+
   /** A checkpoint has frozen the rows at the mark, so applying resumes. `verified` is set once it is durable. */
   startMark(): void {
     this.marking = this.markedAt
@@ -597,7 +626,7 @@ export class Replica {
     // A backlog of large writes would otherwise end every turn within one, and so hold up all reads and checkpoints.
     const wasPartial = this.isPartial
     let increments = 0
-    if (this.markedAt !== null) return true
+    if (this.markedAt !== null || this.machine.awaitedLoad !== null) return true
     for (let committed = this.applyQueue[0]; committed !== undefined; committed = this.applyQueue[0]) {
       while (committed.next < committed.entries.length) {
         if (this.appliedIndex > firstIndex && (wasPartial || this.options.clock.now() > untilMs)) return false
@@ -609,6 +638,7 @@ export class Replica {
           return false
         }
         if (this.isPartial) {
+          if (this.machine.awaitedLoad !== null) return true
           if (this.options.clock.now() >= untilMs || ++increments === incrementsMax) return false
           continue
         }
@@ -649,6 +679,7 @@ export class Replica {
     }
     if (this.machine.isPartial) {
       this.advance({ kind: 'applyPaused' })
+      if (this.machine.awaitedLoad !== null) this.options.loadImage(this, this.machine.awaitedLoad, entry)
       return
     }
     if (this.isPartial) this.advance({ kind: 'applyCompleted' })
@@ -753,11 +784,11 @@ export class Replica {
     assert(!this.machine.isPartial, 'a checkpoint of a partly applied entry')
     // Without its sessions, a checkpoint would let a retried write apply again after a restart or in a snapshot.
     this.machine.flush()
-    return {
-      index: this.appliedIndex,
-      term: this.appliedTerm,
-      configuration: encodeConfiguration(this.configuration),
-    }
+    return this.checkpointMetaAt({ index: this.appliedIndex, term: this.appliedTerm })
+  }
+
+  checkpointMetaAt({ index, term }: Pick<Entry, 'index' | 'term'>): CheckpointMeta {
+    return { index, term, configuration: encodeConfiguration(this.configuration) }
   }
 
   /** Stops participating. The halt must be lasting if votes or acknowledged entries may be lost. */

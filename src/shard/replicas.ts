@@ -12,7 +12,7 @@ import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
 import { localLongRunner } from './local-long-runner.ts'
 import type { ReplicaRecovery } from './ports.ts'
-import { Replica } from './replica.ts'
+import { Replica, type ReplicaOptions } from './replica.ts'
 
 /** The initial state of a replica: its state as of index `applied`, and Raft's term and vote. */
 export interface StartingPoint {
@@ -38,6 +38,7 @@ interface ReplicasOptions {
   readonly loop: Loop
   readonly journal: JournalWriter
   readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
+  readonly loadImage: ReplicaOptions['loadImage']
   readonly onHalt: (replica: Replica) => void
 }
 
@@ -113,7 +114,7 @@ export class Replicas {
 
   /** Starts a replica that is already durable. */
   open({ id, configuration, applied, hardState }: StartingPoint): Replica {
-    const { host, loop, snapshotFor, onHalt } = this.options
+    const { host, loop, snapshotFor, loadImage, onHalt } = this.options
     const { journal, state, clock, random, raft, clusterMs, tableOf, log, freeSpace } = host
     const replica = new Replica({
       id,
@@ -135,6 +136,7 @@ export class Replicas {
         onHalt(halted)
       },
       snapshotFor,
+      loadImage,
       clusterMs,
       level: host.level,
       ...(freeSpace?.isOfUsers(configuration.group)

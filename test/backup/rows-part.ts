@@ -10,13 +10,17 @@ export function rowsPartOf(rows: readonly (readonly [string, Bytes])[], rowsPerB
     new RowDigest(),
     2 ** 30,
   )
-  for (let from = 0; from < rows.length; from += rowsPerBlock) {
-    const packed = rows.slice(from, from + rowsPerBlock).map(([row, value]) => {
-      const bytes = Buffer.alloc(packedBytes(row, value))
-      packRow(bytes, 0, row, value)
-      return bytes
-    })
-    writer.addBlock(Buffer.concat(packed))
-  }
+  for (let from = 0; from < rows.length; from += rowsPerBlock)
+    writer.addBlock(packedRows(rows.slice(from, from + rowsPerBlock)))
   return Buffer.concat(chunks)
+}
+
+/** A null value is a tombstone. */
+export function packedRows(rows: readonly (readonly [string, Bytes | null])[]): Buffer {
+  const packed = rows.map(([row, value]) => {
+    const bytes = Buffer.alloc(packedBytes(row, value))
+    packRow(bytes, 0, row, value)
+    return bytes
+  })
+  return Buffer.concat(packed)
 }

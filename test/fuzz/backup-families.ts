@@ -1,9 +1,11 @@
-/** The files of a physical backup: frames, and the blocks of rows inside them. */
+/** The files of a physical backup: frames, the blocks of rows inside them, and the images that a restore uploads. */
 import assert from 'node:assert/strict'
 import { FactRows } from '../../src/backup/dump/shard-facts.ts'
 import { decodeFrame, encodeFrame } from '../../src/backup/format/frames.ts'
 import { crc32 } from '../../src/lib/crc.ts'
-import { rowsPartOf } from '../backup/rows-part.ts'
+import type { ImageStore } from '../../src/shard/ports.ts'
+import { CheckedUpload } from '../../src/storage/images/image-upload.ts'
+import { packedRows, rowsPartOf } from '../backup/rows-part.ts'
 import { decodes, type Family, settles } from './family.ts'
 import { Mutator } from './mutate.ts'
 
@@ -53,4 +55,26 @@ const blocks: Family = {
   },
 }
 
-export const backupFamilies: readonly Family[] = [frames, blocks]
+const images: Family = {
+  name: 'image-chunks',
+  rejects: 'CORRUPT',
+  share: 0.3,
+  open: async random => {
+    const keys = ['d\x01ka', 'fa', 'ga', 'ka', 'kb']
+    const rows = keys.map(row => [row, random.bytes(20)] as const)
+    const mutator = new Mutator([packedRows(rows), packedRows([...rows.slice(1, 3), ['fb', null]])])
+    const store = { write: async () => {} } as unknown as ImageStore
+    return {
+      run: random => {
+        const chunk = mutator.next(random)
+        const upload = new CheckedUpload('a', store, async () => {})
+        return settles(
+          ['CORRUPT'],
+          upload.write(random.below(2) === 0 ? 'rows' : 'patch', chunk, crc32(chunk)),
+        )
+      },
+    }
+  },
+}
+
+export const backupFamilies: readonly Family[] = [frames, blocks, images]

@@ -1,5 +1,6 @@
 import { catchUpMutations } from './catch-up-mutations.ts'
 import { effectsMutations } from './effects-mutations.ts'
+import { imageMutations } from './image-mutations.ts'
 import { kafkaGroupMutations } from './kafka-group-mutations.ts'
 import { producerMutations } from './producer-mutations.ts'
 import { rollbackMutations } from './rollback-mutations.ts'
@@ -24,6 +25,7 @@ export const mutations: readonly Mutation[] = [
   ...transactionMutations,
   ...rollbackMutations,
   ...catchUpMutations,
+  ...imageMutations,
   ...effectsMutations,
   ...kafkaGroupMutations,
   ...producerMutations,
@@ -514,8 +516,8 @@ export const mutations: readonly Mutation[] = [
     name: 'install-over-rows',
     reason: 'A snapshot is installed over existing rows: older rows stay visible.',
     file: 'src/storage/state/state.ts',
-    find: 'staged.install(() => {\n        this.memtable = new Memtable()',
-    replace: 'staged.install(() => {',
+    find: 'replace(() => {\n        this.memtable = new Memtable()',
+    replace: 'replace(() => {',
   },
   {
     name: 'install-keeps-key-index',

@@ -12,6 +12,7 @@ import type { CallCounters } from './client.ts'
 import { checkEffects } from './effects/races.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
+import { runImages } from './images.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { probeReads } from './probes.ts'
@@ -111,6 +112,9 @@ const firstStallSeed = 3
 /** One seed in this many also returns a node to large shards (catch-up.ts). */
 const seedsPerCatchUp = 8
 const firstCatchUpSeed = 2
+/** One seed in this many also restores a new cluster from images (images.ts). */
+const seedsPerRestore = 8
+const firstRestoreSeed = 6
 /**
  * The elections per minute and group under one-way partitions alone. PreVote and CheckQuorum must keep them this low.
  */
@@ -171,9 +175,10 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   return wrong === null ? result : { ...result, violations: [wrong] }
 }
 
-/** Runs the seed's scenario about availability, if it has one. Returns what went wrong, or null. */
+/** Runs the seed's scenario about availability or restoring, if it has one. Returns what went wrong, or null. */
 async function runWithUsualLimits(seed: number): Promise<string | null> {
   if (seed % seedsPerOutage === firstOutageSeed) return runOutage(seed)
+  if (seed % seedsPerRestore === firstRestoreSeed) return runImages(seed)
   return seed % seedsPerStall === firstStallSeed ? runStall(seed) : null
 }
 

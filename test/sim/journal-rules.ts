@@ -7,7 +7,8 @@
  * - At most one configuration change is uncommitted. No timestamp is far from the voters' clocks.
  */
 import { headOf, readWrites } from '../../src/commands/effects/entry.ts'
-import { decodeEntry } from '../../src/commands/machine/envelope.ts'
+import { decodeEntry, isImageEntry } from '../../src/commands/machine/envelope.ts'
+import { decodeImageEntry } from '../../src/commands/machine/image-entry.ts'
 import { clock } from '../../src/commands/server/clock.ts'
 import { sweep } from '../../src/commands/server/sweep.ts'
 import type { Entry } from '../../src/raft/types.ts'
@@ -130,7 +131,8 @@ export class JournalRules {
     if (kind !== 'normal' || data.byteLength === 0) return
     const effects = headOf(asRead(data))
     if (effects !== null && effects.kind !== 'writes') return
-    const { timestampMs } = effects === null ? decodeEntry(asRead(data))[0]! : readWrites(effects)
+    const decode = () => (isImageEntry(data) ? decodeImageEntry(data) : decodeEntry(asRead(data))[0]!)
+    const { timestampMs } = effects === null ? decode() : readWrites(effects)
     const before = group.stampMs
     group.stampMs = Math.max(before, timestampMs)
     const voters = group.configurations.get(group.lastConfiguration)?.voters

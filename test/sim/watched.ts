@@ -124,6 +124,11 @@ class RowsWatch {
       this.hashes.delete(key)
       remove(key)
     }
+    const load = state.load.bind(state)
+    state.load = async (...args) => {
+      await load(...args)
+      this.readAll(state)
+    }
     state.stage = manifest => {
       const staged = stage(manifest)
       const install = staged.install.bind(staged)

@@ -57,6 +57,8 @@ export interface StreamEntry {
   readonly compression?: Compression
   /** Absent if there are none. They need format 5. */
   readonly kafka_configs?: TopicConfigs
+  /** The slot of each partition. Absent if they follow from the name, and in earlier releases. */
+  readonly slots?: readonly number[]
 }
 
 export function kafkaConfigsField(configs: TopicConfigs = {}): Pick<StreamEntry, 'kafka_configs'> {

@@ -304,6 +304,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
       partitioner,
       compression,
       kafkaConfigs,
+      slots,
     }) => ({
       name,
       id: Number(id),
@@ -314,6 +315,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
       ...partitionerField(partitioner),
       ...compressionField(compression),
       ...kafkaConfigsField(kafkaConfigs),
+      ...(slots.length === 0 ? {} : { slots }),
     }),
   )
 }

@@ -255,10 +255,10 @@ export class Nodes {
     return clientOf(this.engine, { timeoutMs: this.timeoutMs, signal, isStale: false, decode: decodeBytes })
   }
 
-  /** A connection to a node that responds. */
-  link(): Promise<NodeLink> {
+  /** A connection to a node that responds, preferably the leader for `key`. */
+  link(key: Buffer | null = null): Promise<NodeLink> {
     return this.withShellErrors(
-      async () => (await this.engine.nodes.nodeFor(null, null)) ?? (await this.link()),
+      async () => (await this.engine.nodes.nodeFor(key, null)) ?? (await this.link()),
     )
   }
 

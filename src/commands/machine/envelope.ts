@@ -29,7 +29,8 @@ import type { Command, PrepareContext } from '../command.ts'
  * or more envelopes of that level or above. Each is applied as if it were an entry of its own.
  *
  * Since feature level 5, it can also hold *effects*: the version, the flags with only bits 5 and 7, and then the format of
- * effects/entry.ts.
+ * effects/entry.ts. Since feature level 6, it can describe an *image*: the version, the flags with only bits 5 and 6, and
+ * then the format of image-entry.ts.
  *
  * The encoding is canonical: trailing bytes, padded varints and unknown flags are rejected.
  */
@@ -75,6 +76,8 @@ const flagLevel5 = 64
 const flagLevel6 = 128
 const batchFlags = flagLevel3 | flagLevel4 | flagBatch
 const effectsFlags = flagBatch | 128
+const imageFlags = flagBatch | 64
+export const imageHeader = [version, imageFlags]
 export const sessionIdBytes = 16
 export const batchLevel = 4
 export const batchHeaderBytes = 2
@@ -91,6 +94,10 @@ export function writeEffectsHeader(writer: ByteWriter): void {
 
 export function isEffectsEntry(bytes: Bytes): boolean {
   return bytes[1] === effectsFlags && bytes[0] === version
+}
+
+export function isImageEntry(bytes: Bytes): boolean {
+  return bytes[1] === imageFlags && bytes[0] === version
 }
 
 export function encodeEnvelope(envelope: Envelope): Bytes {

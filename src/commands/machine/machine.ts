@@ -3,6 +3,8 @@ import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
+import { allRows, type Image, type ImageLoad } from '../../keyspace/rows/image.ts'
+import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import {
@@ -34,7 +36,8 @@ import { decodeResult, encodeResult, isPlainSuccess } from '../shared/entry-resu
 import { integerBytes } from '../shared/integer.ts'
 import { isLargeRequest, runAhead } from '../transactions/large-requests.ts'
 import { Participant } from '../transactions/participant.ts'
-import { decodeEntry, type Envelope, isEffectsEntry } from './envelope.ts'
+import { decodeEntry, type Envelope, isEffectsEntry, isImageEntry } from './envelope.ts'
+import { countImage, decodeImageEntry, hasLoaded, isVacant } from './image-entry.ts'
 import { Withdrawal } from './inner-calls.ts'
 import { KeyEvents } from './key-events.ts'
 import { type Applied, isFinal, OperationRunner, storedBytesMax } from './operations.ts'
@@ -82,6 +85,8 @@ export class StateMachine {
   private readonly effects: EffectsApplier
   /** The rest of an entry that is applied in increments, and its changes so far. */
   private paused: Pausable<readonly Applied[]> | null = null
+  /** While an image entry is paused: what must replace the rows. The caller clears it once that is done. */
+  awaitedLoad: ImageLoad | null = null
   private readonly watched: WatchedChanges
   /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
@@ -137,6 +142,7 @@ export class StateMachine {
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
     this.paused = null
+    this.awaitedLoad = null
     this.watched.clear()
     this.rows.discard()
     this.rows.forgetGaps()
@@ -195,6 +201,7 @@ export class StateMachine {
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
     if (this.paused !== null) return this.resume(this.paused)
     if (isEffectsEntry(bytes)) return this.resume(this.applyEffects(index, bytes, term))
+    if (isImageEntry(bytes)) return this.resume(this.applyImage(index, bytes, term))
     const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
     const only = envelopes.length === 1 ? envelopes[0] : null
     this.effects.interrupt(only)
@@ -236,6 +243,43 @@ export class StateMachine {
     const { results, revision } = yield* this.effects.apply({ index, term, data }, revisionMin)
     this.endEntry(index, revision - revisionMin)
     return results
+  }
+
+  /** Whether an entry for the image would load it, if it were applied at this time. */
+  accepts(image: Image, timestampMs: number): boolean {
+    return (
+      // The timestamps in a partition never decrease, and the log clock stamps the next record.
+      image.lastRecordMs <= Math.max(this.clockMs, timestampMs) &&
+      !image.streams.some(stream => this.keyspace.partitions.isGone(stream)) &&
+      // A second entry for a restore must not bring back keys that were deleted after the first.
+      !hasLoaded(this.base, image) &&
+      isVacant(this.base)
+    )
+  }
+
+  /** The rows stay those of the previous entry until the load replaces them all, so a failed load can be repeated. */
+  private *applyImage(index: number, bytes: Bytes, term: number): Pausable<readonly Applied[]> {
+    const { timestampMs, image } = decodeImageEntry(bytes)
+    this.effects.interrupt(null)
+    // Replicas write their sessions at different times, but must all decide on the same rows.
+    this.flush()
+    if (!this.accepts(image, timestampMs)) {
+      this.applyWrite(index, index + this.raised, term, null)
+      this.endEntry(index, 0)
+      return []
+    }
+    // New collections and partitions are named after their revision, which must differ from all in the image.
+    const revision = Math.max(index + this.raised, image.revision + 1)
+    const rows = new MemoryRows()
+    for (const [key, value] of this.base.range(...allRows)) rows.put(key, value)
+    countImage(rows, image)
+    writeCount(rows, systemRows.raised, revision - index)
+    rows.put(systemRows.clock, clockRow(Math.max(this.clockMs, timestampMs), index))
+    this.awaitedLoad = { image, revision, rows }
+    yield
+    assert(this.awaitedLoad === null, 'an image entry continues before its load')
+    this.reload()
+    return []
   }
 
   /** Whether the write is applied in increments, provided that it has an entry of its own. */
@@ -306,10 +350,7 @@ export class StateMachine {
     if (!this.isClockUnwritten) return
     this.isClockUnwritten = false
     // No command reads or writes this row, so it can bypass the overlay.
-    const row = new Uint8Array(16)
-    writeNumber(row, 0, this.clockMs)
-    writeNumber(row, 8, this.lastIndex)
-    this.base.put(systemRows.clock, row)
+    this.base.put(systemRows.clock, clockRow(this.clockMs, this.lastIndex))
   }
 
   /** Writes all state that is only in memory to the rows. */
@@ -425,6 +466,13 @@ export class StateMachine {
     if (!this.isPartial) this.knownExpiry = dueMs
     return dueMs
   }
+}
+
+function clockRow(clockMs: number, index: number): Bytes {
+  const row = new Uint8Array(16)
+  writeNumber(row, 0, clockMs)
+  writeNumber(row, 8, index)
+  return row
 }
 
 const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.command === sweep.name

@@ -18,6 +18,7 @@ import type { RowStore } from './row-store.ts'
  *  'c' databases                   see database-rows.ts
  *  'c' fences                      version of the fences, see geo/fences.ts
  *  'c' flushed …                   databases whose keys are deleted but not swept, see flushes.ts
+ *  'c' image                       the ID of the last image that was loaded, see image.ts
  *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
  *  'c' streams                     deleted streams, see streams/partitions.ts
  *  'd' database(1) …               the rows of a database other than 0, see database-rows.ts
@@ -121,6 +122,7 @@ export const systemRows = {
   streams: prefixes.clock + 'streams',
   transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',
+  image: prefixes.clock + 'image',
   chunks: prefixes.clock + 'pieces',
   fences: prefixes.clock + 'fences',
   databases: prefixes.clock + 'databases',
@@ -423,6 +425,11 @@ export function isPlainString(bytes: Bytes): boolean {
 
 export function revisionOfHeader(bytes: Bytes): number {
   return readNumber(bytes, 2)
+}
+
+/** Whether the header that starts at `at` has an expiry. */
+export function hasExpiryAt(bytes: Bytes, at: number): boolean {
+  return (bytes[at + 1]! & flagExpires) !== 0
 }
 
 export function expiryOfHeader(bytes: Bytes): number | null {

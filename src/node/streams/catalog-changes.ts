@@ -45,7 +45,7 @@ export class CatalogChanges {
     const nonce = Math.floor(this.options.random.next() * 2 ** 48)
     const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
     const create = async () => this.names.note(await this.options.meta('META.STREAM.CREATE', request))
-    const slots = this.slotsFor(name, partitions)
+    const slots = options.slots ?? this.slotsFor(name, partitions)
     const hashing = partitionerField(options.partitioner)
     // A metadata leader of an earlier release would ignore the setting instead of rejecting it.
     if ('partitioner' in hashing)

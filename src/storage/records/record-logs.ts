@@ -570,7 +570,7 @@ export function generationDirectory(replica: number, generation: number): string
 // --- In snapshots ---------------------------------------------------------------------------------------------------
 
 /** The name of the snapshot part for a record file: `log.<stream>.<partition>-<birth>.<base offset>`. */
-export function recordPartName({ log, baseOffset }: RecordFile): string {
+export function recordPartName({ log, baseOffset }: Pick<RecordFile, 'log' | 'baseOffset'>): string {
   return `log.${log.replace('/', '.')}.${baseOffset}`
 }
 

@@ -1,8 +1,10 @@
 import type { Worker } from 'node:worker_threads'
 import { RoundhouseError } from '../../errors.ts'
+import type { Image } from '../../keyspace/rows/image.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import { startThread } from '../../lib/thread.ts'
 import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
+import type { PartitionRows } from '../images/image-upload.ts'
 import type { SourceFiles } from '../records/record-reuse.ts'
 import type { RepackJob } from './state-repack.ts'
 
@@ -32,6 +34,18 @@ export type WorkerRequest =
       dataDir: string
       records: string
     }
+  /** Like `install`, for an image and the replica's own packed `rows`. */
+  | {
+      kind: 'load'
+      replica: number
+      generation: number
+      meta: CheckpointMeta
+      image: Image
+      revision: number
+      rows: readonly Uint8Array[]
+      dataDir: string
+    }
+  | { kind: 'checkRecords'; image: Image; partitions: PartitionRows; dataDir: string }
   /** The methods of `StateSpace` and `StateRepacker`. */
   | { kind: 'measure' }
   | { kind: 'advance' }

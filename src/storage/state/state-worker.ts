@@ -15,6 +15,7 @@ import { constants } from 'node:os'
 import { dirname, join } from 'node:path'
 import { parentPort, workerData } from 'node:worker_threads'
 import { isError, RoundhouseError } from '../../errors.ts'
+import type { Image } from '../../keyspace/rows/image.ts'
 import { endOf, prefixes } from '../../keyspace/rows/rows.ts'
 import { crc32 } from '../../lib/crc.ts'
 import { systemRandom } from '../../lib/prng.ts'
@@ -24,8 +25,9 @@ import { heapMapper } from '../../log/mapped-file.ts'
 import { segmentName, storeSuffix } from '../../log/segment-context.ts'
 import { WarmSegments } from '../../log/warm-segments.ts'
 import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
+import { damagedImage, imageDirectory, readPatch, readRows } from '../images/image-blocks.ts'
 import { isNoSpace } from '../no-space.ts'
-import { openLogs, parseRecordPartName } from '../records/record-logs.ts'
+import { generationDirectory, openLogs, parseRecordPartName } from '../records/record-logs.ts'
 import { reuseRecords } from '../records/record-reuse.ts'
 import { readCheckpoint } from './checked-rows.ts'
 import { type CheckpointRecord, decodeRecord, encodeRecord } from './checkpoint-record.ts'
@@ -87,31 +89,32 @@ class Writer {
   }
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
-    const fail = (description: string) => new Error(`packed rows: ${description}`)
-    // Writing in key order fills adjacent pages. Keys are unique.
-    const sorted = packed
-      .flatMap(each => [...unpackRows(each, fail)])
-      .sort((a, b) => (a.key < b.key ? -1 : 1))
+    const sorted = sortedRows(packed, description => new Error(`packed rows: ${description}`))
     this.root.transactionSync(() => {
       const before = this.record(replica)
       const generation = before?.generation ?? 1
-      const rows = openRows(this.root, rowsName(replica, generation))
-      const salt = rowSalt(replica, generation)
       const digest = new RowDigest(before)
-      const ahead = new ReadAhead(this.root, rowsName(replica, generation))
-      for (const [i, row] of sorted.entries()) {
-        ahead.update(sorted, i)
-        const old = rows.getBinaryFast(row.key)
-        // Subtract the stored checksum. Verifying it against the old value is left to readers.
-        if (old !== undefined) digest.remove((Buffer.prototype.readUInt32LE.call(old, 0) ^ salt) >>> 0)
-        if (row.deleted) {
-          if (old !== undefined) void rows.remove(row.key)
-        } else {
-          this.put(rows, row, rowChecksum(row.key, row.value), salt, digest)
-        }
-      }
+      this.update(replica, generation, sorted, digest)
       this.flip(replica, meta, generation, digest)
     })
+  }
+
+  /** Writes rows and tombstones within a transaction. */
+  private update(replica: number, generation: number, sorted: readonly PackedRow[], digest: RowDigest): void {
+    const rows = openRows(this.root, rowsName(replica, generation))
+    const salt = rowSalt(replica, generation)
+    const ahead = new ReadAhead(this.root, rowsName(replica, generation))
+    for (const [i, row] of sorted.entries()) {
+      ahead.update(sorted, i)
+      const old = rows.getBinaryFast(row.key)
+      // Subtract the stored checksum. Verifying it against the old value is left to readers.
+      if (old !== undefined) digest.remove((Buffer.prototype.readUInt32LE.call(old, 0) ^ salt) >>> 0)
+      if (row.deleted) {
+        if (old !== undefined) void rows.remove(row.key)
+      } else {
+        this.put(rows, row, rowChecksum(row.key, row.value), salt, digest)
+      }
+    }
   }
 
   /** Copies the value directly from the packed bytes into LMDB, after salting its checksum in place. */
@@ -235,6 +238,27 @@ class Writer {
     this.root.transactionSync(() => this.flip(replica, meta, generation, digest))
   }
 
+  /** Nothing refers to the generation until the last transaction, so a damaged image can be noticed late. */
+  load(request: Extract<WorkerRequest, { kind: 'load' }>): void {
+    const { replica, generation, meta, image, dataDir } = request
+    const fail = (what: string) => damagedImage(image, what)
+    const disk = new FileDisk(dataDir)
+    const salt = rowSalt(replica, generation)
+    const digest = new RowDigest()
+    for (const blocks of inBatches(readRows(disk, image, request.revision)))
+      this.root.transactionSync(() => {
+        const rows = new BlockAppender(this.root, rowsName(replica, generation))
+        for (const block of blocks) rows.append(block, salt, digest, fail)
+      })
+    const update = (packed: readonly Uint8Array[]) =>
+      this.root.transactionSync(() => this.update(replica, generation, sortedRows(packed, fail), digest))
+    for (const blocks of inBatches(readPatch(disk, image))) update(blocks)
+    update(request.rows)
+    const partitions = this.partitions(replica, generation, salt)
+    installRecords(dataDir, generationDirectory(replica, generation), filesOf(image, dataDir), partitions)
+    this.root.transactionSync(() => this.flip(replica, meta, generation, digest))
+  }
+
   private partitions(replica: number, generation: number, salt: number): [row: string, value: Uint8Array][] {
     this.root.resetReadTxn()
     const rows = openRows(this.root, rowsName(replica, generation))
@@ -250,6 +274,45 @@ class Writer {
   async close(): Promise<void> {
     await this.root.close()
   }
+}
+
+/** Writing in key order fills adjacent pages. Of equal keys, the later one stays later. */
+function sortedRows(packed: readonly Uint8Array[], fail: (description: string) => Error): PackedRow[] {
+  return packed
+    .flatMap(each => [...unpackRows(each, fail)])
+    .sort((a, b) => (a.key < b.key ? -1 : Number(a.key > b.key)))
+}
+
+/** Groups blocks for one transaction each. */
+function* inBatches(blocks: Iterable<Uint8Array>): Generator<Uint8Array[]> {
+  let batch: Uint8Array[] = []
+  let bytes = 0
+  for (const block of blocks) {
+    batch.push(block)
+    bytes += block.length
+    if (bytes < installBytes) continue
+    yield batch
+    batch = []
+    bytes = 0
+  }
+  if (batch.length > 0) yield batch
+}
+
+function filesOf(image: Image, dataDir: string): StagedFile[] {
+  return image.parts.map(({ name }) => {
+    const path = join(dataDir, imageDirectory(image.id), name)
+    if (!existsSync(path)) throw damagedImage(image, `${name} is missing`)
+    return { name, path }
+  })
+}
+
+/** Opens the image's logs as a load would, in a directory that is deleted with the image. */
+function checkRecords({
+  image,
+  partitions,
+  dataDir,
+}: Extract<WorkerRequest, { kind: 'checkRecords' }>): void {
+  installRecords(dataDir, `${imageDirectory(image.id)}/Logs`, filesOf(image, dataDir), partitions)
 }
 
 /** Hard-links the files into the snapshot's directory, so that they outlive their original names. */
@@ -450,6 +513,10 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
       return verify(request.files, rests, (workerData as WorkerData).isTemporary)
     case 'install':
       return writer.install(request)
+    case 'load':
+      return writer.load(request)
+    case 'checkRecords':
+      return checkRecords(request)
     case 'measure':
       return writer.space.measure()
     case 'advance':
@@ -469,7 +536,8 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
 function markOf(request: WorkerRequest): number {
   if (request.kind === 'sweep') return reading.leftovers
   if (request.kind === 'advance') return reading.shared
-  return ['commit', 'drop', 'snapshot', 'install', 'repack'].includes(request.kind) && 'replica' in request
+  return ['commit', 'drop', 'snapshot', 'install', 'load', 'repack'].includes(request.kind) &&
+    'replica' in request
     ? request.replica!
     : reading.nothing
 }
@@ -477,7 +545,7 @@ function markOf(request: WorkerRequest): number {
 /** A failed read affects one replica, but a failed write means that the disk cannot be trusted. */
 function isFatal(request: WorkerRequest, error: unknown): boolean {
   // These commit nothing. A hole that could not be punched leaves a free page as it was.
-  if (['measure', 'findSparse', 'punch'].includes(request.kind)) return false
+  if (['measure', 'findSparse', 'punch', 'checkRecords'].includes(request.kind)) return false
   // The part is downloaded instead.
   if (request.kind === 'reuse') return false
   const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)

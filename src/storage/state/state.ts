@@ -1,4 +1,6 @@
 import { isError } from '../../errors.ts'
+import type { Image, ImageLoad } from '../../keyspace/rows/image.ts'
+import { allRows } from '../../keyspace/rows/image.ts'
 import type { RecordStore } from '../../keyspace/rows/row-store.ts'
 import { encodeHeader, endOf, prefixes } from '../../keyspace/rows/rows.ts'
 import { isPutOnce } from '../../keyspace/sessions.ts'
@@ -6,6 +8,7 @@ import { assert } from '../../lib/assert.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import type {
   CheckpointMeta,
+  ImageStore,
   ReplicaState,
   RowsDigest,
   Snapshot,
@@ -13,6 +16,8 @@ import type {
   StagedSnapshot,
   StateStore,
 } from '../../shard/ports.ts'
+import { ImageFiles } from '../images/image-files.ts'
+import type { PartitionRows } from '../images/image-upload.ts'
 import {
   generationDirectory,
   openLogs,
@@ -64,8 +69,17 @@ export interface StateBase {
   snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot>
   stage(replica: number, manifest: SnapshotManifest): BaseStaged
   discardStaged(replica: number): void
+  /** Installs the image, with `rows` on top, as a new generation. Calls `flipped` like `BaseStaged.install`. */
+  load?(replica: number, load: BaseLoad, flipped: () => void): Promise<void>
+  /** Rejects with CORRUPT unless the image's files have all records of these partitions. */
+  checkRecords?(image: Image, partitions: PartitionRows): Promise<void>
   hurry?(isHurried: boolean): void
   close(): Promise<void>
+}
+
+export interface BaseLoad extends Omit<ImageLoad, 'rows'> {
+  readonly rows: Memtable
+  readonly meta: CheckpointMeta
 }
 
 export interface BaseStaged extends Omit<StagedSnapshot, 'install'> {
@@ -110,6 +124,8 @@ class LayeredState implements ReplicaState {
   private record: CheckpointRecord | null
   /** The checkpoint or install in progress. Never rejects. */
   private running: Promise<void> | null = null
+  /** That work replaces the generation. */
+  private isReplacing = false
   /** The error of a failed checkpoint. Its rows stay readable in `frozen`, and no further checkpoint starts. */
   private failure: Error | null = null
   private destroyed = false
@@ -315,6 +331,8 @@ class LayeredState implements ReplicaState {
       this.record !== null,
       `replica ${this.replica}: a snapshot is a copy of a checkpoint, and there is none`,
     )
+    // The copy would have the rows of the next generation and the record files of this one.
+    while (this.isReplacing && this.running !== null) await this.running
     // Retain this checkpoint's files until they are linked, even if later checkpoints no longer need them.
     const logs = this.base.recordContext === null ? null : this.recordLogs
     logs?.pin()
@@ -336,7 +354,7 @@ class LayeredState implements ReplicaState {
       next: () => staged.next(),
       write: (part, position, bytes) => staged.write(part, position, bytes),
       verify: () => staged.verify(),
-      install: () => this.install(staged),
+      install: () => this.install(staged.manifest, flipped => staged.install(flipped)),
       discard: () => staged.discard(),
     }
   }
@@ -345,17 +363,25 @@ class LayeredState implements ReplicaState {
     this.base.discardStaged(this.replica)
   }
 
-  /** Discards all rows put before the switch, since the snapshot replaces that history. */
-  private async install(staged: BaseStaged): Promise<void> {
-    const { manifest } = staged
+  load({ image, revision, rows: own }: ImageLoad, meta: CheckpointMeta): Promise<void> {
+    const rows = new Memtable()
+    for (const [key, value] of own.range(...allRows)) rows.set(key, value)
+    return this.install(meta, flipped =>
+      this.base.load!(this.replica, { image, revision, rows, meta }, flipped),
+    )
+  }
+
+  /** Discards all rows put before the switch, since the new generation replaces that history. */
+  private async install(manifest: CheckpointMeta, replace: BaseStaged['install']): Promise<void> {
     while (this.running !== null) await this.running
     assert(!this.destroyed, `replica ${this.replica}: a snapshot is installed after it was destroyed`)
     assert(
       this.record === null || manifest.index >= this.record.index,
       `replica ${this.replica}: a snapshot of ${manifest.index} over a checkpoint at ${this.record?.index}`,
     )
+    this.isReplacing = true
     await this.run(() =>
-      staged.install(() => {
+      replace(() => {
         this.memtable = new Memtable()
         this.frozen = null
         this.longRows = new LongRows()
@@ -389,6 +415,7 @@ class LayeredState implements ReplicaState {
       await working
     } finally {
       this.running = null
+      this.isReplacing = false
     }
   }
 
@@ -413,6 +440,7 @@ function generationOf(base: StateBase, replica: number): number | 'unknown' | nu
 
 /** All replicas' states of a node over one base. */
 export class LayeredStateStore implements StateStore {
+  readonly images: ImageStore | null
   private readonly base: StateBase
   private readonly states = new Map<number, LayeredState>()
   private readonly indexBudget: IndexBudget
@@ -421,6 +449,10 @@ export class LayeredStateStore implements StateStore {
   constructor(base: StateBase, keyIndexBytesMax: number = keyIndexLimits.nodeBytesMax) {
     this.base = base
     this.indexBudget = { bytesLeft: keyIndexBytesMax }
+    const disk = base.load && base.recordContext?.disk
+    this.images = disk
+      ? new ImageFiles(disk, (image, partitions) => base.checkRecords!(image, partitions))
+      : null
     if (base.recordContext === null) return
     const named = new Map<number, number | 'unknown'>()
     for (const replica of base.replicas()) {

@@ -11,6 +11,8 @@ import {
   CutResponse,
   DropCopyRequest,
   DropCopyResponse,
+  InstallImageRequest,
+  InstallImageResponse,
   LeaveRequest,
   LeaveResponse,
   MapRequest,
@@ -34,6 +36,8 @@ import {
   StatusResponse,
   VerifyRequest,
   VerifyResponse,
+  WriteImageRequest,
+  WriteImageResponse,
 } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
@@ -63,6 +67,8 @@ export const adminMethods = {
   readCopy: rawMethod(AdminService.readCopy, ReadCopyRequest),
   dropCopy: rawMethod(AdminService.dropCopy, DropCopyRequest),
   restore: rawMethod(AdminService.restore, RestoreRequest),
+  writeImage: rawMethod(AdminService.writeImage, WriteImageRequest),
+  installImage: rawMethod(AdminService.installImage, InstallImageRequest),
 }
 
 /** Served by the `map` handler of Admin. */
@@ -177,6 +183,14 @@ export function adminHandlers(
       const request =
         note === undefined ? null : { note: note === '' ? null : note, holdsClients, replacedStreams }
       return encodeMessage(RestoreResponse, { note: await service.copies.restore(request) })
+    }),
+    writeImage: unary<WriteImageRequest>(async ({ imageId, position, part, data, crc32 }, service) => {
+      await service.images.write({ id: imageId, position: Number(position), part, data, crc: crc32 })
+      return encodeMessage(WriteImageResponse, {})
+    }),
+    installImage: unary<InstallImageRequest>(async ({ imageId, shardId, bytes, revision }, service) => {
+      const request = { id: imageId, shard: shardId, bytes: Number(bytes), revision: Number(revision) }
+      return encodeMessage(InstallImageResponse, { outcome: await service.images.install(request) })
     }),
   }
 }

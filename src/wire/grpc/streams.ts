@@ -54,6 +54,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
           ifMissing,
           compactAfterMs,
           leastId,
+          placement,
           partitioner,
           compression,
           kafkaConfigs: configs,
@@ -70,6 +71,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
             ? {}
             : { compactAfterMs: toSafeInteger(compactAfterMs, 'compact_after_ms') }),
           ...(leastId === undefined ? {} : { leastId: toSafeInteger(leastId, 'least_id') }),
+          ...(placement === undefined ? {} : { slots: placement.slots }),
           ...checkedPartitioner(partitioner),
           ...configsField(compression === undefined ? configs : withCompression({ configs }, compression)),
           ifMissing,

@@ -9,6 +9,12 @@ import type { Disk } from '../../../src/log/ports.ts'
 import { segmentName, storeSuffix } from '../../../src/log/segment-context.ts'
 import type { CheckpointMeta, Snapshot, SnapshotManifest } from '../../../src/shard/ports.ts'
 import {
+  damagedImage,
+  imageDirectory,
+  readPatch,
+  readRows,
+} from '../../../src/storage/images/image-blocks.ts'
+import {
   directoryOf,
   generationDirectory,
   parseRecordPartName,
@@ -29,6 +35,7 @@ import {
 } from '../../../src/storage/state/snapshot-format.ts'
 import { StagingProgress } from '../../../src/storage/state/staging.ts'
 import {
+  type BaseLoad,
   type BaseStaged,
   firstGeneration,
   LayeredStateStore,
@@ -175,7 +182,7 @@ class MemoryBase implements StateBase {
     return taken!
   }
 
-  private readFile({ path, bytes }: RecordFile): Uint8Array {
+  private readFile({ path, bytes }: Pick<RecordFile, 'path' | 'bytes'>): Uint8Array {
     const file = this.recordContext!.disk.open(path)
     try {
       return new Uint8Array(file.read(0, bytes))
@@ -185,7 +192,11 @@ class MemoryBase implements StateBase {
   }
 
   /** Makes the received record files durable in the directory of their generation, which nothing references yet. */
-  private installRecords(directory: string, manifest: SnapshotManifest, parts: readonly Uint8Array[]): void {
+  private installRecords(
+    directory: string,
+    manifest: Pick<SnapshotManifest, 'parts'>,
+    parts: readonly Uint8Array[],
+  ): void {
     if (this.recordContext === null) return
     const { disk } = this.recordContext
     disk.removeTree(directory)
@@ -281,6 +292,36 @@ class MemoryBase implements StateBase {
       discard: forget,
     }
   }
+
+  load(replica: number, { image, revision, rows: own, meta }: BaseLoad, flipped: () => void): Promise<void> {
+    const load = () =>
+      this.step(() => {
+        this.requireSpace()
+        const { disk } = this.recordContext!
+        const fail = (what: string) => damagedImage(image, what)
+        const rows: Rows = new BTree<string, Bytes>(undefined, compareKeys)
+        for (const block of [...readRows(disk, image, revision), ...readPatch(disk, image)])
+          for (const { key, value, checksum, deleted } of unpackRows(block, fail)) {
+            if (deleted) rows.delete(key)
+            else if (rowChecksum(key, value) === checksum) rows.set(key, new Uint8Array(value))
+            else throw fail('row checksum mismatch')
+          }
+        for (const [key, value] of own.all()) rows.set(key, value!)
+        const digest = new RowDigest()
+        for (const [key, value] of rows.entries()) digest.add(rowChecksum(key, value))
+        const generation = (this.record(replica)?.generation ?? firstGeneration) + 1
+        const parts = image.parts.map(({ name, bytes }) =>
+          this.readFile({ path: `${imageDirectory(image.id)}/${name}`, bytes }),
+        )
+        this.installRecords(generationDirectory(replica, generation), image, parts)
+        this.stateDisk.tables.set(replica, { record: recordOf(meta, generation, digest), rows })
+        flipped()
+      })
+    return this.transfer?.(image.parts.reduce((sum, { bytes }) => sum + bytes, 0))?.then(load) ?? load()
+  }
+
+  /** The records of a simulated image are never damaged before they arrive. */
+  async checkRecords(): Promise<void> {}
 
   discardStaged(replica: number): void {
     this.stateDisk.staged.delete(replica)

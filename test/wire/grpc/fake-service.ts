@@ -115,6 +115,13 @@ export class FakeService implements Service {
   readonly tracking: Service['tracking'] = {
     open: () => ({ ready: Promise.resolve(), track() {}, untrack() {}, trackPrefix() {}, close() {} }),
   }
+  readonly images: Service['images'] = {
+    write: async () => {},
+    install: async ({ id }, authorize) => {
+      authorize?.({ id, parts: [], revision: 0, keys: [[0, 1]], streams: [], lastRecordMs: 0 })
+      return 'installed'
+    },
+  }
   readonly copies: CopyService = {
     create: async () => noCopy(''),
     takeBarrier: async () => ({ shards: [], heldMs: 0 }),

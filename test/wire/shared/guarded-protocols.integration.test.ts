@@ -18,7 +18,7 @@ import {
   Operation,
 } from '../../../src/gen/clusterpb/cluster.ts'
 import { ConsumeRequest, LogClient, ProduceRequest } from '../../../src/gen/log/v1/log.ts'
-import { AdminClient } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { AdminClient, InstallImageRequest, WriteImageRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { PeerClient } from '../../../src/gen/roundhouse/v1/peer.ts'
 import { StreamsClient } from '../../../src/gen/roundhouse/v1/streams.ts'
 import { fromLatin1 } from '../../../src/lib/bytes.ts'
@@ -149,6 +149,9 @@ describe('access rules', () => {
     status: (metadata, done) => clients.admin.status({}, metadata, done),
     leave: (metadata, done) =>
       clients.admin.leave({ nodeId: 'n9', allowUnderReplicated: false }, metadata, done),
+    upload: (metadata, done) => clients.admin.writeImage(WriteImageRequest.create(), metadata, done),
+    // The image has keys, which an administrator may not write without further rights.
+    install: (metadata, done) => clients.admin.installImage(InstallImageRequest.create(), metadata, done),
     heartbeat: (metadata, done) =>
       clients.node.heartbeat(HeartbeatRequest.fromPartial({ self: { nodeId: 'n2' } }), metadata, done),
     ask: (metadata, done) =>
@@ -165,7 +168,7 @@ describe('access rules', () => {
     bob: ['produce'],
     rita: ['get'],
     will: ['set', 'atomic'],
-    ops: ['status', 'leave'],
+    ops: ['status', 'leave', 'upload'],
     idle: [],
     node: Object.keys(calls),
   }

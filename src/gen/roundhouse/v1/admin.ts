@@ -321,6 +321,37 @@ export interface RestoreResponse {
   note: string;
 }
 
+export interface WriteImageRequest {
+  /** 32 hexadecimal digits. The first half identifies the restore, and the second is random. */
+  imageId: string;
+  /** The total size of the earlier chunks, of all parts. */
+  position: bigint;
+  /** The file that the chunk is appended to. */
+  part: string;
+  data: Buffer;
+  crc32: number;
+}
+
+export interface WriteImageResponse {
+}
+
+export interface InstallImageRequest {
+  imageId: string;
+  shardId: number;
+  /** The total size of the chunks. With 0, the call only queries the shard. */
+  bytes: bigint;
+  /** The revision of the shard that the rows come from. The keys get a higher one. */
+  revision: bigint;
+}
+
+export interface InstallImageResponse {
+  /**
+   * `installed`: a majority has an image of this restore durably. `occupied`: the shard has other data, and is unchanged.
+   * Otherwise `pending`, or `vacant` for a query.
+   */
+  outcome: string;
+}
+
 /** A scheduled backup. */
 export interface Backup {
   nodeId: string;
@@ -3374,6 +3405,307 @@ export const RestoreResponse: MessageFns<RestoreResponse> = {
   },
 };
 
+function createBaseWriteImageRequest(): WriteImageRequest {
+  return { imageId: "", position: 0n, part: "", data: Buffer.alloc(0), crc32: 0 };
+}
+
+export const WriteImageRequest: MessageFns<WriteImageRequest> = {
+  encode(message: WriteImageRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.imageId !== "") {
+      writer.uint32(10).string(message.imageId);
+    }
+    if (message.position !== 0n) {
+      if (BigInt.asUintN(64, message.position) !== message.position) {
+        throw new globalThis.Error("value provided for field message.position of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.position);
+    }
+    if (message.part !== "") {
+      writer.uint32(26).string(message.part);
+    }
+    if (message.data.length !== 0) {
+      writer.uint32(34).bytes(message.data);
+    }
+    if (message.crc32 !== 0) {
+      writer.uint32(45).fixed32(message.crc32);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteImageRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteImageRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.imageId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.position = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.part = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.data = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 5: {
+            if (tag !== 45) {
+              break;
+            }
+
+            message.crc32 = reader.fixed32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WriteImageRequest>): WriteImageRequest {
+    return WriteImageRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<WriteImageRequest>): WriteImageRequest {
+    const message = createBaseWriteImageRequest();
+    message.imageId = object.imageId ?? "";
+    message.position = (object.position !== undefined && object.position !== null) ? BigInt(object.position) : 0n;
+    message.part = object.part ?? "";
+    message.data = object.data ?? Buffer.alloc(0);
+    message.crc32 = object.crc32 ?? 0;
+    return message;
+  },
+};
+
+function createBaseWriteImageResponse(): WriteImageResponse {
+  return {};
+}
+
+export const WriteImageResponse: MessageFns<WriteImageResponse> = {
+  encode(_: WriteImageResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): WriteImageResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWriteImageResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<WriteImageResponse>): WriteImageResponse {
+    return WriteImageResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<WriteImageResponse>): WriteImageResponse {
+    const message = createBaseWriteImageResponse();
+    return message;
+  },
+};
+
+function createBaseInstallImageRequest(): InstallImageRequest {
+  return { imageId: "", shardId: 0, bytes: 0n, revision: 0n };
+}
+
+export const InstallImageRequest: MessageFns<InstallImageRequest> = {
+  encode(message: InstallImageRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.imageId !== "") {
+      writer.uint32(10).string(message.imageId);
+    }
+    if (message.shardId !== 0) {
+      writer.uint32(16).uint32(message.shardId);
+    }
+    if (message.bytes !== 0n) {
+      if (BigInt.asUintN(64, message.bytes) !== message.bytes) {
+        throw new globalThis.Error("value provided for field message.bytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.bytes);
+    }
+    if (message.revision !== 0n) {
+      if (BigInt.asUintN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InstallImageRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInstallImageRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.imageId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.bytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.revision = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<InstallImageRequest>): InstallImageRequest {
+    return InstallImageRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<InstallImageRequest>): InstallImageRequest {
+    const message = createBaseInstallImageRequest();
+    message.imageId = object.imageId ?? "";
+    message.shardId = object.shardId ?? 0;
+    message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
+    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
+    return message;
+  },
+};
+
+function createBaseInstallImageResponse(): InstallImageResponse {
+  return { outcome: "" };
+}
+
+export const InstallImageResponse: MessageFns<InstallImageResponse> = {
+  encode(message: InstallImageResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.outcome !== "") {
+      writer.uint32(10).string(message.outcome);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): InstallImageResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseInstallImageResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.outcome = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<InstallImageResponse>): InstallImageResponse {
+    return InstallImageResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<InstallImageResponse>): InstallImageResponse {
+    const message = createBaseInstallImageResponse();
+    message.outcome = object.outcome ?? "";
+    return message;
+  },
+};
+
 function createBaseBackup(): Backup {
   return { nodeId: "", directory: "", startedMs: 0n, finishedMs: 0n, keys: 0n, records: 0n, bytes: 0n, error: "" };
 }
@@ -3675,6 +4007,30 @@ export const AdminService = {
     responseSerialize: (value: RestoreResponse): Buffer => Buffer.from(RestoreResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RestoreResponse => RestoreResponse.decode(value),
   },
+  /**
+   * Uploads an image: the rows and record files of one shard, for `roundhouse restore`. All calls for an image must go
+   * to the same node, and can be repeated. They need feature level 6.
+   */
+  writeImage: {
+    path: "/roundhouse.v1.Admin/WriteImage" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: WriteImageRequest): Buffer => Buffer.from(WriteImageRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): WriteImageRequest => WriteImageRequest.decode(value),
+    responseSerialize: (value: WriteImageResponse): Buffer => Buffer.from(WriteImageResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): WriteImageResponse => WriteImageResponse.decode(value),
+  },
+  /** Installs an uploaded image in a shard that has no keys and no partitions. Repeat the call while it is pending. */
+  installImage: {
+    path: "/roundhouse.v1.Admin/InstallImage" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: InstallImageRequest): Buffer => Buffer.from(InstallImageRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): InstallImageRequest => InstallImageRequest.decode(value),
+    responseSerialize: (value: InstallImageResponse): Buffer =>
+      Buffer.from(InstallImageResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): InstallImageResponse => InstallImageResponse.decode(value),
+  },
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
@@ -3716,6 +4072,13 @@ export interface AdminServer extends UntypedServiceImplementation {
   dropCopy: handleUnaryCall<DropCopyRequest, DropCopyResponse>;
   /** Records or queries the progress of a restore, so that it can be resumed. */
   restore: handleUnaryCall<RestoreRequest, RestoreResponse>;
+  /**
+   * Uploads an image: the rows and record files of one shard, for `roundhouse restore`. All calls for an image must go
+   * to the same node, and can be repeated. They need feature level 6.
+   */
+  writeImage: handleUnaryCall<WriteImageRequest, WriteImageResponse>;
+  /** Installs an uploaded image in a shard that has no keys and no partitions. Repeat the call while it is pending. */
+  installImage: handleUnaryCall<InstallImageRequest, InstallImageResponse>;
 }
 
 export interface AdminClient extends Client {
@@ -3932,6 +4295,41 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RestoreResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Uploads an image: the rows and record files of one shard, for `roundhouse restore`. All calls for an image must go
+   * to the same node, and can be repeated. They need feature level 6.
+   */
+  writeImage(
+    request: WriteImageRequest,
+    callback: (error: ServiceError | null, response: WriteImageResponse) => void,
+  ): ClientUnaryCall;
+  writeImage(
+    request: WriteImageRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: WriteImageResponse) => void,
+  ): ClientUnaryCall;
+  writeImage(
+    request: WriteImageRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: WriteImageResponse) => void,
+  ): ClientUnaryCall;
+  /** Installs an uploaded image in a shard that has no keys and no partitions. Repeat the call while it is pending. */
+  installImage(
+    request: InstallImageRequest,
+    callback: (error: ServiceError | null, response: InstallImageResponse) => void,
+  ): ClientUnaryCall;
+  installImage(
+    request: InstallImageRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: InstallImageResponse) => void,
+  ): ClientUnaryCall;
+  installImage(
+    request: InstallImageRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: InstallImageResponse) => void,
   ): ClientUnaryCall;
 }
 

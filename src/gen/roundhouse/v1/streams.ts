@@ -113,11 +113,18 @@ export interface CreateStreamRequest {
     | undefined;
   /** The topic configs of a stream that this one copies. Retention and compaction follow only from the fields above. */
   kafkaConfigs: { [key: string]: string };
+  /** A restore sets it so that partitions stay in their shards. If absent, they are spread over the shards. */
+  placement?: PartitionPlacement | undefined;
 }
 
 export interface CreateStreamRequest_KafkaConfigsEntry {
   key: string;
   value: string;
+}
+
+export interface PartitionPlacement {
+  /** The slot of each partition, in order. */
+  slots: number[];
 }
 
 export interface CreateStreamResponse {
@@ -707,6 +714,7 @@ function createBaseCreateStreamRequest(): CreateStreamRequest {
     partitioner: undefined,
     compression: undefined,
     kafkaConfigs: {},
+    placement: undefined,
   };
 }
 
@@ -754,6 +762,9 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
     globalThis.Object.entries(message.kafkaConfigs).forEach(([key, value]: [string, string]) => {
       CreateStreamRequest_KafkaConfigsEntry.encode({ key: key as any, value }, writer.uint32(82).fork()).join();
     });
+    if (message.placement !== undefined) {
+      PartitionPlacement.encode(message.placement, writer.uint32(90).fork()).join();
+    }
     return writer;
   },
 
@@ -853,6 +864,14 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
             }
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.placement = PartitionPlacement.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -894,6 +913,9 @@ export const CreateStreamRequest: MessageFns<CreateStreamRequest> = {
       },
       {},
     );
+    message.placement = (object.placement !== undefined && object.placement !== null)
+      ? PartitionPlacement.fromPartial(object.placement)
+      : undefined;
     return message;
   },
 };
@@ -961,6 +983,75 @@ export const CreateStreamRequest_KafkaConfigsEntry: MessageFns<CreateStreamReque
     const message = createBaseCreateStreamRequest_KafkaConfigsEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? "";
+    return message;
+  },
+};
+
+function createBasePartitionPlacement(): PartitionPlacement {
+  return { slots: [] };
+}
+
+export const PartitionPlacement: MessageFns<PartitionPlacement> = {
+  encode(message: PartitionPlacement, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.slots.length !== 0) {
+      writer.uint32(10).fork();
+      for (const v of message.slots) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PartitionPlacement {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePartitionPlacement();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag === 8) {
+              message.slots.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 10) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.slots.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PartitionPlacement>): PartitionPlacement {
+    return PartitionPlacement.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PartitionPlacement>): PartitionPlacement {
+    const message = createBasePartitionPlacement();
+    message.slots = object.slots?.map((e) => e) || [];
     return message;
   },
 };

@@ -1,0 +1,84 @@
+/**
+ * An *image* is a set of files with rows and records, with which a restore fills a shard in one entry.
+ *
+ * It may hold keys with their elements and expiries, and stream partitions. All other rows belong to the shard that they are
+ * in, such as its sessions, locks and group members.
+ */
+import type { Bytes } from '../../lib/bytes.ts'
+import { databaseMax, databasePrefixLength } from './database-rows.ts'
+import type { RowStore } from './row-store.ts'
+import { dueKey, elementPrefixes, prefixes } from './rows.ts'
+
+export interface ImagePart {
+  readonly name: string
+  readonly bytes: number
+  readonly crc: number
+}
+
+export interface Image {
+  /** 32 hexadecimal digits. The first half identifies the restore, and the second is random. */
+  readonly id: string
+  readonly parts: readonly ImagePart[]
+  /** No generation or partition in the rows was created above this revision. */
+  readonly revision: number
+  /** The number of keys of each database that has rows. */
+  readonly keys: readonly (readonly [database: number, count: number])[]
+  /** The IDs of the streams that have partitions in it, and the latest timestamp of their records. */
+  readonly streams: readonly number[]
+  readonly lastRecordMs: number
+}
+
+/** The state of a shard after an image entry: the image's rows and records, and these rows. */
+export interface ImageLoad {
+  readonly image: Image
+  /** The revision of the entry, which every key of the image gets. */
+  readonly revision: number
+  readonly rows: RowStore
+}
+
+/** Any other part is a record file, named as in a snapshot. */
+export const imageParts = {
+  /** Rows in ascending order, except those of partitions. */
+  rows: 'rows',
+  /** Rows and tombstones in any order, except headers of keys. They are applied afterward. */
+  patch: 'patch',
+  /** The entry lists the parts. */
+  countMax: 8_192,
+} as const
+
+export const isImageId = (id: unknown) => typeof id === 'string' && /^[0-9a-f]{32}$/.test(id)
+/** Names come from other nodes, and must not leave the image's directory. */
+export const isPartName = (name: unknown) => typeof name === 'string' && /^[a-z][a-z0-9.-]{0,99}$/.test(name)
+
+/** Every row key is in this range. */
+export const allRows = ['\x00', '\xff'] as const
+
+/** The namespaces that an image brings as a whole. It shares the due index with the shard's own rows. */
+export const imagePrefixes = [prefixes.header, ...elementPrefixes, prefixes.garbage, prefixes.partition]
+
+const codeOf = (text: string, at = 0) => text.charCodeAt(at)
+const databaseCode = codeOf(prefixes.database)
+const dueCode = codeOf(prefixes.due)
+const dueKindAt = dueKey(0, 'key', '').length - 1
+const dueKinds = (['key', 'fields'] as const).map(kind => codeOf(dueKey(0, kind, ''), dueKindAt))
+const isImageCode = Array.from({ length: 256 }, (_, code) =>
+  imagePrefixes.includes(String.fromCharCode(code) as 'k'),
+)
+
+/** Returns the position of the namespace in the row key that starts at `keyAt`. */
+export function namespaceAt(bytes: Bytes, keyAt: number): number {
+  return bytes[keyAt] === databaseCode ? keyAt + databasePrefixLength : keyAt
+}
+
+export function databaseAt(bytes: Bytes, keyAt: number): number {
+  return bytes[keyAt] === databaseCode ? bytes[keyAt + 1]! : 0
+}
+
+/** Whether an image may hold the row whose key is at [keyAt, keyEnd). */
+export function isImageRow(bytes: Bytes, keyAt: number, keyEnd: number): boolean {
+  const at = namespaceAt(bytes, keyAt)
+  if (at >= keyEnd) return false
+  if (at > keyAt && !(bytes[keyAt + 1]! >= 1 && bytes[keyAt + 1]! <= databaseMax)) return false
+  if (bytes[at] !== dueCode) return isImageCode[bytes[at]!]!
+  return at + dueKindAt < keyEnd && dueKinds.includes(bytes[at + dueKindAt]!)
+}

@@ -1,0 +1,238 @@
+import { imageLevel } from '../../commands/machine/image-entry.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
+import { type Image, isImageId } from '../../keyspace/rows/image.ts'
+import { sleep } from '../../lib/clock.ts'
+import { requireLevel } from '../../metadata/feature-level.ts'
+import type { ImageUpload } from '../../shard/ports.ts'
+import type { Replica } from '../../shard/replica.ts'
+import { callPeer, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
+import type { ImageChunk, ImageService, InstallOutcome, InstallRequest } from '../ports.ts'
+import { requireAddress, requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+
+interface Upload {
+  readonly files: ImageUpload
+  /** The size of the chunks so far. */
+  bytes: number
+  /** Requests run one at a time, because a retry may overtake its first attempt. It never rejects. */
+  last: Promise<unknown>
+  /** Set by the first request to install it. */
+  image: Promise<Image> | null
+  isStored: boolean
+  /** The failure of a request, which all later ones report too. */
+  error: Error | null
+  /** The requests that are running or waiting. */
+  requests: number
+  usedAtMs: number
+}
+
+const uploadsMax = 64
+const idleMsMax = 60_000
+/** A request to install responds with `pending` after this long, and the client repeats it. */
+const waitMsMax = 1_000
+const pollMs = 20
+const callMsMax = 3_000
+
+/**
+ * Installs images (shard/images.ts) for `restore`. A client uploads an image to any node, and then asks that node to install
+ * it until there is an outcome. The shard's leader has all members download the image before it proposes the entry, so
+ * that a full disk is reported while nothing is in the log. That is only a courtesy: safety does not depend on it.
+ *
+ * Every step can be repeated, and only the client drives them. An image whose client has gone is deleted after a minute.
+ */
+export class ImageInstalls implements ImageService {
+  private readonly options: NodeContext
+  private readonly uploads = new Map<string, Upload>()
+
+  constructor(options: NodeContext) {
+    this.options = options
+  }
+
+  async write({ id, position, part, data, crc }: ImageChunk): Promise<void> {
+    if (position === 0 && !this.uploads.has(id)) this.start(id)
+    await this.inTurn(id, async upload => {
+      if (position < upload.bytes && position + data.length <= upload.bytes) return
+      if (position !== upload.bytes || upload.image !== null || data.length === 0)
+        throw new RoundhouseError('INVALID_ARGUMENT', {
+          what: `chunk of ${data.length} bytes at ${position}`,
+          accepted: `the data at ${upload.bytes} of an unfinished image`,
+        })
+      this.options.host.images.requireSpace()
+      await upload.files.write(part, data, crc)
+      upload.bytes += data.length
+    })
+  }
+
+  private start(id: string): void {
+    const { host, metadata, clock } = this.options
+    requireLevel(requireJoined(metadata()), 'installing an image', imageLevel)
+    if (this.uploads.size >= uploadsMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'uploads of images', max: uploadsMax })
+    const files = host.images.store.upload(checkedId(id))
+    // The upload has failed, or has started in an earlier process.
+    if (!host.images.startUpload(id)) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
+    const last = Promise.resolve()
+    this.uploads.set(id, {
+      files,
+      bytes: 0,
+      last,
+      image: null,
+      isStored: false,
+      error: null,
+      requests: 0,
+      usedAtMs: clock.now(),
+    })
+  }
+
+  /** Any failure ends the upload. */
+  private async inTurn<Result>(id: string, work: (upload: Upload) => Promise<Result>): Promise<Result> {
+    const upload = this.uploads.get(id)
+    if (upload === undefined) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
+    upload.requests++
+    const result = upload.last.then(() => {
+      if (upload.error !== null) throw upload.error
+      return work(upload)
+    })
+    upload.last = result.catch((error: Error) => this.fail(id, upload, error))
+    try {
+      return await result
+    } finally {
+      upload.requests--
+      upload.usedAtMs = this.options.clock.now()
+    }
+  }
+
+  /** A stored image belongs to the host, which may need it for an entry. */
+  private fail(id: string, upload: Upload, error: Error): void {
+    if (upload.error === null && !upload.isStored) this.options.host.images.abandonUpload(id)
+    upload.error ??= error
+  }
+
+  dropIdle(): void {
+    const nowMs = this.options.clock.now()
+    for (const [id, upload] of this.uploads) {
+      if (upload.requests > 0 || nowMs - upload.usedAtMs < idleMsMax) continue
+      this.fail(id, upload, new RoundhouseError('NO_SUCH_TRANSFER', { id }))
+      this.uploads.delete(id)
+    }
+  }
+
+  async install(request: InstallRequest, authorize?: (image: Image) => void): Promise<InstallOutcome> {
+    const { clock, host, nodeId, shardCount, metadata } = this.options
+    const { id, shard } = request
+    const count = requireJoined(shardCount())
+    if (shard >= count)
+      throw new RoundhouseError('INVALID_ARGUMENT', { what: `shard ${shard}`, accepted: `0 to ${count - 1}` })
+    requireLevel(metadata(), 'installing an image', imageLevel)
+    if (request.bytes === 0) {
+      const image = { id: checkedId(id), parts: [], revision: 0, keys: [], streams: [], lastRecordMs: 0 }
+      return (await this.callLeader({ shard, image, source: nodeId })).outcome
+    }
+    const upload = this.uploads.get(id)
+    if (upload === undefined) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
+    const untilMs = clock.now() + waitMsMax
+    upload.usedAtMs = clock.now()
+    // Checking the records of a large image takes longer than a request may.
+    const image = await Promise.race([upload.image ?? this.finish(upload, request), sleep(clock, waitMsMax)])
+    while (image !== undefined) {
+      authorize?.(image)
+      host.images.has(id)
+      const { outcome } = await this.callLeader({ shard, image, source: nodeId })
+      if (outcome !== 'pending') {
+        // If the response is lost, the client uploads the image again, unless it learns that it is installed.
+        this.uploads.delete(id)
+        if (outcome === 'occupied' || host.group(shard) === undefined) host.images.release(id)
+        return outcome
+      }
+      if (clock.now() >= untilMs) break
+      await sleep(clock, pollMs)
+    }
+    return 'pending'
+  }
+
+  private finish(upload: Upload, { id, bytes, revision }: InstallRequest): Promise<Image> {
+    upload.image = this.inTurn(id, async () => {
+      if (!Number.isSafeInteger(2 * revision))
+        throw new RoundhouseError('INVALID_ARGUMENT', {
+          what: `revision ${revision}`,
+          accepted: 'below 2^52',
+        })
+      if (bytes !== upload.bytes) {
+        const what = `${upload.bytes} of ${bytes} bytes have arrived`
+        throw new RoundhouseError('CORRUPT', { where: 'the upload of a restore', what })
+      }
+      const image = await upload.files.finish(revision)
+      this.options.host.images.stored(id)
+      upload.isStored = true
+      return image
+    })
+    return upload.image
+  }
+
+  private callLeader(request: ImageRequest): Promise<PeerResponse<'install-image'>> {
+    const { nodeId, host, leaderOf, peers, addressOf } = this.options
+    const { shard } = request
+    if (host.group(shard)?.isLeader) return this.lead(request)
+    const leader = leaderOf(shard)
+    if (leader === null || leader === nodeId) throw new RoundhouseError('NO_LEADER', { shard })
+    return callPeer(peers, requireAddress(leader, addressOf(leader)), 'install-image', request, 2 * callMsMax)
+  }
+
+  /** Takes the next step at the shard's leader. */
+  async lead(request: ImageRequest): Promise<PeerResponse<'install-image'>> {
+    const { host, metadata } = this.options
+    const { shard, image } = request
+    const replica = host.group(shard)
+    if (replica === undefined) throw new RoundhouseError('NO_LEADER', { shard })
+    requireLevel(metadata(), 'installing an image', imageLevel)
+    const known = this.outcomeAt(replica, image)
+    if (known !== 'vacant' || image.parts.length === 0) return { outcome: known }
+    // The replica may have proposed the entry for another request meanwhile.
+    if ((await this.distribute(replica, request)) && this.outcomeAt(replica, image) === 'vacant')
+      host.images.propose(replica, image)
+    return { outcome: 'pending' }
+  }
+
+  private outcomeAt(replica: Replica, image: Image): InstallOutcome {
+    if (!replica.isLeader) throw new RoundhouseError('NO_LEADER', { shard: replica.group })
+    if (this.options.host.images.isPending(replica, image.id)) return 'pending'
+    // An earlier leader may have committed the entry.
+    if (!replica.isCaughtUpLeader || replica.rules.read !== 'go') return 'pending'
+    return replica.outcomeOfImage(image)
+  }
+
+  /** Returns true once each member has the image or has failed. Throws the failure if the others are too few. */
+  private async distribute(replica: Replica, request: ImageRequest): Promise<boolean> {
+    const { members, confState } = replica.configuration
+    const results = await Promise.allSettled(members.map(({ node }) => this.fetchAt(node, request)))
+    if (results.some(result => result.status === 'fulfilled' && !result.value.isComplete)) return false
+    const ready = members.filter((_, i) => results[i]!.status === 'fulfilled').map(member => member.replica)
+    const isQuorum = (voters: readonly number[]) =>
+      voters.length === 0 || voters.filter(id => ready.includes(id)).length > voters.length / 2
+    if (ready.includes(replica.id) && isQuorum(confState.voters) && isQuorum(confState.votersOutgoing))
+      return true
+    const errors = results.flatMap(result => (result.status === 'rejected' ? [result.reason as Error] : []))
+    const lasting = errors.find(error => hasCode(error, 'NO_SPACE') || hasCode(error, 'CORRUPT'))
+    throw lasting ?? errors[0] ?? new RoundhouseError('NO_LEADER', { shard: replica.group })
+  }
+
+  private async fetchAt(node: string, request: ImageRequest): Promise<PeerResponse<'fetch-image'>> {
+    const { nodeId, peers, addressOf, isDown } = this.options
+    if (node === nodeId) return this.fetch(request)
+    if (isDown(node)) throw new RoundhouseError('UNREACHABLE', { address: node, why: 'it is down' })
+    return await callPeer(peers, requireAddress(node, addressOf(node)), 'fetch-image', request, callMsMax)
+  }
+
+  fetch({ shard, image, source }: ImageRequest): PeerResponse<'fetch-image'> {
+    const { images } = this.options.host
+    if (images.has(image.id)) return { isComplete: true }
+    const error = images.fetch(image, shard, source)
+    if (error !== null) throw error
+    return { isComplete: false }
+  }
+}
+
+function checkedId(id: string): string {
+  if (isImageId(id)) return id
+  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'image ID', accepted: '32 hexadecimal digits' })
+}

@@ -1,0 +1,126 @@
+import { RoundhouseError } from '../../errors.ts'
+import { databaseAt, type Image, imageParts, isImageRow, namespaceAt } from '../../keyspace/rows/image.ts'
+import { prefixes } from '../../keyspace/rows/rows.ts'
+import { decodePartition, partitionIdOf } from '../../keyspace/streams/partitions.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { crc32, crc32Combined, crc32OfView } from '../../lib/crc.ts'
+import type { ImageStore, ImageUpload } from '../../shard/ports.ts'
+import { parseRecordPartName } from '../records/record-logs.ts'
+import { bufferOf, headBytes, keyBytesMax, rowChecksum, unpackRows } from '../state/row-codec.ts'
+import { blockHead, headerBytesMin } from './image-blocks.ts'
+
+export type PartitionRows = readonly (readonly [row: string, value: Bytes])[]
+/** Rejects with CORRUPT unless the image's files have all records of these partitions. */
+export type CheckRecords = (image: Image, partitions: PartitionRows) => Promise<void>
+
+const headerCode = prefixes.header.charCodeAt(0)
+const partitionCode = prefixes.partition.charCodeAt(0)
+
+/**
+ * Stores an image that a client sends, and checks everything that loading it depends on. After its entry is committed, a
+ * replica could not reject the image anymore, but only halt.
+ */
+export class CheckedUpload implements ImageUpload {
+  private readonly id: string
+  private readonly store: ImageStore
+  private readonly checkRecords: CheckRecords
+  private readonly parts = new Map<string, { name: string; bytes: number; crc: number }>()
+  /** By database. */
+  private readonly keys = new Map<number, number>()
+  private readonly partitions = new Map<string, Bytes>()
+  private lastKey: Bytes = new Uint8Array(0)
+
+  constructor(id: string, store: ImageStore, checkRecords: CheckRecords) {
+    this.id = id
+    this.store = store
+    this.checkRecords = checkRecords
+  }
+
+  async write(name: string, chunk: Bytes, crc: number): Promise<void> {
+    if (crc32(chunk) !== crc) throw corrupt(`checksum mismatch in ${name}`)
+    const isBlock = name === imageParts.rows || name === imageParts.patch
+    if (name === imageParts.rows) this.checkRows(chunk)
+    else if (name === imageParts.patch) this.checkPatch(chunk)
+    else if (parseRecordPartName(name) === null) throw corrupt(`unknown part ${JSON.stringify(name)}`)
+    const part = this.parts.get(name) ?? { name, bytes: 0, crc: 0 }
+    if (this.parts.set(name, part).size > imageParts.countMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'files of an image', max: imageParts.countMax })
+    const head = isBlock ? blockHead(chunk) : new Uint8Array(0)
+    await this.store.write(this.id, name, part.bytes, [head, chunk])
+    part.crc = crc32Combined(crc32(head, part.crc), crc, chunk.length)
+    part.bytes += head.length + chunk.length
+  }
+
+  async finish(revision: number): Promise<Image> {
+    const partitions = [...this.partitions]
+    const image: Image = {
+      id: this.id,
+      parts: [...this.parts.values()],
+      revision,
+      keys: [...this.keys],
+      streams: [...new Set(partitions.map(([row]) => partitionIdOf(row).stream))],
+      lastRecordMs: partitions.reduce((ms, [, value]) => Math.max(ms, decodePartition(value).timestampMs), 0),
+    }
+    await this.store.seal(this.id)
+    if (partitions.length > 0) await this.checkRecords(image, partitions)
+    return image
+  }
+
+  /** Creates no string or object for a row. */
+  private checkRows(block: Bytes): void {
+    const view = new DataView(block.buffer, block.byteOffset, block.length)
+    let [last, lastAt, lastEnd] = [this.lastKey, 0, this.lastKey.length]
+    for (let at = 0; at < block.length; ) {
+      const keyAt = at + headBytes
+      if (keyAt > block.length) throw corrupt('truncated row')
+      const keyEnd = keyAt + view.getUint32(at, true)
+      const valueAt = keyEnd + 4
+      at = valueAt + view.getUint32(at + 4, true)
+      if (keyEnd - keyAt > keyBytesMax || at > block.length) throw corrupt('invalid row length')
+      const checksum = crc32OfView(view, valueAt, at, crc32OfView(view, keyAt, keyEnd, keyEnd - keyAt))
+      if (checksum !== view.getUint32(keyEnd, true)) throw corrupt('row checksum mismatch')
+      if (!precedes(last, lastAt, lastEnd, block, keyAt, keyEnd)) throw corrupt('rows are out of order')
+      const code = block[namespaceAt(block, keyAt)]
+      if (!isImageRow(block, keyAt, keyEnd) || code === partitionCode) throw misplaced(block, keyAt, keyEnd)
+      if (code === headerCode && at - valueAt < headerBytesMin) throw corrupt('truncated header of a key')
+      this.count(databaseAt(block, keyAt), code === headerCode ? 1 : 0)
+      last = block
+      lastAt = keyAt
+      lastEnd = keyEnd
+    }
+    this.lastKey = Uint8Array.from(last.subarray(lastAt, lastEnd))
+  }
+
+  /** A header is not allowed here, because it would be neither counted nor given a revision. */
+  private checkPatch(block: Bytes): void {
+    for (const { key, value, checksum, deleted } of unpackRows(block, corrupt)) {
+      const name = Buffer.from(key, 'latin1')
+      if (!isImageRow(name, 0, name.length) || name[namespaceAt(name, 0)] === headerCode)
+        throw misplaced(name, 0, name.length)
+      if (!deleted && rowChecksum(key, value) !== checksum) throw corrupt('row checksum mismatch')
+      this.count(databaseAt(name, 0), 0)
+      if (name[0] !== partitionCode) continue
+      if (deleted) this.partitions.delete(key)
+      else this.partitions.set(key, Uint8Array.from(value))
+    }
+  }
+
+  private count(database: number, keys: number): void {
+    this.keys.set(database, (this.keys.get(database) ?? 0) + keys)
+  }
+}
+
+function precedes(a: Bytes, aAt: number, aEnd: number, b: Bytes, bAt: number, bEnd: number): boolean {
+  const shared = Math.min(aEnd - aAt, bEnd - bAt)
+  for (let i = 0; i < shared; i++) if (a[aAt + i] !== b[bAt + i]) return a[aAt + i]! < b[bAt + i]!
+  return aEnd - aAt < bEnd - bAt
+}
+
+function corrupt(what: string): RoundhouseError {
+  return new RoundhouseError('CORRUPT', { where: 'the upload of a restore', what })
+}
+
+function misplaced(bytes: Bytes, keyAt: number, keyEnd: number): RoundhouseError {
+  const key = bufferOf(bytes).toString('latin1', keyAt, Math.min(keyEnd, keyAt + 64))
+  return corrupt(`the row ${JSON.stringify(key)} does not belong there`)
+}

@@ -1,0 +1,8 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { runImages } from './images.ts'
+
+describe('a restore from images under faults', () => {
+  for (const seed of [1, 2, 3])
+    it(`ends with equal replicas, seed ${seed}`, async () => assert.equal(await runImages(seed), null))
+})
