@@ -1,6 +1,7 @@
-import { RoundhouseError } from '../errors.ts'
+import { hasCode, RoundhouseError } from '../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
+import { crc32 } from '../lib/crc.ts'
 import type { Durations } from '../lib/durations.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Snapshot as RaftSnapshot } from '../raft/types.ts'
@@ -44,6 +45,10 @@ interface Transfer {
   usedAtMs: number
   /** Until then, silence means that the receiver is still working. */
   activeUntilMs: number
+  /** The parts whose start the receiver has read. */
+  readonly started: Set<string>
+  /** The checksum so far of a part that it is reading again. */
+  reread: { readonly part: string; position: number; crc: number } | null
 }
 
 interface Sender {
@@ -68,6 +73,8 @@ export class Snapshotter {
   /** Hands work back to the loop. */
   private readonly complete: (work: () => void) => void
   private readonly senders = new Map<Replica, Sender>()
+  /** Copies that no longer match their manifest. Their receivers get new ones. */
+  private readonly damaged = new WeakSet<Snapshot>()
   /** The total size of the copies so far, and what their replicas occupied on disk. */
   private readonly sizes = { copiedBytes: 1, storedBytes: 1 }
   readonly counters = { sent: 0, bytesSent: 0 }
@@ -106,9 +113,9 @@ export class Snapshotter {
   /** Prefers the copy that the receiver has already been offered, because it may have downloaded a part of it. */
   private transferFor(replica: Replica, sender: Sender, to: number): Transfer | null {
     const own = sender.transfers.get(to)
-    if (own !== undefined && isContinued(replica, own.snapshot)) return own
+    if (own !== undefined && this.isUsable(replica, own.snapshot)) return own
     this.end(sender, to)
-    const shared = [...sender.transfers.values()].find(({ snapshot }) => suits(replica, snapshot, to))
+    const shared = [...sender.transfers.values()].find(({ snapshot }) => this.suits(replica, snapshot, to))
     return shared === undefined ? null : this.start(sender, to, shared.snapshot)
   }
 
@@ -120,6 +127,8 @@ export class Snapshotter {
       bytesLeft: bytesFrom(snapshot, 0),
       usedAtMs: nowMs,
       activeUntilMs: nowMs + idleMsMax,
+      started: new Set(),
+      reread: null,
     }
     sender.waiting.delete(to)
     sender.transfers.set(to, transfer)
@@ -176,7 +185,7 @@ export class Snapshotter {
     const copied = (snapshot: Snapshot) => {
       sender.copyingIndex = null
       const isKnown = this.senders.get(replica) === sender
-      const receivers = isKnown ? [...sender.waiting].filter(to => suits(replica, snapshot, to)) : []
+      const receivers = isKnown ? [...sender.waiting].filter(to => this.suits(replica, snapshot, to)) : []
       if (receivers.length === 0) {
         // Any receiver that still waits gets another copy when Raft asks again, at the next heartbeat.
         snapshot.release()
@@ -205,7 +214,7 @@ export class Snapshotter {
   read(id: string, part: string, position: number, length: number): Bytes {
     const transfer = this.find(id)
     const { snapshot } = transfer
-    const bytes = snapshot.read(part, position, length)
+    const bytes = this.readChecked(transfer, part, position, length)
     // A receiver reads in the order of the manifest, and skips only what it has.
     const partIndex = snapshot.manifest.parts.findIndex(({ name }) => name === part)
     transfer.bytesLeft = Math.max(0, bytesFrom(snapshot, partIndex) - position - bytes.length)
@@ -213,6 +222,31 @@ export class Snapshotter {
     transfer.activeUntilMs = transfer.usedAtMs + silentMsMin + silentMsPerByte * bytesFrom(snapshot, 0)
     this.counters.bytesSent += bytes.length
     return bytes
+  }
+
+  private readChecked(transfer: Transfer, part: string, position: number, length: number): Bytes {
+    try {
+      const bytes = transfer.snapshot.read(part, position, length)
+      checkReread(transfer, part, position, bytes)
+      return bytes
+    } catch (error) {
+      if (hasCode(error, 'CORRUPT') && !this.damaged.has(transfer.snapshot)) {
+        this.damaged.add(transfer.snapshot)
+        this.options.log.warn('a snapshot is damaged on this disk and will be made again', {
+          error: error.message,
+        })
+      }
+      throw error
+    }
+  }
+
+  private isUsable(replica: Replica, snapshot: Snapshot): boolean {
+    return replica.raft.firstIndex <= snapshot.manifest.index + 1 && !this.damaged.has(snapshot)
+  }
+
+  /** A copy must include the receiver in its configuration, or Raft ignores it. */
+  private suits(replica: Replica, snapshot: Snapshot, to: number): boolean {
+    return this.isUsable(replica, snapshot) && namesReplica(snapshot.manifest.configuration, to)
   }
 
   private find(id: string): Transfer {
@@ -247,7 +281,7 @@ export class Snapshotter {
     const { clock, freeSpace, nodeId } = this.options
     const nowMs = clock.now()
     if (!replica.isLeader) return nowMs - usedAtMs >= idleMsMax
-    if (!needsSnapshot(replica, to) || !isContinued(replica, snapshot)) return true
+    if (!needsSnapshot(replica, to) || !this.isUsable(replica, snapshot)) return true
     const keptMs = freeSpace?.isNearlyFull(nodeId) === true ? 2 * idleMsMax : unusedMsMax
     return nowMs >= activeUntilMs && nowMs - usedAtMs >= keptMs
   }
@@ -265,13 +299,22 @@ function needsSnapshot({ raft }: Replica, to: number): boolean {
   return progress !== undefined && progress.match + 1 < raft.firstIndex
 }
 
-function isContinued(replica: Replica, { manifest }: Snapshot): boolean {
-  return replica.raft.firstIndex <= manifest.index + 1
-}
-
-/** A copy must include the receiver in its configuration, or Raft ignores it. */
-function suits(replica: Replica, snapshot: Snapshot, to: number): boolean {
-  return isContinued(replica, snapshot) && namesReplica(snapshot.manifest.configuration, to)
+/**
+ * A receiver reads a part again if it did not match the manifest. If this node's copy is the cause, it never will, so the part is
+ * then also checked here. Throws CORRUPT at its last chunk.
+ */
+function checkReread(transfer: Transfer, part: string, position: number, bytes: Bytes): void {
+  if (position === 0) {
+    transfer.reread = transfer.started.has(part) ? { part, position, crc: 0 } : null
+    transfer.started.add(part)
+  }
+  const { reread, snapshot } = transfer
+  if (reread?.part !== part || reread.position !== position) return
+  reread.position += bytes.length
+  reread.crc = crc32(bytes, reread.crc)
+  const expected = snapshot.manifest.parts.find(({ name }) => name === part)!
+  if (reread.position === expected.bytes && reread.crc !== expected.crc)
+    throw new RoundhouseError('CORRUPT', { where: `snapshot part ${part}`, what: 'checksum mismatch' })
 }
 
 function namesReplica(configuration: Bytes, replica: number): boolean {

@@ -8,15 +8,19 @@ import { it } from 'node:test'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { type NodeProcess, temporaryDirectory } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
+import { checkShards, dataBytes, keyBytes, loadShards, writeKeys } from './shard-data.ts'
 
 const previous = { commit: 'e50d3e2', level: 3 }
 const root = resolve(import.meta.dirname, '../..')
-const hasHistory = spawnSync('git', ['cat-file', '-e', previous.commit], { cwd: root }).status === 0
+const hasCommit = (commit: string) => spawnSync('git', ['cat-file', '-e', commit], { cwd: root }).status === 0
+const hasHistory = hasCommit(previous.commit)
+/** Release 0.5.0. */
+const latest = 'e74840d2'
 
-function buildPrevious(): string {
+function build(commit: string): string {
   const directory = temporaryDirectory()
   const archive = join(directory, 'release.tar')
-  execFileSync('git', ['archive', '-o', archive, previous.commit], { cwd: root })
+  execFileSync('git', ['archive', '-o', archive, commit], { cwd: root })
   execFileSync('tar', ['xf', archive], { cwd: directory })
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'))
   const compiler = join(root, 'node_modules/typescript/bin/tsc')
@@ -40,7 +44,7 @@ function send(node: NodeProcess, method: string, path: string, body?: string): P
 }
 
 it('a cluster held by feature_level_max returns to the previous release', { skip: !hasHistory }, async () => {
-  const old = buildPrevious()
+  const old = build(previous.commit)
   await Cluster.with({ nodes: 3, shardCount: 4, program: old }, async cluster => {
     let rounds = 0
     const work = async (node: NodeProcess) => {
@@ -84,5 +88,25 @@ it('a cluster held by feature_level_max returns to the previous release', { skip
     await restartAll(programPath(), {})
     await eventually('the level rises', 30_000, async () => (await status()).featureLevel > previous.level)
     await work(cluster.node(2))
+  })
+})
+
+it('snapshots pass from release 0.5 to this one and back', { skip: !hasCommit(latest) }, async () => {
+  const old = build(latest)
+  const env = { FEATURE_LEVEL_MAX: '5' }
+  await Cluster.with({ nodes: 1, shardCount: 2, program: old, env }, async cluster => {
+    await loadShards(cluster)
+    // The old release sends a snapshot only for a log that has outgrown the journal.
+    for (let bytes = 0; bytes < 100 * 2 ** 20; bytes += keyBytes) await writeKeys(cluster.node(1))
+    for (const program of [programPath(), old]) {
+      const sender = cluster.nodes.at(-1)!
+      const receiver = await cluster.add()
+      receiver.program = program
+      receiver.start()
+      await cluster.settled()
+      const { counters } = await cluster.client.stats(receiver.address)
+      assert.ok(counters.snapshot_bytes_received! > dataBytes, JSON.stringify(counters))
+      await checkShards(sender, receiver)
+    }
   })
 })

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { toUtf8 } from '../../src/lib/bytes.ts'
+import { crc32 } from '../../src/lib/crc.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { Durations } from '../../src/lib/durations.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
@@ -12,13 +13,15 @@ import { Snapshotter } from '../../src/shard/snapshotter.ts'
 
 const [receiver, second] = [8, 9]
 const minutes = 60_000
-const parts = ['rows.0', 'log.1.0-1.0'].map(name => ({ name, bytes: 100, crc: 0 }))
+const parts = ['rows.0', 'log.1.0-1.0'].map(name => ({ name, bytes: 100, crc: crc32(new Uint8Array(100)) }))
 const soon = () => new Promise(resolve => setImmediate(resolve))
 
 /** A leader that must provide a snapshot, with a copy that takes as long as the test chooses. */
 class Bench {
   nowMs = 0
   isNearlyFull = false
+  /** Every byte of the copies. Their checksums are those of zeros. */
+  byte = 0
   retried: number[] = []
   copies: { readonly index: number; finish(): void; isReleased: boolean }[] = []
   progress = { match: 0, state: 'probe' }
@@ -61,7 +64,7 @@ class Bench {
       finish: () =>
         created.resolve({
           manifest,
-          read: (_part, _position, length) => new Uint8Array(length),
+          read: (_part, _position, length) => new Uint8Array(length).fill(this.byte),
           release: () => {
             copy.isReleased = true
           },
@@ -167,6 +170,21 @@ describe('an outgoing snapshot', () => {
       )
       assert.throws(() => bench.snapshotter.read(id, 'rows.0', 0, 1), { code: 'NO_SUCH_TRANSFER' })
     })
+
+  it('is replaced if a part that is read again does not match its checksum, and kept if it does', async () => {
+    const bench = new Bench()
+    const id = await bench.offered()
+    const readPart = () => [0, 50].map(position => bench.snapshotter.read(id, 'rows.0', position, 50))
+    readPart()
+    readPart()
+    assert.equal(bench.offer(), id)
+    bench.byte = 1
+    assert.throws(readPart, { code: 'CORRUPT' })
+    assert.equal(bench.offer(second), null)
+    bench.tick(0)
+    assert.equal(bench.copies[0]!.isReleased, true)
+    assert.notEqual(await bench.offered(), id)
+  })
 
   it('is replaced if the log was compacted past it while it was being made', async () => {
     const bench = new Bench()
