@@ -1,5 +1,5 @@
 /** Observes and steers Linux's page cache. Everything here is a hint, and does nothing where libc.ts is unavailable. */
-import { fstatSync } from 'node:fs'
+import { closeSync, fstatSync, openSync } from 'node:fs'
 import { type Address, libc } from './libc.ts'
 
 /** A range of bytes in a file. */
@@ -95,5 +95,22 @@ export class CachedPages {
     if (this.address !== null) libc()!.munmap(this.address, this.mappedBytes)
     this.address = null
     this.mappedBytes = 0
+  }
+}
+
+/** Returns the part of the extent that is inside the file, unless it is cached or the file cannot be opened. */
+export function uncachedPart(path: string, extent: Extent): Extent | null {
+  let descriptor: number
+  try {
+    descriptor = openSync(path, 'r')
+  } catch {
+    return null
+  }
+  const pages = new CachedPages(descriptor)
+  try {
+    return pages.has(extent) ? null : pages.clip(extent)
+  } finally {
+    pages.close()
+    closeSync(descriptor)
   }
 }

@@ -16,6 +16,7 @@ import { assert, BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Slices } from '../lib/slices.ts'
 import { endWithin, HeapIndex, type OffsetIndex, SealedIndex, writeIndexFile } from './offset-index.ts'
+import type { HasFile } from './ports.ts'
 import { overheadBytes, type RecordBlock, recordHeaderBytes } from './record-block.ts'
 import { indexSuffix, type SegmentContext, segmentName, storeSuffix } from './segment-context.ts'
 import { Store, type StoreLocation, storeHeaderBytes } from './store.ts'
@@ -272,6 +273,27 @@ export class Segment {
       if (records.length > 1 && range.to > to) this.readNumbered(store, index, end - 1, end, this.bytes)
       return range
     })
+  }
+
+  /**
+   * Checks the parts of the files that `readRange` would read. Returns the bytes of those records if they are all cached and
+   * reach `to`, and otherwise null.
+   */
+  checkRange(from: number, to: number, bytesMax: number, hasFile: HasFile): number | null {
+    const hasHeader =
+      this.store !== null || hasFile(this.storePath, { position: 0, length: storeHeaderBytes })
+    const hasIndex =
+      this.index !== null || hasFile(this.indexPath, { position: 0, length: Number.MAX_SAFE_INTEGER })
+    if (!hasHeader || !hasIndex) return null
+    const { index } = this.opened()
+    const first = index.numberOf(from)
+    const last = index.numberOf(to - 1) + 1
+    const end = endWithin(index, first, last, bytesMax, recordHeaderBytes)
+    const position = index.positionAt(first)
+    const length = index.positionAt(end) - position
+    return hasFile(this.storePath, { position, length }) && end === last
+      ? length - (end - first) * recordHeaderBytes
+      : null
   }
 
   /** Reads the records numbered [from, to). That verifies what the index says about both ends. */

@@ -22,7 +22,7 @@ import type { Random } from '../lib/prng.ts'
 import { Slices } from '../lib/slices.ts'
 import type { MapFile } from './mapped-file.ts'
 import { indexDraftSuffix, positionMax } from './offset-index.ts'
-import type { Disk } from './ports.ts'
+import type { Disk, HasFile } from './ports.ts'
 import { RecordBlock } from './record-block.ts'
 import { type DataLoss, type RecordRange, Segment } from './segment.ts'
 import {
@@ -258,6 +258,18 @@ export class SegmentedLog {
       if (next < segmentEnd || bytesLeft < 0) break
     }
     return { kind: 'records', from: first, to: next, records }
+  }
+
+  /** Checks the parts of the files that `range` would read, up to the first that is not cached. */
+  checkRange(from: number, to: number, bytesMax: number, hasFile: HasFile): void {
+    const end = Math.min(to, this.nextOffset)
+    for (let next = from, bytesLeft = bytesMax; next >= this.start && next < end && bytesLeft >= 0; ) {
+      const segment = this.segments[this.segmentOf(next)]!
+      const bytes = segment.checkRange(next, Math.min(end, segment.nextOffset), bytesLeft, hasFile)
+      if (bytes === null) return
+      bytesLeft -= bytes
+      next = segment.nextOffset
+    }
   }
 
   /**

@@ -566,6 +566,9 @@ export class Node implements Service, PeerService {
     const { syncMs } = this.host
     if (syncMs > 0 && !this.host.catchUp.isHurried(shard))
       await sleep(this.options.clock, Math.min(syncMs, chunkPauseMsMax))
+    const source = this.copies.snapshotOf(snapshot) ?? this.host.snapshotter.snapshotOf(snapshot)
+    const loading = source.load?.(part, position, length)
+    if (loading != null) await loading
     const copied = this.copies.held(snapshot, part, position, length)
     return copied ?? this.host.snapshotter.read(snapshot, part, position, length)
   }

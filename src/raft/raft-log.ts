@@ -158,9 +158,15 @@ export class RaftLog {
     this.committed = index
   }
 
-  /** Returns entries from `from` on, up to `bytesMax` but at least one. Returns null if `from` is compacted. */
+  /**
+   * Returns entries from `from` on, up to `bytesMax` but at least one, unless the storage must load it first. Returns null if
+   * `from` is compacted.
+   */
   entriesFrom(from: number, bytesMax: number): readonly Entry[] | null {
-    return this.slice(from, this.lastIndex() + 1, bytesMax)
+    const { offset } = this.unstable
+    const isStored = from < offset && from >= this.firstIndex()
+    const end = isStored ? (this.storage.loadedEnd?.(from, offset, bytesMax) ?? offset) : offset
+    return this.slice(from, end < offset ? end : this.lastIndex() + 1, bytesMax)
   }
 
   slice(from: number, to: number, bytesMax: number): readonly Entry[] | null {

@@ -1066,6 +1066,11 @@ export class Raft {
     }
   }
 
+  /** Sends the entries that the storage has loaded meanwhile. */
+  resumeAppends(): void {
+    if (this.role === 'leader') this.broadcastRest()
+  }
+
   private broadcastRest(): void {
     const last = this.log.lastIndex()
     for (const id of this.tracker.ids) {

@@ -17,6 +17,11 @@ export interface Storage {
    * `from` is compacted. The caller must ensure that `to` ≤ lastIndex + 1.
    */
   entries(from: number, to: number, bytesMax: number): readonly Entry[] | null
+  /**
+   * The index, from `from` to `to`, before which `entries` would not wait for a disk. A leader sends no further entries, until
+   * the host calls `Raft.resumeAppends` or the follower responds. If absent, it is `to`.
+   */
+  loadedEnd?(from: number, to: number, bytesMax: number): number
   /** The entry at an index in [firstIndex, lastIndex], for comparing logs. Returns null instead of failing if it cannot be read. */
   peek(index: number): Entry | null
   /** The term of an entry in [firstIndex - 1, lastIndex]; undefined outside it. */

@@ -21,7 +21,9 @@ import { openFilesMax } from '../lib/open-files.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { programVersion } from '../lib/version.ts'
 import { FileDisk } from '../log/file-disk.ts'
+import { FileLoader } from '../log/file-loader.ts'
 import { isBtrfs, totalBytes } from '../log/free-bytes.ts'
+import { threadReads } from '../log/page-cache.ts'
 import type { ClusterSettings } from '../metadata/metadata.ts'
 import { CertificateWatch } from '../net/tls/certificate-watch.ts'
 import { namesHost } from '../net/tls/certificates.ts'
@@ -187,6 +189,12 @@ async function bind(
     reusableBytes: () => reusableBytes(),
   })
   opened.push(() => space.close())
+  const loader = new FileLoader()
+  loader.onFailure = error =>
+    log.error(
+      'prefetching has stopped: until a restart, the main thread waits for data that is not in memory',
+      { error },
+    )
   const { journal, recovered, damage, torn } = await openJournal({
     disk,
     directory: 'journal',
@@ -194,6 +202,7 @@ async function bind(
     random: systemRandom,
     budgetBytes: settings.journalBudgetBytes,
     cacheBytes: plan.journalCacheBytes,
+    load: loader.filesIn(path),
     onNoSpace: () => space.noteNoSpace(),
   })
   opened.push(
@@ -216,6 +225,7 @@ async function bind(
     directory: path,
     lost: lost.map(({ replica }) => replica),
     keyIndexBytesMax: plan.keyIndexBytes,
+    loader,
   })
   opened.push(() => state.close())
   const scriptThreads = new ThreadPool({
@@ -315,6 +325,9 @@ async function bind(
       ...(Number.isFinite(plan.limitBytes) ? { memory_limit_bytes: plan.limitBytes } : {}),
       ...journalStats(journal),
       ...scriptThreads.stats(),
+      cold_loads: loader.counters.extents,
+      cold_loaded_bytes: loader.counters.bytes,
+      main_thread_major_faults: threadReads().majorFaults,
       disk_free_bytes: space.freeBytes,
       disk_total_bytes: diskBytes,
       disk_reserved_bytes: space.reservedBytes,
@@ -389,6 +402,7 @@ async function bind(
       syncs: journal.syncDurations,
       applies: host.applier.durations,
       checkpoints: host.checkpointer.durations,
+      coldWaits: host.prefetcher.durations,
       snapshots: host.snapshotDurations,
       kafkaRequests: new Durations(),
       release: programVersion(),

@@ -16,6 +16,7 @@ import { Images } from './images.ts'
 import { JournalWriter } from './journal-writer.ts'
 import { leaderRunLimits } from './leader-runs.ts'
 import type { PeerMessage, ReplicaRecovery, RoundFrame } from './ports.ts'
+import { Prefetcher } from './prefetcher.ts'
 import { nodeUncommittedBytesMax, type UncommittedBudget } from './proposal.ts'
 import { ReadRounds } from './read-rounds.ts'
 import { ReadyHandler } from './ready.ts'
@@ -51,6 +52,7 @@ export class Host implements Loop {
   readonly catchUp: CatchUp
   readonly checkpointer: Checkpointer
   readonly applier: Applier
+  readonly prefetcher: Prefetcher
   readonly background: BackgroundBudget
   readonly dirty = new DirtyReplicas()
   isStopped = false
@@ -103,7 +105,9 @@ export class Host implements Loop {
     const { snapshotter } = this
     const journal = new JournalWriter(options, this, batch => this.ready.written(batch))
     const onProgress = (replica: Replica) => void this.progressed.add(replica)
+    this.prefetcher = new Prefetcher(options)
     const replicas = new Replicas({
+      prefetcher: this.prefetcher,
       host: options,
       loop: this,
       journal,

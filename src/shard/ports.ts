@@ -38,6 +38,11 @@ export interface Journal {
   term(replica: number, index: number): number | undefined
   /** Returns the entries [from, to), up to `bytesMax` but at least one. */
   entries(replica: number, from: number, to: number, bytesMax: number): Entry[]
+  /**
+   * Returns the index, from `from` to `to`, before which `entries` would not wait for the disk. If that is not `to`, the
+   * entries there are being loaded, and `onLoaded` follows.
+   */
+  loadedEnd(replica: number, from: number, to: number, bytesMax: number, onLoaded: () => void): number
   /** Evicts entries up to `index` from memory. They must be durable, and are unlikely to be read again. */
   release(replica: number, index: number): void
   /** The size of the replica's entries after `index`. */
@@ -114,6 +119,10 @@ export interface ReplicaState extends RowStore {
   /** The approximate size of the rows and stream records, including those not yet checkpointed. */
   readonly storedBytes: number
   readonly rowCount: number
+  /** Whether calls of this kind have recently needed data that was not in memory, on any replica of the node. */
+  isCold(access: 'read' | 'write'): boolean
+  /** Starts a probe, which must end before the next one of the node starts. Null if nothing can be loaded. */
+  probe(): RowProbe | null
   /** Opens the checkpoint's record logs if they are not open yet. Throws CORRUPT if records are missing. */
   openRecords(): void
   /**
@@ -138,6 +147,15 @@ export interface ReplicaState extends RowStore {
   load(load: ImageLoad, meta: CheckpointMeta): Promise<void>
 }
 
+/**
+ * A view of a replica's rows that never waits for the disk. A row that is not in memory looks missing, and a range or a read
+ * of records may throw. Writes are ignored.
+ */
+export interface RowProbe extends RowStore {
+  /** Ends the probe. Returns false if it has missed nothing. Otherwise it loads that data, and calls `done` later. */
+  load(done: () => void): boolean
+}
+
 export interface SnapshotManifest {
   /** A unique id chosen by the sender. A receiver resumes a transfer only for the same id. */
   readonly id: string
@@ -155,6 +173,8 @@ export interface SnapshotPart {
 
 export interface Snapshot {
   readonly manifest: SnapshotManifest
+  /** Resolves when `read` would not wait for the disk. Returns null if that is already so. */
+  load?(part: string, position: number, length: number): Promise<void> | null
   read(part: string, position: number, length: number): Bytes
   release(): void
 }

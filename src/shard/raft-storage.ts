@@ -14,6 +14,7 @@ export class RaftStorage implements Storage {
   private readonly initial: { readonly hardState: HardState; readonly confState: ConfState }
   private readonly snapshotFor: (to: number) => Snapshot | null
   private readonly onCorrupt: (reason: string) => void
+  private readonly onLoaded: () => void
 
   constructor(
     journal: Journal,
@@ -21,12 +22,14 @@ export class RaftStorage implements Storage {
     initial: { readonly hardState: HardState; readonly confState: ConfState },
     snapshotFor: (to: number) => Snapshot | null,
     onCorrupt: (reason: string) => void,
+    onLoaded: () => void = () => {},
   ) {
     this.journal = journal
     this.replica = replica
     this.initial = initial
     this.snapshotFor = snapshotFor
     this.onCorrupt = onCorrupt
+    this.onLoaded = onLoaded
   }
 
   initialState(): { readonly hardState: HardState; readonly confState: ConfState } {
@@ -43,6 +46,10 @@ export class RaftStorage implements Storage {
       // The replica has halted and sends nothing after this turn.
       return null
     }
+  }
+
+  loadedEnd(from: number, to: number, bytesMax: number): number {
+    return this.journal.loadedEnd(this.replica, from, to, bytesMax, this.onLoaded)
   }
 
   /** A failed read has no consequences here: a checkpoint may already cover the entry. */

@@ -2,11 +2,13 @@ import { effectsLevel } from '../commands/effects/job.ts'
 import type { ReadResult, StateMachine } from '../commands/machine/machine.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
+import { ChurnMap } from '../lib/churn-map.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { appended } from '../lib/short-list.ts'
 import { LongReads } from './long-reads.ts'
 import type { LongRunner } from './long-runner.ts'
+import { type Prefetcher, slowDiskError } from './prefetcher.ts'
 import type { Read } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 import { runShort } from './short-runs.ts'
@@ -27,6 +29,7 @@ export interface ReadsOptions {
   readonly level: () => number
   readonly log: Logger
   readonly longRunner: LongRunner
+  readonly prefetcher: Prefetcher
   /** Schedules a turn for the replica. */
   readonly touch: () => void
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
@@ -42,12 +45,15 @@ interface Batch {
   index: number
   /** If a follower serves the batch, the leader's clock at a moment after the reads arrived. */
   leaderMs: number | null
+  /** Its reads have waited for their rows, and do not wait again. */
+  readonly isLoaded: boolean
 }
 
 /**
  * The linearizable reads of one replica (thesis §6.4). A read moves from queued → asked (a quorum is confirming the
  * leader) → confirmed → served, in order of arrival, and is settled exactly once. Usually a round of the whole node
- * confirms it (read-rounds.ts). A follower returns only successful replies, and leaves all other cases to the leader.
+ * confirms it (read-rounds.ts). A follower returns only successful replies, and leaves all other cases to the leader. A read
+ * whose rows are not in memory steps aside until they are loaded.
  */
 export class Reads {
   private readonly replica: ReplicaView
@@ -62,6 +68,10 @@ export class Reads {
   private readonly long: LongReads
   /** The long reads whose run has met such a key. */
   private readonly clockWanted = new WeakSet<Read>()
+  /** Confirmed reads that wait for the disk. */
+  private readonly loading = new ChurnMap<Read, true>()
+  /** The reads that need more of the disk than one rehearsal covers. */
+  private readonly longOnDisk = new WeakSet<Read>()
   /** The number of the latest batch. */
   lastBatch = 0
   /** The latest batch that Raft was asked to confirm. */
@@ -86,15 +96,21 @@ export class Reads {
     return this.queued.length
   }
 
+  get loadingCount(): number {
+    return this.loading.size
+  }
+
   /** Whether any read has left the queue and is not settled yet. */
   get isWaiting(): boolean {
-    return this.requested.length + this.confirmed.length + this.awaitingClock.length + this.long.count > 0
+    const { requested, confirmed, awaitingClock, long, loading } = this
+    return requested.length + confirmed.length + awaitingClock.length + long.count + loading.size > 0
   }
 
   /** Whether this is a follower that can expect to serve a read sooner than forwarding would. */
   get mayFollow(): boolean {
-    const { raft, rules, isDiverged } = this.replica
-    if (raft.isLeader || raft.lead === 0 || rules.read === 'reject' || isDiverged) return false
+    const { raft, rules, isDiverged, isLoadingEntries } = this.replica
+    if (raft.isLeader || raft.lead === 0 || rules.read === 'reject' || isDiverged || isLoadingEntries)
+      return false
     if (this.pausedUntilMs !== null && this.options.clock.now() >= this.pausedUntilMs)
       this.pausedUntilMs = null
     return this.pausedUntilMs === null
@@ -112,7 +128,14 @@ export class Reads {
   /** Turns the queued reads into a batch. Returns false if there are none. */
   closeBatch(): boolean {
     if (this.queued.length === 0) return false
-    const batch = { number: ++this.lastBatch, reads: this.queued, ticks: 0, index: 0, leaderMs: null }
+    const batch = {
+      number: ++this.lastBatch,
+      reads: this.queued,
+      ticks: 0,
+      index: 0,
+      leaderMs: null,
+      isLoaded: false,
+    }
     this.requested = appended(this.requested, batch)
     this.queued = []
     return true
@@ -149,14 +172,14 @@ export class Reads {
     const { appliedIndex } = this.replica
     if (appliedIndex >= this.clockEntryIndex) {
       this.clockEntryIndex = 0
-      if (this.awaitingClock.length > 0) this.serveAsLeader(this.awaitingClock.splice(0))
+      if (this.awaitingClock.length > 0) this.serveAsLeader(this.awaitingClock.splice(0), null)
     }
     while (this.confirmed.length > 0 && this.confirmed[0]!.index <= appliedIndex) {
       const batch = this.confirmed.shift()!
       const { reads, leaderMs } = batch
       const served =
         leaderMs === null
-          ? this.serveAsLeader(reads, untilMs)
+          ? this.serveAsLeader(reads, batch, untilMs)
           : this.serveAsFollower(batch, leaderMs, untilMs)
       if (served === null) continue
       // A confirmed read may be served at any later index.
@@ -164,6 +187,24 @@ export class Reads {
       return this.confirmed.length === 0
     }
     return true
+  }
+
+  /** Returns true if the read waits for its rows. It then returns to the confirmed ones, which may be served at any later index. */
+  private waitsForRows(read: Read, batch: Batch): boolean {
+    const { prefetcher } = this.options
+    if (batch.isLoaded || !prefetcher.isCold(this.replica, 'read')) return false
+    const isLoading = prefetcher.read(this.replica, read, isLong => {
+      // It may have been settled meanwhile.
+      if (!this.loading.has(read)) return
+      this.loading.delete(read)
+      if (isLong) this.longOnDisk.add(read)
+      // Its index is applied, so it goes in front of those that wait for theirs.
+      const position = this.confirmed.findLastIndex(each => each.isLoaded) + 1
+      this.confirmed.splice(position, 0, { ...batch, reads: [read], ticks: 0, isLoaded: true })
+      this.options.touch()
+    })
+    if (isLoading) this.loading.set(read, true)
+    return isLoading
   }
 
   /** Called after each read. A halted replica never pauses, because it gets no further turn. */
@@ -180,9 +221,9 @@ export class Reads {
     const wallNowMs = Math.max(leaderMs, machine.logClockMs)
     for (let i = 0; i < batch.reads.length; i++) {
       const read = batch.reads[i]!
-      const result = this.run(read, wallNowMs)
-      if (result.kind === 'reply') {
-        read.settle({ ok: true, replies: [result.reply], index: result.revision })
+      const result = this.waitsForRows(read, batch) ? null : this.run(read, wallNowMs)
+      if (result === null || result.kind === 'reply') {
+        if (result !== null) read.settle({ ok: true, replies: [result.reply], index: result.revision })
         if (this.mustPause(read, untilMs)) return i + 1
         continue
       }
@@ -197,10 +238,14 @@ export class Reads {
   }
 
   /** Returns what `serveAsFollower` returns. */
-  private serveAsLeader(reads: readonly Read[], untilMs = Number.POSITIVE_INFINITY): number | null {
+  private serveAsLeader(
+    reads: readonly Read[],
+    batch: Batch | null,
+    untilMs = Number.POSITIVE_INFINITY,
+  ): number | null {
     const wallNowMs = this.replica.stampMs()
     for (let i = 0; i < reads.length; i++) {
-      this.serve(reads[i]!, wallNowMs)
+      if (batch === null || !this.waitsForRows(reads[i]!, batch)) this.serve(reads[i]!, wallNowMs)
       if (this.mustPause(reads[i]!, untilMs)) return i + 1
     }
     return null
@@ -246,13 +291,12 @@ export class Reads {
     this.options.touch()
   }
 
-  private run(
-    { command, args, database }: Read,
-    wallNowMs: number,
-  ): ReadResult | { readonly kind: 'outlasted' } {
+  private run(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
+    const { command, args, database } = read
     const { machine, level } = this.options
     if (command.mayBeLarge !== true || level() < effectsLevel)
       return machine.read(command, args, { wallNowMs, database })
+    if (this.longOnDisk.has(read)) return { kind: 'outlasted' }
     const outcome = runShort(this.options, this.replica.group, supervisor =>
       machine.read(command, args, { wallNowMs, database, supervisor }),
     )
@@ -266,6 +310,7 @@ export class Reads {
     const reads = [
       ...this.long.abort(),
       ...this.awaitingClock,
+      ...this.loading.keys(),
       ...batches.flatMap(batch => batch.reads),
       ...this.queued,
     ]
@@ -273,6 +318,7 @@ export class Reads {
     this.requested = []
     this.confirmed = []
     this.awaitingClock = []
+    this.loading.clear()
     // A clock entry may be lost with the leadership.
     this.clockEntryIndex = 0
     if (reads.length === 0) return
@@ -301,6 +347,10 @@ export class Reads {
     this.requested = this.requested.filter(batch => batch.reads.length > 0)
     this.confirmed = this.confirmed.filter(batch => batch.reads.length > 0)
     this.awaitingClock = this.awaitingClock.filter(read => isInTime(read, true))
+    for (const read of this.loading.keys().filter(({ deadline }) => deadline <= nowMs)) {
+      this.loading.delete(read)
+      read.settle({ ok: false, error: slowDiskError(this.replica.group), isDefinite: true })
+    }
     const isLate = this.replica.raft.isLeader
       ? this.requested.some(({ number, ticks }) => number > this.lastRaftBatch && ticks >= leaderTicksMax)
       : ((this.confirmed[0] ?? this.requested[0])?.ticks ?? 0) >= followerTicksMax

@@ -14,6 +14,10 @@ export interface ReplicaView {
   readonly configuration: Configuration
   readonly appliedIndex: number
   readonly appliedTerm: number
+  readonly revision: number
+  readonly logClockMs: number
+  /** Committed entries wait for their rows to be loaded. */
+  readonly isLoadingEntries: boolean
   readonly phase: Phase
   readonly rules: Rules
   readonly halted: string | null

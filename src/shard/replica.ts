@@ -30,6 +30,7 @@ import {
   type Snapshot,
 } from '../raft/types.ts'
 import { type BackgroundBudget, isBackgroundEntry } from './background.ts'
+import { LoadingEntries } from './cold-writes.ts'
 import {
   type Configuration,
   decodeChange,
@@ -42,6 +43,7 @@ import {
 import type { LongRunner } from './long-runner.ts'
 import { type Event, hasBatch, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
 import type { CheckpointMeta, Journal, ReplicaState, RowsDigest } from './ports.ts'
+import type { Prefetcher } from './prefetcher.ts'
 import { type Read, reject, type Settled, type UncommittedBudget, type Write } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 import { Reads } from './reads.ts'
@@ -65,6 +67,7 @@ export interface ReplicaOptions {
   readonly random: Random
   readonly log: Logger
   readonly longRunner: LongRunner
+  readonly prefetcher: Prefetcher
   /** Schedules a turn for the replica. */
   readonly touch: (replica: Replica) => void
   readonly raft: RaftSettings
@@ -179,6 +182,7 @@ export class Replica {
   /** The last `applyCommitted` stopped in front of a background entry. */
   isAtBackground = false
   private readonly applyQueue: Committed[] = []
+  private readonly loadingEntries: LoadingEntries
   private busyUntilMs = Number.NEGATIVE_INFINITY
   /** Total size of the entries queued since the apply queue was last empty. */
   gatheredBytes = 0
@@ -203,7 +207,7 @@ export class Replica {
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
     this.sweepDebt = new SweepDebt(this.machine)
-    const { table, random, isNearlyFull, clock, log, longRunner } = options
+    const { table, random, isNearlyFull, clock, log, longRunner, prefetcher } = options
     this.writes = new Writes(this, {
       table,
       random,
@@ -211,6 +215,7 @@ export class Replica {
       clock,
       log,
       longRunner,
+      prefetcher,
       machine: this.machine,
       stampMs: () => this.stampMs(),
       touch: () => options.touch(this),
@@ -220,16 +225,23 @@ export class Replica {
       clock: options.clock,
       log,
       longRunner,
+      prefetcher,
       level: options.level,
       touch: () => options.touch(this),
       proposeClock: stampMs => this.proposeClock(stampMs),
     })
+    this.loadingEntries = new LoadingEntries(
+      this,
+      { prefetcher, touch: () => options.touch(this) },
+      { entries: () => this.queuedEntries(), isRehearsed: index => this.writes.isRehearsed(index) },
+    )
     const storage = new RaftStorage(
       options.journal,
       options.id,
       { hardState: options.hardState, confState: options.configuration.confState },
       to => options.snapshotFor(this, to),
       reason => this.halt(reason),
+      () => this.resumeAppends(),
     )
     this.raft = new RawNode(
       {
@@ -374,7 +386,8 @@ export class Replica {
 
   enqueueRead(read: Read): void {
     const mayServe = this.isLeader || (read.mayFollow === true && this.reads.mayFollow)
-    if (!this.reject(read, this.reads.queuedCount, mayServe)) this.reads.enqueue(read)
+    if (!this.reject(read, this.reads.queuedCount + this.reads.loadingCount, mayServe))
+      this.reads.enqueue(read)
   }
 
   private reject(caller: { settle(result: Settled): void }, queued: number, mayServe: boolean): boolean {
@@ -406,6 +419,13 @@ export class Replica {
     if (result === 'lostEntries') this.halt('a leader proved that it has lost entries it had acknowledged')
     else if (result === 'diverged') this.diverge()
     else if (message.from === this.raft.lead) this.staleReads.received(message)
+  }
+
+  private resumeAppends(): void {
+    // The journal may no longer have the log of a replica that is closed.
+    if (this.closed !== null) return
+    this.raft.raft.resumeAppends()
+    this.options.touch(this)
   }
 
   /** The halt is not durable yet: after a crash, the replica opens again and finds the same conflict. */
@@ -582,6 +602,15 @@ export class Replica {
     return this.applyQueue.length > 0
   }
 
+  get isLoadingEntries(): boolean {
+    return this.loadingEntries.isLoading
+  }
+
+  private *queuedEntries(): Generator<Entry> {
+    for (const { entries, next } of this.applyQueue)
+      for (let i = next; i < entries.length; i++) yield entries[i]!
+  }
+
   /** True for a follower without pending requests whose queued entries are few and change no configuration. */
   get mayApplyLater(): boolean {
     // Otherwise Raft would wait for the batch to be applied, and the batch for more entries: one batch per heartbeat.
@@ -609,8 +638,8 @@ export class Replica {
   }
 
   /**
-   * Applies committed entries until `untilMs`, and at least one; true when none is left. It stops in front of a background
-   * entry unless `budget` has time left. Raft is notified after each of its messages.
+   * Applies committed entries until `untilMs`, and at least one; true when none can be applied now. It stops in front of a
+   * background entry unless `budget` has time left. Raft is notified after each of its messages.
    */
   applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
     this.isAtBackground = false
@@ -631,6 +660,8 @@ export class Replica {
       while (committed.next < committed.entries.length) {
         if (this.appliedIndex > firstIndex && (wasPartial || this.options.clock.now() > untilMs)) return false
         const entry = committed.entries[committed.next]!
+        // To Raft this is a slow state machine.
+        if (!this.isPartial && this.loadingEntries.holds(entry.index)) return true
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
         else {

@@ -12,6 +12,7 @@ import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
 import { localLongRunner } from './local-long-runner.ts'
 import type { ReplicaRecovery } from './ports.ts'
+import type { Prefetcher } from './prefetcher.ts'
 import { Replica, type ReplicaOptions } from './replica.ts'
 
 /** The initial state of a replica: its state as of index `applied`, and Raft's term and vote. */
@@ -36,6 +37,7 @@ export interface Unreadable {
 interface ReplicasOptions {
   readonly host: HostOptions
   readonly loop: Loop
+  readonly prefetcher: Prefetcher
   readonly journal: JournalWriter
   readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
   readonly loadImage: ReplicaOptions['loadImage']
@@ -125,6 +127,7 @@ export class Replicas {
       random,
       log,
       longRunner: host.longRunner ?? localLongRunner(tableOf(configuration.group), host.schedule),
+      prefetcher: this.options.prefetcher,
       touch: each => loop.touch(each),
       raft,
       hardState,

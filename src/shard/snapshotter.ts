@@ -210,6 +210,11 @@ export class Snapshotter {
     )
   }
 
+  /** Throws NO_SUCH_TRANSFER. */
+  snapshotOf(id: string): Snapshot {
+    return this.find(id).snapshot
+  }
+
   /** Reads a chunk of a local copy. */
   read(id: string, part: string, position: number, length: number): Bytes {
     const transfer = this.find(id)

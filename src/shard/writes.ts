@@ -17,6 +17,7 @@ import { ChurnMap } from '../lib/churn-map.ts'
 import type { Random } from '../lib/prng.ts'
 import { shortList } from '../lib/short-list.ts'
 import type { Entry } from '../raft/types.ts'
+import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
 import { mayShareBatch, runsAtLeader } from './computed-batch.ts'
 import { EntryWriter } from './entry-writer.ts'
 import { LeaderRuns, type LeaderRunsOptions } from './leader-runs.ts'
@@ -26,7 +27,7 @@ import type { ReplicaView } from './replica-view.ts'
 import { holdsLocks, stalledError } from './stalls.ts'
 
 /** The private parts of a replica that its writes need. */
-export interface WritesOptions extends LeaderRunsOptions {
+export interface WritesOptions extends LeaderRunsOptions, ColdWritesOptions {
   readonly random: Random
   /** The timestamp that a new entry would get, or null while the cluster time is unknown. */
   readonly stampMs: () => number | null
@@ -47,7 +48,7 @@ const leadingWritesMax = 32
 
 /**
  * The writes of one replica. A write moves from queued → proposed (its entry has an index) → applied, in order of
- * arrival, and is settled exactly once. Writes that share an entry commit together but have their own results.
+ * arrival, and is settled exactly once. It may first wait for its rows to be loaded (cold-writes.ts). Writes that share an entry commit together but have their own results.
  * A write that the leader runs by itself (leader-runs.ts) keeps all later ones in the queue until it is applied.
  *
  * The writes of one turn share an entry or an append, because much of a busy leader's cost is per message. Each write has
@@ -62,6 +63,7 @@ export class Writes {
   private queued: Write[] = []
   private readonly proposed = new ChurnMap<number, Proposed>()
   private readonly runs: LeaderRuns
+  private readonly loading: LoadingWrites
   /** Too much is uncommitted. The writes try again when an entry has been applied, or at the next tick. */
   isWaitingForSpace = false
   /** When the last batch started, on the monotonic clock. */
@@ -70,6 +72,7 @@ export class Writes {
   constructor(replica: ReplicaView, options: WritesOptions) {
     this.replica = replica
     this.options = options
+    this.loading = new LoadingWrites(replica, options, write => this.admit(write))
     this.runs = new LeaderRuns(replica, options, {
       queued: () => this.queued,
       envelopeOf: (write, wallMs) => this.envelopeOf(write, { wallMs, random: options.random }),
@@ -83,12 +86,12 @@ export class Writes {
   }
 
   get queuedCount(): number {
-    return this.queued.length
+    return this.queued.length + this.loading.count
   }
 
   /** Whether a write is not settled, or an entry that this replica proposed has not been applied or replaced yet. */
   get isWaiting(): boolean {
-    return this.proposed.size + this.queued.length > 0 || hasBatch(this.replica.phase)
+    return this.proposed.size + this.queuedCount > 0 || hasBatch(this.replica.phase)
   }
 
   /** Whether the next turn can propose or run something. */
@@ -107,7 +110,17 @@ export class Writes {
     return this.replica.rules.step === 'yield' && this.runs.isOverdue
   }
 
+  /** Whether the entry has only writes that were rehearsed here. */
+  isRehearsed(index: number): boolean {
+    const writes = this.proposed.get(index)?.writes ?? []
+    return writes.length > 0 && writes.every(write => write !== null && this.loading.isRehearsed(write))
+  }
+
   enqueue(write: Write): void {
+    if (!this.loading.hold(write)) this.admit(write)
+  }
+
+  private admit(write: Write): void {
     if (this.isStalled && isStep(write)) reject([write], stalledError(this.replica.group))
     else this.queued.push(write)
   }
@@ -308,7 +321,7 @@ export class Writes {
 
   /** Ends the batch, and removes the writes that are not in the log. The caller must reject them. */
   takeQueued(): Write[] {
-    const writes = [...this.runs.abort(), ...this.queued]
+    const writes = [...this.runs.abort(), ...this.queued, ...this.loading.takeAll()]
     this.queued = []
     this.isWaitingForSpace = false
     return writes
@@ -356,6 +369,7 @@ export class Writes {
       const why = `the call timed out waiting for earlier writes in shard ${this.replica.group}`
       reject(late, new RoundhouseError('NOT_READY', { why }))
     }
+    this.loading.expire(nowMs)
     for (const { writes } of this.proposed.values())
       for (let i = 0; i < writes.length; i++) {
         const write = writes[i]!

@@ -11,6 +11,7 @@ import type { LongRunner } from '../../src/shard/long-runner.ts'
 import type { FreeSpace, JournalRecord, PeerMessage, ReplicaRecovery } from '../../src/shard/ports.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
 import { Journal } from '../../src/storage/journal/journal.ts'
+import type { BaseCache } from '../../src/storage/state/probed-rows.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { ProcessClock, World } from '../sim/world.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
@@ -43,6 +44,7 @@ export class SingleHost {
   raft = defaultRaftSettings
   level = 1
   longRunner: LongRunner | undefined
+  cache: BaseCache | undefined
   /** What the next run knows about free disk space. Null means that there is always enough. */
   freeSpace: FreeSpace | null = null
   /** The number of runs started, including this one. */
@@ -80,6 +82,7 @@ export class SingleHost {
     })
     const state = new MemoryStateStore({
       stateDisk: this.stateDisk,
+      cache: this.cache,
       schedule: run => clock.soon(1, run),
       random: random.fork(),
       recordContext: {

@@ -19,6 +19,7 @@ import { Journal, type OpenedJournal } from '../../src/storage/journal/journal.t
 import { SimDisk } from '../lib/sim-disk.ts'
 import { defaultRaftSettings } from '../shard/raft-settings.ts'
 import { type MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
+import { SlowCache } from '../storage/state/slow-cache.ts'
 import { Caches } from './caches.ts'
 import { ClockSteps } from './clock-steps.ts'
 import { CorruptibleDisk } from './corrupt-rows.ts'
@@ -57,12 +58,15 @@ export interface SimSettings {
   readonly snapshotPartBytes: number
   readonly streamSegmentBytes: number
   readonly rebalanceBytesPerSecond: number
+  /** The mean time to load data that is not in memory, and the number of pages that are. Null means that all data is. */
+  readonly coldStore: { readonly loadMs: number; readonly pages: number } | null
   /** Whether the invariants are checked after each event. */
   readonly isWatched: boolean
 }
 
 export const defaultSimSettings: SimSettings = {
   shardCount: 4,
+  coldStore: null,
   replicationFactor: 3,
   journalSegmentBytes: 256 * 1024,
   journalBudgetBytes: 2 * 1024 * 1024,
@@ -181,6 +185,18 @@ export class SimMachine {
     return new SimDisk({ schedule: run => this.clock.soon(delay(), run) })
   }
 
+  private newCache(): SlowCache | undefined {
+    const { world, settings, coverage } = this.cluster
+    const { clock } = this
+    if (settings.coldStore === null) return undefined
+    const { loadMs, pages } = settings.coldStore
+    const schedule = (run: () => void) => {
+      coverage.see('rowsLoaded')
+      clock.soon(2 * loadMs * world.random.next(), run)
+    }
+    return new SlowCache({ random: world.random.fork(), schedule, capacity: pages, switchChance: 0.01 })
+  }
+
   /** Starts the process. The caller must handle the returned promise, which may never settle. */
   start(options: StartOptions = {}): Promise<void> {
     const { world, network, settings } = this.cluster
@@ -189,6 +205,7 @@ export class SimMachine {
     const { clock } = this
     const random = world.random.fork()
     const { invariants } = this.cluster
+    const cache = this.newCache()
     let opened: OpenedJournal
     try {
       opened = Journal.open({
@@ -199,6 +216,7 @@ export class SimMachine {
         segmentBytes: settings.journalSegmentBytes,
         budgetBytes: settings.journalBudgetBytes,
         cacheBytes: settings.journalCacheBytes,
+        load: cache?.loadFile,
       })
     } catch (error) {
       this.clock.isAlive = false
@@ -217,6 +235,7 @@ export class SimMachine {
         Number.isFinite(this.diskBytesPerSecond)
           ? sleep(clock, (1_000 * bytes) / this.diskBytesPerSecond)
           : null,
+      cache,
       snapshotPartBytes: settings.snapshotPartBytes,
       // In every other process, the key indexes soon run out of memory.
       keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,

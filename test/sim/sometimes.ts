@@ -30,6 +30,7 @@ export const sometimes = {
   writePacked: 'a write with very many arguments was packed and applied',
   shardStalled: 'a long script held up the writes of its shard',
   earlierStepDelayed: 'the locking step of a transaction arrived again after its piece was prepared',
+  rowsLoaded: 'a call waited for data that was not in memory',
   checkpoint: 'a replica was checkpointed',
   replayed: 'a restart replayed entries after a checkpoint',
   tornTail: 'a torn tail was truncated',

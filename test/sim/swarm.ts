@@ -220,8 +220,15 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
   const cleanupIntervalMs = oneOf(1_000, 10_000)
   // Without rounds, reads take the path of feature levels below 4.
   const hostLimits = { ...settings.hostLimits, ...(chance(0.25) ? { readRoundsMax: oneOf(0, 0, 1) } : {}) }
-  const all = { ...swarm, settings: { ...swarm.settings, cleanupIntervalMs, hostLimits } }
+  const coldStore = only === null ? coldStoreOf(faults[0]?.pick ?? 1) : null
+  const all = { ...swarm, settings: { ...swarm.settings, cleanupIntervalMs, hostLimits, coldStore } }
   return { ...all, faults: [...faults, ...drawLogFaults(random, lengthMs, only, faults.length)] }
+}
+
+/** In a quarter of the runs, the data does not fit in memory. The smallest cache cannot hold all that some calls need. */
+function coldStoreOf(pick: number): SimSettings['coldStore'] {
+  if (pick % 4 !== 0) return null
+  return { loadMs: [0.2, 2, 8][(pick >>> 2) % 3]!, pages: [3, 8, 32][(pick >>> 8) % 3]! }
 }
 
 /** One seed in this many is about transactions. The others do not spend their events on them. */

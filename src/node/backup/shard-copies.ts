@@ -194,6 +194,8 @@ export class ShardCopies implements CopyService {
         { shard: 0, snapshot, part, position, length },
         timeoutMsMax,
       )
+    const loading = this.snapshotOf(snapshot)?.load?.(part, position, length)
+    if (loading != null) await loading
     const bytes = this.held(snapshot, part, position, length)
     if (bytes === null) throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot })
     return bytes
@@ -213,6 +215,10 @@ export class ShardCopies implements CopyService {
   async restore(request: RestoreRequest | null): Promise<string> {
     if (request !== null) await this.options.meta('META.RESTORE', request)
     return (await this.options.meta<RestoreRecord | null>('META.RESTORE.FIND', {}))?.note ?? ''
+  }
+
+  snapshotOf(id: string): Snapshot | undefined {
+    return this.copies.get(id)?.snapshot
   }
 
   /** Reads from a copy held by this node. Returns null if there is no copy with this ID. */

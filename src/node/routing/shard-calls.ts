@@ -12,6 +12,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { rejectAbove, rejectEarlyDatabase } from '../../metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../metadata/metadata.ts'
+import { slowDiskError } from '../../shard/prefetcher.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { Call, CallResult } from '../ports.ts'
@@ -86,6 +87,8 @@ export class ShardCalls {
   readonly forwarded: ForwardedCalls
   readonly gate: LockGate
   readonly busy: BusyShards
+  /** The stale reads that wait for the disk or for their predecessors. */
+  private staleReadsHeld = 0
 
   constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
     this.options = options
@@ -173,6 +176,21 @@ export class ShardCalls {
             notSent(new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' }))
           )
       }
+      const replica =
+        command.access === 'read' && call.read === 'stale'
+          ? this.options.host.group(located.shard)
+          : undefined
+      if (
+        replica !== undefined &&
+        (this.staleReadsHeld > 0 || this.options.host.prefetcher.isCold(replica, 'read'))
+      ) {
+        this.staleReadsHeld++
+        const isLoaded = await this.loadRows(replica, located)
+        // A stale read is otherwise served at once, and so in order. It must not overtake one that waits for the disk.
+        if (isLoaded) await ticket?.hold()
+        this.staleReadsHeld--
+        if (!isLoaded) return notSent(slowDiskError(located.shard))
+      }
       const outcome =
         ticket === null || command.access !== 'read' || call.read === 'stale'
           ? await this.runWithRetries(located, ticket)
@@ -186,6 +204,20 @@ export class ShardCalls {
     } finally {
       ticket?.leave()
     }
+  }
+
+  /** Resolves with false if the call's deadline comes first. */
+  private loadRows(replica: Replica, { command, args, call, deadline }: LocatedCall): Promise<boolean> {
+    const { clock, host } = this.options
+    return new Promise(resolve => {
+      let cancel = () => {}
+      const isLoading = host.prefetcher.read(replica, { command, args, database: call.database }, () => {
+        cancel()
+        resolve(true)
+      })
+      if (isLoading) cancel = clock.after(Math.max(0, deadline - clock.now()), () => resolve(false))
+      else resolve(true)
+    })
   }
 
   private async runWithRetries(located: LocatedCall, ticket: Ticket | null): Promise<CallOutcome> {

@@ -19,7 +19,7 @@ import type { Clock } from '../../lib/clock.ts'
 import { Durations } from '../../lib/durations.ts'
 import type { Random } from '../../lib/prng.ts'
 import { shortList } from '../../lib/short-list.ts'
-import type { Disk } from '../../log/ports.ts'
+import type { Disk, LoadFile } from '../../log/ports.ts'
 import type { Entry } from '../../raft/types.ts'
 import type { JournalRecord, ReplicaRecovery } from '../../shard/ports.ts'
 import { isNoSpace } from '../no-space.ts'
@@ -37,6 +37,7 @@ import { JournalCache } from './journal-cache.ts'
 import { Copier, type Overflow, overflowOf, type Relocation } from './journal-copies.ts'
 import { SegmentReferences, segmentKey } from './journal-index.ts'
 import { isStoredAt, type ReplicaLog, ReplicaLogs } from './journal-log.ts'
+import { JournalPrefetch } from './journal-prefetch.ts'
 import { type Damage, type Recovered, recoverJournal } from './journal-recovery.ts'
 import { eraseFrame, rewriteFrame, type Segment, SegmentFiles } from './journal-segments.ts'
 
@@ -68,6 +69,8 @@ export interface JournalOptions {
   readonly budgetBytes?: number
   /** The size limit of the cache of recent entries. */
   readonly cacheBytes?: number
+  /** If absent, all entries count as loaded. */
+  readonly load?: LoadFile | undefined
   /** Called each time a write fails on a full disk and will be retried. */
   readonly onNoSpace?: (error: Error) => void
 }
@@ -126,6 +129,7 @@ export class Journal {
   private readonly pins: SegmentReferences
   private readonly cache: JournalCache
   private readonly copier: Copier
+  private readonly prefetch: JournalPrefetch | null
   private nextSequence: number
   private previousCrc: number
   /** True if the last frame issued is an empty seal, which proves that all earlier frames were synced. */
@@ -164,6 +168,7 @@ export class Journal {
     this.pins = logs.pins
     this.cache = logs.cache
     this.copier = new Copier(logs.pins)
+    this.prefetch = options.load === undefined ? null : new JournalPrefetch(files, options.load)
     this.journalId = recovered?.journalId ?? 1 + options.random.below(2 ** 53 - 1)
     this.logs = logs
     this.nextSequence = recovered?.nextSequence ?? 1
@@ -283,6 +288,17 @@ export class Journal {
     let bytes = log.index.lengthAt(from)
     while (end < to && bytes + log.index.lengthAt(end) <= bytesMax) bytes += log.index.lengthAt(end++)
     return this.read(log, from, end)
+  }
+
+  /**
+   * Returns the index, from `from` to `to`, before which `entries` would not wait for the disk. If that is not `to`, the
+   * entries there are being loaded, and `onLoaded` follows.
+   */
+  loadedEnd(replica: number, from: number, to: number, bytesMax: number, onLoaded: () => void): number {
+    const log = this.logs.get(replica)
+    return log === undefined || this.prefetch === null
+      ? to
+      : this.prefetch.loadedEnd(log, from, to, bytesMax, onLoaded)
   }
 
   /** Evicts entries up to `index` from the cache. They must be durable, and are unlikely to be read again. */

@@ -11,7 +11,7 @@ import { type Packed, PackedWalk } from '../../lib/packed.ts'
 import type { Random } from '../../lib/prng.ts'
 import { Slices } from '../../lib/slices.ts'
 import type { MapFile } from '../../log/mapped-file.ts'
-import type { Disk } from '../../log/ports.ts'
+import type { Disk, HasFile } from '../../log/ports.ts'
 import { overheadBytes, RecordBlock, recordHeaderBytes } from '../../log/record-block.ts'
 import { SegmentedLog } from '../../log/segmented-log.ts'
 import type { WarmSegments } from '../../log/warm-segments.ts'
@@ -186,6 +186,11 @@ export class RecordLogs implements RecordStore {
     const result = this.readable(log, () => found.segments!.range(from, Math.min(to, written), bytesMax))
     assert(result.kind === 'records', `${this.directory}/${log}: read at ${from}, before its start`)
     return { from: result.from, to: result.to, items: result.records }
+  }
+
+  /** Passes the parts of the files that `read` would need to `hasFile`. */
+  check(log: string, from: number, to: number, bytesMax: number, hasFile: HasFile): void {
+    this.logs.get(log)?.segments?.checkRange(from, to, bytesMax, hasFile)
   }
 
   seek(log: string, timestampMs: number): number {

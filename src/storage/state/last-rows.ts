@@ -25,6 +25,12 @@ export class LastRows {
     this.gaps.clear()
   }
 
+  /** The key before which `isEmpty` would have to look for a row of the base, or null if it would not look. */
+  unknownEnd(key: string): string | null {
+    const namespace = namespaceOf(key)
+    return this.gaps.has(namespace) ? null : endOfNamespace(namespace)
+  }
+
   /** True if the base is known to have no row in [from, to), or no row `from` if `to` is omitted. */
   isEmpty(from: string, to = from): boolean {
     const namespace = namespaceOf(from)

@@ -10,6 +10,8 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { deferred } from '../../lib/deferred.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { FileDisk } from '../../log/file-disk.ts'
+import { FileLoader } from '../../log/file-loader.ts'
+import { libc } from '../../log/libc.ts'
 import { heapMapper, memoryMapper } from '../../log/mapped-file.ts'
 import { WarmSegments } from '../../log/warm-segments.ts'
 import type { CheckpointMeta, Snapshot, SnapshotManifest, SnapshotPart } from '../../shard/ports.ts'
@@ -22,6 +24,7 @@ import {
 } from '../records/record-logs.ts'
 import { filesOfLog } from '../records/record-reuse.ts'
 import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
+import { LmdbCache } from './lmdb-cache.ts'
 import {
   checkedValue,
   databaseNames,
@@ -46,7 +49,13 @@ import { type Handle, inChunks, readChunk } from './row-ranges.ts'
 import { FileSnapshot } from './snapshot-files.ts'
 import { partBytesDefault } from './snapshot-format.ts'
 import { type LocalRecords, StagedFiles } from './staged-files.ts'
-import { type BaseStaged, firstGeneration, LayeredStateStore, type StateBase } from './state.ts'
+import {
+  type BaseStaged,
+  type BeforeChunk,
+  firstGeneration,
+  LayeredStateStore,
+  type StateBase,
+} from './state.ts'
 import type { RepackJob } from './state-repack.ts'
 import type { PunchResult, StateUsage } from './state-space.ts'
 import { type Environment, StateWorker } from './state-worker-port.ts'
@@ -79,6 +88,8 @@ export interface LmdbStateOptions {
   readonly streamSegmentBytes?: number
   /** The memory for the key indexes of all replicas (key-index.ts). */
   readonly keyIndexBytesMax?: number
+  /** Lets others share the store's loader. The store closes it. */
+  readonly loader?: FileLoader
 }
 
 /** Rows are packed for the worker in slices of this size, one per turn of the event loop. */
@@ -96,6 +107,8 @@ class LmdbBase implements StateBase {
   failure: Error | null = null
   readonly recordContext: RecordContext
   readonly environment: Environment
+  private readonly loader: FileLoader
+  readonly cache: LmdbCache | null
   private readonly baseDir: string
   private isClosing = false
   private repacking: RepackJob | null = null
@@ -154,6 +167,7 @@ class LmdbBase implements StateBase {
       if (name.startsWith(gonePrefix)) this.removeLater(join(this.staging, name))
     const disk = new FileDisk(options.directory)
     this.baseDir = options.directory
+    this.loader = options.loader ?? new FileLoader()
     this.recordContext = {
       disk,
       map: memoryMapper(options.directory, heapMapper(disk)),
@@ -180,6 +194,7 @@ class LmdbBase implements StateBase {
     this.directory = openRows(this.root, directoryName)
     const leftovers = this.openAll()
     this.marks.set(reading.nothing)
+    this.cache = libc() === null ? null : new LmdbCache(options.directory, this.loader, id => this.nameOf(id))
     this.swept = leftovers ? this.sweep(null) : Promise.resolve()
     for (const name of readdirSync(this.snapshots)) this.removeLater(join(this.snapshots, name))
   }
@@ -223,6 +238,11 @@ class LmdbBase implements StateBase {
     this.generations.set(replica, Math.max(generation, this.generations.get(replica) ?? 0))
   }
 
+  private nameOf(replica: number): string | null {
+    const handle = this.handles.get(replica)
+    return handle === undefined || this.broken.has(replica) ? null : rowsName(replica, handle.generation)
+  }
+
   private fail(why: string): Error {
     this.failure ??= new RoundhouseError('STORAGE_FAILED', { what: 'state', why })
     return this.failure
@@ -240,6 +260,7 @@ class LmdbBase implements StateBase {
     // Reads share a transaction until it is reset, and only a new one is sure to see the last commit.
     this.root.resetReadTxn()
     this.lastRead = null
+    this.cache?.forget(replica)
     const bytes = this.directory.get(directoryKey(replica))
     if (bytes === undefined || isAbandoned(bytes)) return null
     return this.noticing(replica, () => {
@@ -275,7 +296,12 @@ class LmdbBase implements StateBase {
    * read transaction outlives a turn, which would block page reuse. A checkpoint may commit between chunks. That is
    * invisible, because the frozen layer above holds the same rows.
    */
-  range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]> {
+  range(
+    replica: number,
+    from: string,
+    to: string,
+    beforeChunk?: BeforeChunk,
+  ): Iterable<readonly [string, Bytes]> {
     const handle = this.handles.get(replica)
     if (handle === undefined) return []
     return inChunks(from, to, (start, end, limit) => {
@@ -284,6 +310,7 @@ class LmdbBase implements StateBase {
         () => `replica ${replica}: its rows were replaced during an iteration`,
       )
       this.assertReadable(replica)
+      beforeChunk?.(start, end, limit)
       return this.noticing(replica, () => readChunk(replica, handle, start, end, limit))
     })
   }
@@ -366,6 +393,7 @@ class LmdbBase implements StateBase {
     await this.ready()
     try {
       const rest = await this.writer.request<RepackJob | 'blocked' | null>({ ...job, kind: 'repack' })
+      this.cache?.forget(job.replica)
       this.repacking = rest === 'blocked' ? job : rest
       return rest !== 'blocked'
     } catch (error) {
@@ -451,7 +479,12 @@ class LmdbBase implements StateBase {
     })
     const { index, term, configuration } = copied.record
     const manifest = { id, index, term, configuration, parts: [...copied.parts, ...linked] }
-    return new FileSnapshot(manifest, directory, () => this.removeLater(directory))
+    return new FileSnapshot(
+      manifest,
+      directory,
+      () => this.removeLater(directory),
+      this.loader.filesIn(directory),
+    )
   }
 
   /** Hard-links all files first, so that they stay readable if they are unlinked, and then checksums each. */
@@ -623,6 +656,7 @@ class LmdbBase implements StateBase {
   async close(): Promise<void> {
     this.isClosing = true
     this.bulk.stopThrottling()
+    await this.loader.close()
     await this.swept
     for (const replica of [...this.inProgress.keys()]) await this.quiet(replica)
     await Promise.all([...this.tasks])
@@ -633,6 +667,7 @@ class LmdbBase implements StateBase {
       this.failure = new RoundhouseError('STORAGE_FAILED', { what: 'state', why: 'it is closed' })
     }
     await this.root.close()
+    this.cache?.close()
     this.marks.close()
   }
 

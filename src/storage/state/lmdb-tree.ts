@@ -36,11 +36,13 @@ export class TreeWalker {
   readonly pageBytes: number
   private readonly file: number
   private readonly mayRead: (page: Extent) => boolean
-  /** The page that was read last at each level of a tree. */
-  private readonly path: { number: number; readonly bytes: Buffer }[] = []
+  private readonly slots: number
+  /** Copies of the pages that were read last: `slots` of them for each level of a tree. */
+  private readonly held: ({ number: number; readonly bytes: Buffer } | undefined)[] = []
 
   /** A walk ends at a page for which `mayRead` returns false. Throws if the file has another format. */
-  constructor(file: number, mayRead: (page: Extent) => boolean = () => true) {
+  constructor(file: number, mayRead: (page: Extent) => boolean = () => true, slots = 1) {
+    this.slots = slots
     this.file = file
     this.mayRead = mayRead
     const first = Buffer.alloc(metaBytes)
@@ -54,14 +56,13 @@ export class TreeWalker {
     return { position: page * this.pageBytes, length: this.pageBytes }
   }
 
-  /** Consecutive walks share the upper pages, until this is called. */
+  /** Walks share the pages that they have read, until this is called. */
   forgetPages(): void {
-    for (const held of this.path) held.number = -1
+    for (const held of this.held) if (held !== undefined) held.number = -1
   }
 
-  /** Returns a database as of the last commit. Null if it is missing, or if a page may not be read. */
+  /** Returns a database as of the last commit, or as of the pages that are held. Null if it is missing, or if a page may not be read. */
   find(name: string): Tree | null {
-    this.forgetPages()
     const [first, second] = [0, 1].map(number => {
       const page = this.read(number, number)
       return page && metaIn(page)
@@ -133,10 +134,12 @@ export class TreeWalker {
 
   /** The bytes are valid until the next read at that level. */
   private read(number: number, level: number): Buffer | null {
-    if (level < 0 || level >= depthMax) throw new Error('a tree has an invalid depth')
-    const { pageBytes, path } = this
-    while (path.length <= level) path.push({ number: -1, bytes: Buffer.alloc(pageBytes) })
-    const held = path[level]!
+    if (level < 0 || level >= depthMax || number < 0) throw new Error('a tree is damaged')
+    const { pageBytes, slots } = this
+    const slot = level * slots + (number % slots)
+    while (this.held.length <= slot) this.held.push(undefined)
+    this.held[slot] ??= { number: -1, bytes: Buffer.allocUnsafeSlow(pageBytes) }
+    const held = this.held[slot]
     if (held.number === number) return held.bytes
     if (!this.mayRead(this.extentOf(number))) return null
     held.number = -1

@@ -6,7 +6,7 @@ import { keyBytesMax } from './row-codec.ts'
 /** The size of a range's first chunk. Most ranges are short, so chunks start small and grow to the limits below. */
 const rangeRowsFirst = 16
 const rangeRowsMax = 512
-const rangeBytesMax = 256 * 1024
+export const rangeBytesMax = 256 * 1024
 
 /** One generation of a replica's rows. */
 export interface Handle {

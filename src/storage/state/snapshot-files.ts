@@ -3,7 +3,9 @@ import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { deferred } from '../../lib/deferred.ts'
 import { disposable } from '../../lib/disposable.ts'
+import type { LoadFile } from '../../log/ports.ts'
 import type { Snapshot, SnapshotManifest } from '../../shard/ports.ts'
 
 /** A checkpoint copied to files (snapshots/<id>/<part>), readable by position until it is released. */
@@ -11,13 +13,26 @@ export class FileSnapshot implements Snapshot {
   readonly manifest: SnapshotManifest
   private readonly directory: string
   private readonly remove: () => void
+  private readonly loadFile: LoadFile
   private readonly files = new Map<string, number>()
   private released = false
 
-  constructor(manifest: SnapshotManifest, directory: string, remove: () => void) {
+  constructor(
+    manifest: SnapshotManifest,
+    directory: string,
+    remove: () => void,
+    loadFile: LoadFile = () => false,
+  ) {
+    this.loadFile = loadFile
     this.manifest = manifest
     this.directory = directory
     this.remove = remove
+  }
+
+  load(part: string, position: number, length: number): Promise<void> | null {
+    if (!this.manifest.parts.some(({ name }) => name === part)) return null
+    const { promise, resolve } = deferred<void>()
+    return this.loadFile(part, { position, length }, resolve) ? promise : null
   }
 
   /** Reads up to `length` bytes. Part names come from peers, so an unknown one throws NO_SUCH_TRANSFER. */

@@ -10,6 +10,7 @@ import type {
   CheckpointMeta,
   ImageStore,
   ReplicaState,
+  RowProbe,
   RowsDigest,
   Snapshot,
   SnapshotManifest,
@@ -32,6 +33,7 @@ import { headersEndOf, type IndexBudget, isHeaderRow, KeyIndex, keyIndexLimits, 
 import { LastRows } from './last-rows.ts'
 import { LongRows } from './long-rows.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
+import { type BaseCache, ProbedRows, probeEnded } from './probed-rows.ts'
 import { keyBytesMax } from './row-codec.ts'
 
 /**
@@ -45,10 +47,15 @@ import { keyBytesMax } from './row-codec.ts'
  * index. A read in an older transaction would otherwise find the rows in neither layer.
  */
 
+/** Called before a range reads up to `rowsMax` further rows of [from, to). */
+export type BeforeChunk = (from: string, to: string, rowsMax: number) => void
+
 /** The durable layer below the memtables of a node. */
 export interface StateBase {
   /** The location of record logs, or null if this base does not support them. */
   readonly recordContext: RecordContext | null
+  /** Null if the base cannot tell which reads would wait for a disk. */
+  readonly cache: BaseCache | null
   /** Set after a failed commit. All later calls fail with it. */
   readonly failure: Error | null
   replicas(): readonly number[]
@@ -56,7 +63,12 @@ export interface StateBase {
   record(replica: number): CheckpointRecord | null
   /** See `RowStore.get` for `isHeaderOnly`. */
   get(replica: number, key: string, isHeaderOnly?: boolean): Bytes | undefined
-  range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]>
+  range(
+    replica: number,
+    from: string,
+    to: string,
+    beforeChunk?: BeforeChunk,
+  ): Iterable<readonly [string, Bytes]>
   /** The key of the last row before `end`, or '' if there is none. If that row is corrupt, it returns `end`. */
   lastBefore(replica: number, end: string): string
   /** The space that the replica's checkpointed rows take. */
@@ -203,8 +215,8 @@ class LayeredState implements ReplicaState {
     const shape = this.keys.shapeOf(key)
     if (shape === shapes.plain) return plainStandIn
     if (shape === shapes.missing) return undefined
-    // The scan comes first, because it would invalidate a header-only read.
-    if (this.lookupsUntilScan <= 0) this.scanKeys()
+    // The scan comes first, because it would invalidate a header-only read. No rehearsal has loaded its rows.
+    if (this.lookupsUntilScan <= 0 && !this.isCold('write')) this.scanKeys()
     const found = this.get(key, true)
     if (found === undefined) this.lookupsUntilScan--
     return found
@@ -283,10 +295,58 @@ class LayeredState implements ReplicaState {
   }
 
   range(from: string, to: string): Iterable<readonly [string, Bytes]> {
+    return this.mergedRange(from, to)
+  }
+
+  private mergedRange(
+    from: string,
+    to: string,
+    beforeChunk?: BeforeChunk,
+  ): Iterable<readonly [string, Bytes]> {
     if (from >= to) return []
-    const base = this.isBeyondBase(from, to) ? [] : this.base.range(this.replica, from, to)
+    const base = this.isBeyondBase(from, to) ? [] : this.base.range(this.replica, from, to, beforeChunk)
     const above = [this.memtable, this.frozen].filter(layer => layer?.touches(from, to) === true)
     return above.length === 0 ? base : mergeLayers([...above.map(layer => layer!.range(from, to)), base])
+  }
+
+  isCold(access: 'read' | 'write'): boolean {
+    return this.base.cache?.isCold(access) === true
+  }
+
+  probe(): RowProbe | null {
+    const { cache } = this.base
+    return cache?.isAvailable === true && !this.destroyed ? new ProbedRows(this, cache) : null
+  }
+
+  getIfCached(cache: BaseCache, key: string, isHeaderOnly: boolean, isReplaced: boolean): Bytes | undefined {
+    if (this.memtable.get(key) !== undefined || this.frozen?.get(key) !== undefined) return this.get(key)
+    const shape = isHeaderRow(key) ? this.keys.shapeOf(key) : shapes.unknown
+    if (isReplaced && shape === shapes.plain) return plainStandIn
+    if (shape === shapes.missing) {
+      // The real read must not bypass the index.
+      this.hits = 0
+      return undefined
+    }
+    const hasLastRow = this.hasLastRow(cache, key)
+    if (hasLastRow && this.isBeyondBase(key)) return undefined
+    return cache.hasRow(this.replica, key) && hasLastRow ? this.get(key, isHeaderOnly) : undefined
+  }
+
+  rangeIfCached(cache: BaseCache, from: string, to: string): Iterable<readonly [string, Bytes]> {
+    if (!this.hasLastRow(cache, from)) throw probeEnded
+    return this.mergedRange(from, to, (start, end, rowsMax) => {
+      if (!cache.hasRange(this.replica, start, end, rowsMax)) throw probeEnded
+    })
+  }
+
+  /** Whether `isBeyondBase` can run without waiting for the disk. */
+  private hasLastRow(cache: BaseCache, key: string): boolean {
+    const end = this.record === null ? null : this.lastRows.unknownEnd(key)
+    return end === null || cache.hasRow(this.replica, end)
+  }
+
+  checkRecords(cache: BaseCache, log: string, from: number, to: number, bytesMax: number): void {
+    this.recordLogs.check(log, from, to, bytesMax, cache.hasFile)
   }
 
   checkpoint(meta: CheckpointMeta): Promise<void> {

@@ -92,6 +92,8 @@ export interface Measured {
   readonly syncs: Durations
   readonly applies: Durations
   readonly checkpoints: Durations
+  /** How long calls waited for data that was not in memory, by kind. */
+  readonly coldWaits: Durations
   /** Durations by snapshot step. */
   readonly snapshots: Durations
   /** Latencies of Kafka requests by API. The Kafka protocol records them here. */

@@ -13,6 +13,8 @@ export const keyAndValueBytes = keyBytes + valueBytes
 const batchKeys = 500
 const okBytes = '+OK\r\n'.length
 
+export const keyOf = (i: number) => `user:${(Math.imul(i, 0x9e3779b1) >>> 0).toString(16).padStart(8, '0')}`
+
 export const portOf = ({ nodes }: OwnCluster) => Number(nodes[0]!.address.split(':')[1])
 
 /** Lets `fill` write to a new node, stops the node, and moves its data directory to `path`. */
@@ -35,7 +37,7 @@ export async function loadKeys({ print, signal }: Context, port: number, keys: n
     for (let i = 0; i < keys; ) {
       let text = ''
       for (const end = Math.min(keys, i + batchKeys); i < end; i++) {
-        const key = `user:${(Math.imul(i, 0x9e3779b1) >>> 0).toString(16).padStart(8, '0')}`
+        const key = keyOf(i)
         const at = (i * 7_919) % (pool.length - valueBytes)
         text += `*3\r\n$3\r\nSET\r\n$${keyBytes}\r\n${key}\r\n$${valueBytes}\r\n${pool.slice(at, at + valueBytes)}\r\n`
       }

@@ -12,6 +12,7 @@ import { parseDuration, parseSize } from '../../../src/lib/units.ts'
 import { programPath } from '../../lib/cluster-program.ts'
 import { areas } from './areas.ts'
 import { backup } from './backups.ts'
+import { cold, coldParts } from './cold.ts'
 import { disk } from './disk.ts'
 import { freeBytes, shortage, sparedBytes } from './disk-space.ts'
 import { etcd, failover } from './etcd.ts'
@@ -65,6 +66,7 @@ const suites: readonly Suite[] = [
     areas,
     backup,
     large,
+    cold,
   ],
 ]
 const groups: Readonly<Record<string, readonly Suite[]>> = {
@@ -102,6 +104,9 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --large-from DIR,DIR          copies these data directories of a stopped single node instead of loading keys
   --large-rows ${largeRows.join(',')}
                                 its measurements; latency uses --move-rate and --move-quiet, and peer adds Redis or cp
+  --cold-keys 500000,5000000    keys in the cold suite, or --cold-from DIR,DIR as above; --cold-parts writes,reads. Reads use
+                                the last, with --cold-memory 256MiB and --cold-iops 3000. --baseline PATH runs that build instead
+  --cold-image node:22-slim     a Docker image with Node.js, which must already be pulled
   --queue-parts rate,rate-sharded,failover,failover-redis
                                 parts of the queues suite; failover-sharded adds failovers in database 0
   --queue-duration 4s           duration of each of the --rounds runs for a rate; --queue-jobs 10000 in the failover parts
@@ -113,6 +118,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
 The areas, queues, large, redis and floor suites need redis-server in PATH, and the last two also need redis-benchmark.
 The etcd, failover and backup
 suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
+The cold suite needs Docker on Linux, and root to read the container's counters.
 The nats suite needs nats-server 2.10 or later.
 Run benchmarks on an otherwise idle machine.
 `
@@ -161,6 +167,12 @@ const { values: flags, positionals } = parseArgs({
     'large-records': { type: 'string', default: '5GiB' },
     'large-rows': { type: 'string', default: largeRows.join(',') },
     'large-memory': { type: 'string', default: '512MiB' },
+    'cold-keys': { type: 'string', default: '500000,5000000' },
+    'cold-from': { type: 'string', default: '' },
+    'cold-parts': { type: 'string', default: coldParts.join(',') },
+    'cold-image': { type: 'string', default: 'node:22-slim' },
+    'cold-memory': { type: 'string', default: '256MiB' },
+    'cold-iops': { type: 'string', default: '3000' },
     'kafka-parts': { type: 'string', default: kafkaParts.join(',') },
     baseline: { type: 'string', default: '' },
     limit: { type: 'string', default: '' },
@@ -224,6 +236,12 @@ function optionsOf(): SuiteOptions {
     largeRecordBytes: one('large-records', size, 0),
     largeRows: flags['large-rows'].split(','),
     largeMemory: flags['large-memory'],
+    coldKeys: flags['cold-from'] === '' ? list('cold-keys') : [],
+    coldFrom: flags['cold-from'] === '' ? [] : flags['cold-from'].split(',').map(path => resolve(path)),
+    coldParts: flags['cold-parts'].split(','),
+    coldImage: flags['cold-image'],
+    coldMemoryBytes: one('cold-memory', size),
+    coldReadsPerSecond: one('cold-iops'),
     queueParts: flags['queue-parts'].split(','),
     queueMs: one('queue-duration', parseDuration),
     queueJobs: one('queue-jobs', integer, 10),
@@ -248,6 +266,10 @@ async function main(): Promise<number> {
     violations.push(`--large-rows: expected ${largeRows.join(', ')}, got ${JSON.stringify(row)}`)
   for (const path of options.largeFrom.filter(path => !existsSync(join(path, 'node.json'))))
     violations.push(`--large-from: ${path} is not a data directory`)
+  for (const part of options.coldParts.filter(part => !coldParts.includes(part)))
+    violations.push(`--cold-parts: expected ${coldParts.join(', ')}, got ${JSON.stringify(part)}`)
+  for (const path of options.coldFrom.filter(path => !existsSync(join(path, 'node.json'))))
+    violations.push(`--cold-from: ${path} is not a data directory`)
   const givenLimitMs = flags.limit === '' ? null : one('limit', parseDuration)
   const given = isForPage && positionals.length > 1 ? positionals.slice(1) : positionals
   const named = given.length === 0 ? ['quick'] : given

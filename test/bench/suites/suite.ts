@@ -67,6 +67,14 @@ export interface SuiteOptions {
   readonly largeRows: readonly string[]
   /** The nodes' `--memory`, or "none". */
   readonly largeMemory: string
+  /** Like `largeKeys` and `largeFrom`, for the cold suite. It measures reads on the last. */
+  readonly coldKeys: readonly number[]
+  readonly coldFrom: readonly string[]
+  readonly coldParts: readonly string[]
+  /** The container's image, which has Node.js, and its limits. */
+  readonly coldImage: string
+  readonly coldMemoryBytes: number
+  readonly coldReadsPerSecond: number
   /** The parts of the queues suite to run. */
   readonly queueParts: readonly string[]
   /** Duration of each run that measures jobs per second. */

@@ -25,6 +25,7 @@ import {
 import { filesOfLog, reuseRecords, type SourceFiles } from '../../../src/storage/records/record-reuse.ts'
 import type { CheckpointRecord } from '../../../src/storage/state/checkpoint-record.ts'
 import { compareKeys, type Memtable } from '../../../src/storage/state/memtable.ts'
+import type { BaseCache } from '../../../src/storage/state/probed-rows.ts'
 import { RowDigest, rowChecksum, unpackRows } from '../../../src/storage/state/row-codec.ts'
 import {
   isRowsPart,
@@ -37,6 +38,7 @@ import { StagingProgress } from '../../../src/storage/state/staging.ts'
 import {
   type BaseLoad,
   type BaseStaged,
+  type BeforeChunk,
   firstGeneration,
   LayeredStateStore,
   type StateBase,
@@ -81,6 +83,8 @@ export interface MemoryStateOptions {
   readonly keyIndexBytesMax?: number
   /** Where record logs are stored, if anywhere. The caller simulates crashes of that disk. */
   readonly recordContext?: RecordContext
+  /** By default, all data is in memory. */
+  readonly cache?: BaseCache | undefined
   /** Called before a transaction becomes durable. False means that the disk is full. By default it never is. */
   readonly hasCapacity?: () => boolean
 }
@@ -92,6 +96,7 @@ interface Step {
 
 class MemoryBase implements StateBase {
   failure: Error | null = null
+  readonly cache: BaseCache | null
   readonly recordContext: RecordContext | null
   private readonly stateDisk: MemoryDisk
   private readonly schedule: (run: () => void) => void
@@ -104,6 +109,7 @@ class MemoryBase implements StateBase {
 
   constructor(options: MemoryStateOptions) {
     this.stateDisk = options.stateDisk
+    this.cache = options.cache ?? null
     this.schedule = options.schedule
     this.transfer = options.transfer
     this.random = options.random
@@ -124,7 +130,13 @@ class MemoryBase implements StateBase {
     return this.stateDisk.tables.get(replica)?.rows.get(key)
   }
 
-  *range(replica: number, from: string, to: string): Generator<readonly [string, Bytes]> {
+  *range(
+    replica: number,
+    from: string,
+    to: string,
+    beforeChunk?: BeforeChunk,
+  ): Generator<readonly [string, Bytes]> {
+    beforeChunk?.(from, to, Number.POSITIVE_INFINITY)
     const rows = this.stateDisk.tables.get(replica)?.rows
     if (rows === undefined) return
     for (const row of rows.entries(from)) {

@@ -34,6 +34,7 @@ describe('GET /metrics', () => {
         release: '1.2.3',
         applies: new Durations(),
         checkpoints: new Durations(),
+        coldWaits: new Durations(),
         kafkaRequests: new Durations(),
         proposalFailures: new Map([['outcome_unknown', 1]]),
       },
