@@ -5,14 +5,14 @@
  * to or from the block.
  */
 import type { DatabaseOptions } from 'lmdb'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import { crc32OfView } from '../../lib/crc.ts'
 import { checksumBytes, type Root } from './lmdb-env.ts'
 import { ReadAhead } from './read-ahead.ts'
 import { headBytes, keyBytesMax, type RowDigest } from './row-codec.ts'
 import { blockBytes } from './snapshot-format.ts'
 
-type Transaction = ReturnType<Root['useReadTransaction']>
+export type Transaction = ReturnType<Root['useReadTransaction']>
 type Fail = (what: string) => Error
 
 /** Whether the row's `checksum` is the `rowChecksum` of its key and value. */
@@ -25,14 +25,72 @@ function viewOf(bytes: Bytes): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
-/** Reads a database in key order. */
-export class BlockReader {
-  private readonly rows: ReturnType<Root['openDB']>
+/** The start of a builder's buffer that its source may use freely. It holds LMDB's largest page. */
+export const scratchBytes = 64 * 1024
+
+export interface BlockTarget {
+  readonly salt: number
+  readonly digest: RowDigest
+  readonly fail: Fail
+  /** Receives blocks of whole rows. They are valid only during the call. */
+  readonly visit: (block: Bytes) => void
+}
+
+/** Verifies the stored rows of a scan in key order, adds them to a digest, and packs them into blocks. */
+export class BlockBuilder {
+  bytes = Buffer.allocUnsafeSlow(scratchBytes + 2 * blockBytes)
+  view = viewOf(this.bytes)
+  /** Where the source must write the next row's key, followed by its stored value. */
+  keyAt = scratchBytes + headBytes
+  readonly fail: Fail
+  private readonly target: BlockTarget
   private readonly ahead: ReadAhead
-  private block = new Uint8Array(2 * blockBytes)
-  private view = viewOf(this.block)
-  /** The row that is being read starts at `length`. */
-  private length = 0
+
+  constructor(root: Root, name: string, target: BlockTarget) {
+    this.target = target
+    this.fail = target.fail
+    this.ahead = new ReadAhead(root, name)
+    this.ahead.scan('')
+  }
+
+  /** Returns `bytes`, grown to at least `end`. */
+  reserve(end: number): Buffer {
+    if (end > this.bytes.length) {
+      this.bytes = Buffer.concat([this.bytes], end)
+      this.view = viewOf(this.bytes)
+    }
+    return this.bytes
+  }
+
+  add(keyEnd: number, end: number): void {
+    const { bytes, view, keyAt, target } = this
+    const isWellFormed = keyEnd - keyAt <= keyBytesMax && end - keyEnd >= checksumBytes
+    const checksum = isWellFormed ? (view.getUint32(keyEnd, true) ^ target.salt) >>> 0 : 0
+    if (!isWellFormed || !isIntact(view, keyAt, keyEnd, end, checksum)) {
+      const key = bytes.toString('latin1', keyAt, Math.min(keyEnd, keyAt + 64))
+      throw this.fail(`row ${JSON.stringify(keyEnd - keyAt > 64 ? `${key}…` : key)}`)
+    }
+    view.setUint32(keyAt - headBytes, keyEnd - keyAt, true)
+    view.setUint32(keyAt - headBytes + 4, end - keyEnd - checksumBytes, true)
+    view.setUint32(keyEnd, checksum, true)
+    target.digest.add(checksum)
+    this.keyAt = end + headBytes
+    if (end - scratchBytes < blockBytes) return
+    this.ahead.scan(bytes.toString('latin1', keyAt, keyEnd))
+    this.flush()
+  }
+
+  flush(): void {
+    const end = this.keyAt - headBytes
+    this.keyAt = scratchBytes + headBytes
+    if (end > scratchBytes) this.target.visit(this.bytes.subarray(scratchBytes, end))
+  }
+}
+
+/** Reads a database through LMDB's cursor, as the node's other reads do. page-rows.ts is faster. */
+export class RowCursor {
+  private readonly rows: ReturnType<Root['openDB']>
+  private blocks: BlockBuilder | null = null
   private keyEnd = 0
   private end = 0
 
@@ -48,57 +106,25 @@ export class BlockReader {
       decode: (source: Bytes, size: number) => this.takeValue(source, size),
     }
     this.rows = root.openDB(name, { keyEncoder, encoder, cache: false } as DatabaseOptions)
-    this.ahead = new ReadAhead(root, name)
   }
 
-  /** Verifies each row, adds it to `digest`, and passes blocks of whole rows to `visit`. They are valid only during the call. */
-  read(
-    transaction: Transaction,
-    salt: number,
-    digest: RowDigest,
-    fail: Fail,
-    visit: (block: Bytes) => void,
-  ): void {
-    this.ahead.scan('')
-    for (const _ of this.rows.getRange({ start: 0, transaction })) {
-      const { view, length, keyEnd, end } = this
-      const keyAt = length + headBytes
-      const isWellFormed = keyEnd - keyAt <= keyBytesMax && end - keyEnd >= checksumBytes
-      const checksum = isWellFormed ? (view.getUint32(keyEnd, true) ^ salt) >>> 0 : 0
-      if (!isWellFormed || !isIntact(view, keyAt, keyEnd, end, checksum)) {
-        const key = Buffer.from(this.block.subarray(keyAt, Math.min(keyEnd, keyAt + 64))).toString('latin1')
-        throw fail(`row ${JSON.stringify(keyEnd - keyAt > 64 ? `${key}…` : key)}`)
-      }
-      view.setUint32(length, keyEnd - keyAt, true)
-      view.setUint32(length + 4, end - keyEnd - checksumBytes, true)
-      view.setUint32(keyEnd, checksum, true)
-      digest.add(checksum)
-      this.length = end < blockBytes ? end : 0
-      if (end < blockBytes) continue
-      this.ahead.scan(toLatin1(this.block.subarray(keyAt, keyEnd)))
-      visit(this.block.subarray(0, end))
-    }
-    if (this.length > 0) visit(this.block.subarray(0, this.length))
+  copy(transaction: Transaction, blocks: BlockBuilder): void {
+    this.blocks = blocks
+    for (const _ of this.rows.getRange({ start: 0, transaction })) blocks.add(this.keyEnd, this.end)
   }
 
   /** A row starts in the first half of the block, and lmdb-js rejects a key of more than 20,000 bytes, so the key fits. */
   private takeKey(source: Bytes, from: number, to: number): number {
-    const { block } = this
-    let at = this.length + headBytes
-    for (let i = from; i < to; i++) block[at++] = source[i]!
+    const { bytes, keyAt } = this.blocks!
+    let at = keyAt
+    for (let i = from; i < to; i++) bytes[at++] = source[i]!
     this.keyEnd = at
     return 0
   }
 
   private takeValue(source: Bytes, size: number): void {
     this.end = this.keyEnd + size
-    if (this.end > this.block.length) {
-      const grown = new Uint8Array(this.end)
-      grown.set(this.block)
-      this.block = grown
-      this.view = viewOf(grown)
-    }
-    this.block.set(new Uint8Array(source.buffer, source.byteOffset, size), this.keyEnd)
+    this.blocks!.reserve(this.end).set(new Uint8Array(source.buffer, source.byteOffset, size), this.keyEnd)
   }
 }
 

@@ -60,12 +60,13 @@ for (const replica of task.replicas) {
     generation = generationOf(replica)
     if (generation !== null) {
       const partitions = new Map<string, Uint8Array>()
-      readCheckpoint(root, directory, replica, () => block => {
+      const visit = (block: Uint8Array) => {
         for (const { key, value } of unpackRows(block, what => new Error(what))) {
           bytes += key.length + value.length
           if (key.startsWith(prefixes.partition)) partitions.set(key, Uint8Array.from(value))
         }
-      })
+      }
+      readCheckpoint(root, directory, replica, () => visit, 'cursor')
       const baseDir = generationDirectory(replica, generation)
       for (const [row, value] of partitions)
         bytes += scrubRecords(disk, baseDir, row, value, () => rowNow(replica, row))

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
-import { rmSync } from 'node:fs'
+import { closeSync, openSync, readFileSync, rmSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import fc from 'fast-check'
+import { Prng } from '../../../src/lib/prng.ts'
 import { checkedValue, openEnvironment, openRows } from '../../../src/storage/state/lmdb-env.ts'
-import { BlockAppender, BlockReader } from '../../../src/storage/state/row-blocks.ts'
+import { copyPages } from '../../../src/storage/state/page-rows.ts'
+import { BlockAppender, BlockBuilder, RowCursor } from '../../../src/storage/state/row-blocks.ts'
 import { keyBytesMax, packedBytes, packRow, RowDigest } from '../../../src/storage/state/row-codec.ts'
 import { temporaryDirectory } from '../../lib/cluster-node.ts'
 
@@ -12,7 +15,7 @@ type Row = readonly [key: string, value: Uint8Array | null]
 const directory = temporaryDirectory()
 const root = openEnvironment(directory, 1_000, false, true)
 const salt = 0x8765_4321
-const fail = (what: string) => new Error(what)
+const fail = (what: string) => Object.assign(new Error(what), { isReported: true })
 let databases = 0
 
 function pack(rows: readonly Row[]): Buffer {
@@ -27,13 +30,24 @@ function load(block: Buffer): { readonly name: string; readonly digest: RowDiges
   return { name, digest }
 }
 
-function read(name: string): { readonly packed: Buffer; readonly digest: RowDigest } {
-  const [reader, digest] = [new BlockReader(root, name), new RowDigest()]
+const sources = ['pages', 'cursor'] as const
+
+function read(
+  name: string,
+  source: (typeof sources)[number],
+  meanwhile = () => {},
+): { readonly packed: Buffer; readonly digest: RowDigest } {
+  const [cursor, digest] = [new RowCursor(root, name), new RowDigest()]
   const blocks: Buffer[] = []
   root.resetReadTxn()
   const transaction = root.useReadTransaction()
   try {
-    reader.read(transaction, salt, digest, fail, block => blocks.push(Buffer.from(block)))
+    meanwhile()
+    const visit = (block: Uint8Array) => blocks.push(Buffer.from(block))
+    const builder = new BlockBuilder(root, name, { salt, digest, fail, visit })
+    if (source === 'cursor') cursor.copy(transaction, builder)
+    else assert.ok(copyPages(root, name, transaction, builder))
+    builder.flush()
   } finally {
     transaction.done()
   }
@@ -62,8 +76,8 @@ describe('blocks of rows', () => {
           const { name, digest } = load(pack(rows))
           for (const [each, value] of rows)
             assert.ok(value.equals(checkedValue(openRows(root, name).get(each)!, each, 1, salt)))
-          const found = read(name)
-          assert.ok(found.packed.equals(pack(rows)) && found.digest.equals(digest))
+          for (const found of sources.map(source => read(name, source)))
+            assert.ok(found.packed.equals(pack(rows)) && found.digest.equals(digest))
         },
       ),
     )
@@ -88,7 +102,57 @@ describe('blocks of rows', () => {
     for (const stored of [Buffer.alloc(2), Buffer.alloc(9)]) {
       const { name } = load(pack([['a', Buffer.from('1')]]))
       openRows(root, name).putSync('bad', stored)
-      assert.throws(() => read(name), /row "bad"/)
+      for (const source of sources) assert.throws(() => read(name, source), /row "bad"/)
     }
+  })
+
+  /** A tree of three levels, with some values on pages of their own. */
+  const manyRows = (marker: string) =>
+    Array.from({ length: 600 }, (_, i): Row => {
+      const key = `${marker.repeat(40)}${String(i).padStart(4, '0')}`
+      return [key, Buffer.alloc(i % 100 === 0 ? 9_000 : i % 50, i)]
+    })
+
+  it('come from the pages of their transaction, whatever is written meanwhile', () => {
+    const rows = manyRows('retained')
+    const { name } = load(pack(rows))
+    const stored = openRows(root, name)
+    const overwrite = () => {
+      for (let round = 0; round < 4; round++)
+        root.transactionSync(() => {
+          for (const [key] of rows) stored.putSync(key, Buffer.alloc(100))
+        })
+    }
+    assert.ok(read(name, 'pages', overwrite).packed.equals(pack(rows)))
+  })
+
+  it('are never misread from a damaged page', () => {
+    const rows = manyRows('damaged!')
+    const [packed, { name, digest }] = [pack(rows), load(pack(rows))]
+    const path = join(directory, 'data.mdb')
+    const [clean, file, random] = [readFileSync(path), openSync(path, 'r+'), new Prng(1)]
+    const pageBytes = clean.readUInt32LE(48)
+    const keys: number[] = []
+    const prefix = rows[0]![0].slice(0, -4)
+    for (let at = clean.indexOf(prefix); at >= 0; at = clean.indexOf(prefix, at + prefix.length))
+      keys.push(at)
+    let noticed = 0
+    for (let round = 0; round < 400; round++) {
+      // The head of a node, or that of its page.
+      const key = keys[random.below(keys.length)]!
+      const at = round % 2 === 0 ? key - 1 - random.below(8) : key - (key % pageBytes) + random.below(40)
+      writeSync(file, Uint8Array.of(clean[at]! ^ (1 << random.below(8))), 0, 1, at)
+      try {
+        const found = read(name, 'pages')
+        if (found.digest.equals(digest)) assert.ok(found.packed.equals(packed))
+        else noticed++
+      } catch (error) {
+        assert.ok('isReported' in (error as Error), error as Error)
+        noticed++
+      }
+      writeSync(file, clean, at, 1, at)
+    }
+    closeSync(file)
+    assert.ok(noticed > 200, `${noticed}`)
   })
 })
