@@ -189,7 +189,7 @@ export class Node implements Service, PeerService {
       level: () => this.controller.metadata?.level ?? 1,
       fetch: (node, request) => this.fetch(node, request),
       fetchBytesPerSecond: options.rebalanceBytesPerSecond,
-      isQuiet: () => this.view.isQuiet(),
+      yieldsToClients: () => this.view.yieldsToClients(),
       isHurried: group => this.view.isHurried(group),
       reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
       freeSpace: {
@@ -564,7 +564,7 @@ export class Node implements Service, PeerService {
     const image = this.host.images.read(shard, snapshot, part, position, length)
     if (image !== null) return image
     const { syncMs } = this.host
-    if (syncMs > 0 && !this.host.catchUp.isHurried(shard))
+    if (syncMs > 0 && this.view.yieldsToClients() && !this.host.catchUp.isHurried(shard))
       await sleep(this.options.clock, Math.min(syncMs, chunkPauseMsMax))
     const source = this.copies.snapshotOf(snapshot) ?? this.host.snapshotter.snapshotOf(snapshot)
     const loading = source.load?.(part, position, length)

@@ -35,8 +35,8 @@ export interface HostOptions {
   readonly fetch: SnapshotFetch
   /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
-  /** Whether the cluster has no clients that snapshots must yield to. */
-  readonly isQuiet: () => boolean
+  /** Whether snapshots pause in favor of clients. */
+  readonly yieldsToClients: () => boolean
   /** Whether the group's leader has reported that this node's snapshot must not be paced (write-throttle.ts). */
   readonly isHurried: (group: number) => boolean
   /** Notifies the node that offered a snapshot that the download failed. */

@@ -448,7 +448,7 @@ export class Host implements Loop {
     this.snapshotReceiver.discardLeftovers()
     this.images.review()
     const isSending = this.catchUp.lags.some(({ state, isHurried }) => state === 'snapshot' && isHurried)
-    this.options.state.hurry(isSending || this.snapshotReceiver.isHurried || this.options.isQuiet())
+    this.options.state.hurry(isSending || this.snapshotReceiver.isHurried || !this.options.yieldsToClients())
   }
 
   /** The number of following ticks that would only advance timers, if no replica gets any work meanwhile. */

@@ -37,8 +37,8 @@ interface SnapshotReceiverOptions {
   readonly fetchBytesPerSecond: number
   /** Whether the group's download is exempt from that limit, and from all pauses. */
   readonly isHurried: (group: number) => boolean
-  /** Whether only the limit applies, because the cluster has no clients to yield to. */
-  readonly isQuiet: () => boolean
+  /** Whether downloads pause in favor of clients. Otherwise only the limit applies. */
+  readonly yieldsToClients: () => boolean
   /** Returns the current journal write latency. */
   readonly syncMs: () => number
   /** Notifies the node that offered a snapshot that the download failed. */
@@ -225,8 +225,8 @@ export class SnapshotReceiver {
         staged.write(next.part, next.position, bytes)
         this.counters.bytesReceived += bytes.length
         dispose(bytes)
-        const { clock, isQuiet, syncMs } = this.options
-        this.pace.note(isQuiet() ? 0 : Math.max(clock.now() - sentMs, syncMs()))
+        const { clock, yieldsToClients, syncMs } = this.options
+        this.pace.note(yieldsToClients() ? Math.max(clock.now() - sentMs, syncMs()) : 0)
         failures = 0
       } catch (error) {
         if (++failures >= fetchAttemptsMax || isGoneAtSender(error)) throw error

@@ -328,7 +328,7 @@ const snapshotOffers: Family = {
             fetchBytesPerSecond: 1e9,
             syncMs: () => 0,
             isHurried: () => false,
-            isQuiet: () => false,
+            yieldsToClients: () => true,
             reportFailure: () => {},
             touch: () => {},
           },

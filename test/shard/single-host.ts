@@ -115,7 +115,7 @@ export class SingleHost {
       fetch: () => Promise.reject(new Error('there is nobody to fetch from')),
       fetchBytesPerSecond: 1e9,
       isHurried: () => false,
-      isQuiet: () => false,
+      yieldsToClients: () => true,
       reportFailure: () => {},
       ...(this.freeSpace === null ? {} : { freeSpace: this.freeSpace }),
       onFatal: error => void fatal.push(error),

@@ -44,7 +44,7 @@ class Bench {
       fetchBytesPerSecond: 1e9,
       syncMs: () => 0,
       isHurried: () => false,
-      isQuiet: () => false,
+      yieldsToClients: () => true,
       fetch: () => Promise.reject(new Error('nothing is to be fetched')),
       reportFailure: () => {},
       touch: () => {},

@@ -158,15 +158,15 @@ export class ClusterView {
   }
 
   /**
-   * Whether snapshots need not pause for clients. A new node has none itself, but the senders may. While a lost replica is
+   * Whether snapshots pause in favor of clients. A new node has none itself, but the senders may. While a lost replica is
    * rebuilt, no snapshot pauses, because the rebuild may be waiting for the slots of other moves.
    */
-  isQuiet(): boolean {
-    if (this.controller.plan()?.isRebuilding === true) return true
+  yieldsToClients(): boolean {
+    if (this.controller.plan()?.isRebuilding === true) return false
     const isBusy = ({ state, load }: MemberRecord) =>
       !isGone(state) && load.operationsPerSecond > quietOperationsPerSecondMax
     return (
-      (this.controller.metadata?.level ?? 0) >= operationsLevel && !this.detector.view.records().some(isBusy)
+      (this.controller.metadata?.level ?? 0) < operationsLevel || this.detector.view.records().some(isBusy)
     )
   }
 
