@@ -384,8 +384,10 @@ export const mutations: readonly Mutation[] = [
     name: 'delete-before-move-confirmed',
     reason: 'A replica deletes its rows as soon as the placement omits it, before the group has removed it.',
     file: 'src/metadata/metadata.ts',
-    find: 'const named = [...record.voters, ...record.learners, ...record.former, ...wanted]',
-    replace: 'const named = record.operation === null ? [...record.voters, ...record.learners] : wanted',
+    find: 'if (record === undefined || record.voters.some(member => member.replica === replica)) return false',
+    replace: `if (record === undefined) return false
+  if (record.operation !== null)
+    return ![...record.operation.voters, ...record.operation.learners].some(each => each.replica === replica)`,
   },
   {
     name: 'promote-who-lags',

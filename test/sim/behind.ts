@@ -80,7 +80,7 @@ export async function leaveBehind(
 }
 
 /** Makes the node checkpoint at once and retain no checkpointed entry. */
-function stopThrottling({ node }: SimMachine): () => void {
+export function stopThrottling({ node }: SimMachine): () => void {
   if (node === null) return () => {}
   const { limits } = node.host as unknown as { readonly limits: HostLimits }
   const { entriesBetweenCheckpointsMax, activeSharesMax, entriesRetained, neededEntriesMax } = limits

@@ -16,6 +16,7 @@ import { runImages } from './images.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { partitionLeader } from './partitioned-leader.ts'
 import { probeReads } from './probes.ts'
+import { rareStateNames, runRareState } from './rare-states.ts'
 import { nextRelease } from './releases.ts'
 import { checkRetries } from './retries.ts'
 import { returnLeader } from './return.ts'
@@ -115,6 +116,9 @@ const firstCatchUpSeed = 2
 /** One seed in this many also restores a new cluster from images (images.ts). */
 const seedsPerRestore = 8
 const firstRestoreSeed = 6
+/** One seed in this many also builds one of the rare states (rare-states.ts). */
+const seedsPerRareState = 8
+const firstRareStateSeed = 6
 /**
  * The elections per minute and group under one-way partitions alone. PreVote and CheckQuorum must keep them this low.
  */
@@ -175,9 +179,14 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   return wrong === null ? result : { ...result, violations: [wrong] }
 }
 
-/** Runs the seed's scenario about availability or restoring, if it has one. Returns what went wrong, or null. */
+/** Runs the seed's scenarios on clusters with the usual limits, if it has any. Returns what went wrong, or null. */
 async function runWithUsualLimits(seed: number): Promise<string | null> {
   if (seed % seedsPerOutage === firstOutageSeed) return runOutage(seed)
+  if (seed % seedsPerRareState === firstRareStateSeed) {
+    const name = rareStateNames[Math.floor(seed / seedsPerRareState) % rareStateNames.length]!
+    const wrong = await runRareState(name, seed)
+    if (wrong !== null) return wrong
+  }
   if (seed % seedsPerRestore === firstRestoreSeed) return runImages(seed)
   return seed % seedsPerStall === firstStallSeed ? runStall(seed) : null
 }

@@ -1,0 +1,250 @@
+/**
+ * States that random faults reach only once in hundreds of seeds. Each scenario builds one on a small cluster of its own,
+ * under the campaign's invariants, and returns what went wrong, or null.
+ */
+import { sessionId } from '../../src/api/sessions.ts'
+import { limits } from '../../src/keyspace/limits.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { pack } from '../../src/lib/packed.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import type { Call } from '../../src/node/ports.ts'
+import { encodeChange } from '../../src/shard/configuration.ts'
+import { stopThrottling } from './behind.ts'
+import { compressed, paddingHeaders } from './compression.ts'
+import { writeTail } from './fork.ts'
+import { callOf, type Sent, send, settle } from './scripted-calls.ts'
+import { SimCluster, type SimMachine } from './sim-cluster.ts'
+
+interface Scene {
+  readonly cluster: SimCluster
+  readonly random: Prng
+  readonly leader: SimMachine
+  readonly followers: readonly [SimMachine, SimMachine]
+}
+
+const settleMs = 60_000
+/** Long enough for several elections. */
+const electionsMs = 8_000
+const partition = ['p', '1', '0']
+
+const rareStates = {
+  'a client opens more sessions than it may': floodSessions,
+  'a reader seeks a time in an old record file': seekOldRecords,
+  'a crash tears the entries of a frame': tearFrames,
+  'a replica with a damaged log is part of the only majority': restartDamaged,
+  'a replica loses its leader before it has applied a change of configuration': holdChange,
+  "a follower's write completes after its entries were replaced": replaceUnwritten,
+  'a move waits for its new replica': stallMove,
+  'a fetch reaches a leader that was replaced': fetchFromDeposed,
+  'a reader starts inside a compressed batch': readInsideBatch,
+} satisfies Record<string, (scene: Scene) => Promise<string | null>>
+
+type Name = keyof typeof rareStates
+export const rareStateNames = Object.keys(rareStates) as Name[]
+
+export async function runRareState(name: Name, seed: number): Promise<string | null> {
+  const cluster = new SimCluster(seed, { shardCount: 1, journalCacheBytes: 0, isWatched: true })
+  const { world, machines } = cluster
+  const violation = () => cluster.invariants!.violations[0] ?? cluster.violations[0] ?? null
+  if (!(await cluster.boot(3))) return `${name}: the cluster did not form`
+  // Followers that restart must know that they are voters, so their commit index has to reach the disk.
+  await wait(cluster, 1_000)
+  await call(cluster, machines[0]!, callOf('SET', 'first', '1'))
+  const leader = machines.find(each => replicaOf(each)?.isLeader === true)!
+  const followers = machines.filter(each => each !== leader) as [SimMachine, SimMachine]
+  world.isOver = () => violation() !== null
+  const wrong = await rareStates[name]({ cluster, random: new Prng(seed), leader, followers })
+  if (wrong === null && violation() === null) cluster.compareReplicas()
+  const text = violation() ?? wrong
+  return text === null ? null : `${name}: ${text}`
+}
+
+const replicaOf = (machine: SimMachine) => machine.node?.host.group(0)
+
+const wait = ({ world }: SimCluster, ms: number, isDone?: () => boolean) =>
+  world.run(world.nowMs + ms, isDone)
+
+async function call(cluster: SimCluster, machine: SimMachine, request: Call): Promise<Sent> {
+  const sent = send(machine, request)
+  await settle(cluster, [sent])
+  return sent
+}
+
+function append(cluster: SimCluster, machine: SimMachine): Promise<Sent> {
+  const request = callOf('STREAM.APPEND', ...partition)
+  const record = encodeRecord({ value: new Uint8Array(1_500), key: null, headers: [], type: 0 })
+  return call(cluster, machine, { ...request, args: [...request.args, record] })
+}
+
+async function floodSessions({ cluster, random, leader }: Scene): Promise<string | null> {
+  const { sessionsPerOriginMax } = limits
+  const max = 3
+  Object.assign(limits, { sessionsPerOriginMax: max })
+  let opened = 0
+  for (let i = 0; i <= max; i++) {
+    const id = sessionId(Math.floor(cluster.world.wallMs), random.bytes(10))
+    // A session's first write only leaves a receipt.
+    const session = { id, sequence: 2, ackedBelow: 2 }
+    if ((await call(cluster, leader, { ...callOf('INCR', 'n'), session })).outcome === 'done') opened++
+  }
+  Object.assign(limits, { sessionsPerOriginMax })
+  return opened === max ? null : `${opened} sessions were opened, with a limit of ${max}`
+}
+
+async function seekOldRecords({ cluster, leader }: Scene): Promise<string | null> {
+  // Checkpoints move the records from memory to their files.
+  stopThrottling(leader)
+  const timesMs: number[] = []
+  for (let i = 0; i < 10; i++) {
+    timesMs.push(Math.floor(cluster.world.wallMs))
+    await wait(cluster, 50)
+    await append(cluster, leader)
+    await wait(cluster, 500)
+  }
+  for (const [offset, timeMs] of timesMs.entries()) {
+    const { reply } = await call(cluster, leader, callOf('STREAM.SEEK', ...partition, `${timeMs}`))
+    const found = reply?.kind === 'count' ? Number(reply.count) : null
+    if (found !== offset) return `the time of record ${offset} leads to ${found}`
+  }
+  return null
+}
+
+async function readInsideBatch({ cluster, leader }: Scene): Promise<string | null> {
+  const values = ['zero', 'one', 'two']
+  const records = values.map(text =>
+    encodeRecord({ value: fromUtf8(text), key: null, headers: paddingHeaders, type: 0 }),
+  )
+  const replica = replicaOf(leader)!
+  const args = [...partition.map(fromUtf8), compressed(pack(records)).bytes]
+  const operations = [{ command: 'STREAM.COMPRESSED', args }]
+  replica.enqueueWrite({ operations, session: null, deadline: leader.clock.now() + 1_000, settle: () => {} })
+  leader.node!.host.touch(replica)
+  await wait(cluster, 1_000)
+  const { reply } = await call(cluster, leader, callOf('STREAM.READ', ...partition, '1', '100000'))
+  const found =
+    reply?.kind === 'list' ? reply.items.map(({ value }) => toUtf8(decodeStored(value!).value)) : []
+  return `${found}` === `${values.slice(1)}` ? null : `the records from offset 1 are ${found}`
+}
+
+async function tearFrames({ cluster, leader, followers: [victim] }: Scene): Promise<string | null> {
+  for (let i = 0; i < 12; i++) {
+    victim.diskDelay.minMs = 20
+    send(leader, callOf('SET', 'large', 'x'.repeat(3_000)))
+    // The frame is written, but not yet synced.
+    await wait(cluster, i % 2 === 0 ? 10 : 30)
+    victim.crash()
+    victim.diskDelay.minMs = 0.1
+    void victim.start()
+    await wait(cluster, 1_000)
+    if (replicaOf(victim)?.halted !== null) return 'a write that was never confirmed has stopped its replica'
+  }
+  return null
+}
+
+async function restartDamaged({ cluster, leader, followers }: Scene): Promise<string | null> {
+  const [damaged, absent] = followers
+  absent.crash()
+  await call(cluster, leader, callOf('SET', 'key', 'precious'))
+  await wait(cluster, 1_000)
+  damaged.isDamaged = true
+  for (const path of damaged.disk.list('journal').map(name => `journal/${name}`)) {
+    const file = damaged.disk.open(path)
+    const at = Buffer.from(file.read(0, file.size())).indexOf('precious')
+    file.close()
+    if (at !== -1) damaged.disk.flipBit(path, at, 0)
+  }
+  for (const machine of [leader, damaged]) machine.crash()
+  for (const machine of followers) void machine.start()
+  if (await wait(cluster, electionsMs, () => followers.some(each => replicaOf(each)?.isLeader === true)))
+    return 'the damaged replica has taken part in an election'
+  void leader.start()
+  if (!(await wait(cluster, settleMs, () => cluster.isSettled(3))))
+    return `it was not repaired: ${JSON.stringify(cluster.describe())}`
+  const { text } = await call(cluster, leader, callOf('GET', 'key'))
+  return text === 'precious' ? null : `an acknowledged key has the value "${text}"`
+}
+
+async function holdChange({ cluster, leader, followers: [late] }: Scene): Promise<null> {
+  const [leading, held] = [replicaOf(leader)!, replicaOf(late)!]
+  cluster.invariants!.holdApply = (_, replica) => (replica === held ? 1 : 0)
+  const { operation, index } = leading.configuration
+  leading.proposeChange({
+    transition: 'auto',
+    changes: [{ kind: 'updateNode', replica: leading.id }],
+    context: encodeChange({ operation, expectedIndex: index, added: [] }),
+  })
+  leader.node!.host.touch(leading)
+  await wait(cluster, 1_000)
+  cluster.network.isolate(late.address)
+  await wait(cluster, electionsMs)
+  return null
+}
+
+async function replaceUnwritten({ cluster, random, leader, followers }: Scene): Promise<string | null> {
+  const [slow, heir] = followers
+  const { network } = cluster
+  for (const { disk } of [leader, slow]) disk.stall()
+  network.disconnect(leader.address, heir.address)
+  writeTail(leader, replicaOf(leader)!, random, 1)
+  await wait(cluster, 50)
+  // The old leader returns without its last entries, and its vote elects one that never had them.
+  leader.disk.crashWith({ random, names: () => 0, sector: () => 'lost', size: (_, synced) => synced })
+  leader.crash()
+  network.heal()
+  void leader.start()
+  if ((await call(cluster, heir, callOf('INCR', 'n'))).outcome !== 'done') return 'no leader was elected'
+  for (let i = 0; i < 3; i++) await call(cluster, heir, callOf('INCR', 'n'))
+  await wait(cluster, 500)
+  slow.disk.unstall()
+  const isAheadOfDisk = (machine: SimMachine) => {
+    const replica = replicaOf(machine)
+    if (replica === undefined) return false
+    const { log } = replica.raft.raft
+    const ledger = cluster.invariants!.ledgers.get(replica.id)!
+    const stable = log.unstable.offset - 1
+    return stable > ledger.durableLast || ledger.termAt(stable) !== log.term(stable)
+  }
+  const isWrong = await wait(cluster, 500, () => cluster.machines.some(isAheadOfDisk))
+  return isWrong ? 'a replica takes an entry for durable that is not' : null
+}
+
+/** The leaving node must keep its replica for as long as the group counts on it. */
+async function stallMove({ cluster, leader, followers: [leaver] }: Scene): Promise<string | null> {
+  const joiner = cluster.add()
+  void joiner.start({ seeds: [leader.address] })
+  await wait(cluster, settleMs, () => cluster.isSettled(4))
+  const spare = cluster.machines.find(each => replicaOf(each) === undefined)!
+  const { nodeId } = spare === leaver ? joiner : leaver
+  spare.disk.stall()
+  leader.node!.leave(nodeId, false).catch(() => {})
+  await wait(cluster, electionsMs)
+  spare.disk.unstall()
+  const hasMoved = () =>
+    replicaOf(spare)?.configuration.confState.voters.includes(replicaOf(spare)!.id) === true
+  return (await wait(cluster, settleMs, hasMoved)) ? null : 'the move did not finish'
+}
+
+async function fetchFromDeposed({ cluster, leader, followers }: Scene): Promise<string | null> {
+  const watch = leader.node!.streams.watch()
+  const watched = watch.add({ stream: 'p', id: 1, partition: 0, shard: 0, key: fromUtf8('p') }, () => {})
+  const confirm = () => {
+    let isDone = false
+    void watch.confirm(1_000).then(() => {
+      isDone = true
+    })
+    return wait(cluster, settleMs, () => isDone)
+  }
+  await append(cluster, leader)
+  await confirm()
+  if (watched.end !== 1 || watched.error !== null) return `the first fetch failed: ${watched.error}`
+  // Its process is paused meanwhile, so it resumes as a leader.
+  cluster.network.isolate(leader.address)
+  leader.clock.isPaused = true
+  const heir = () => followers.find(each => replicaOf(each)?.isLeader === true)
+  await wait(cluster, settleMs, () => heir() !== undefined)
+  if ((await append(cluster, heir()!)).outcome !== 'done') return 'the new leader did not append'
+  leader.clock.resume()
+  await confirm()
+  return watched.error !== null || watched.end === 2 ? null : `the fetch confirms the end ${watched.end} of 2`
+}
