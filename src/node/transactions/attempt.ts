@@ -72,8 +72,8 @@ const retryMsMin = 200
 /** Encoding a piece with this many arguments takes a few milliseconds. */
 const unpausedArgumentsMax = 4_096
 
-/** FINISH of the largest piece takes about this long. */
-const finishWaitMsMax = 2_000
+/** The next shards get FINISH after this multiple of the time that as many took to prepare, but not before `msMin`. */
+const finishWait = { factor: 4, msMin: 2_000 } as const
 
 /** Sends the requests of a state. */
 type Send = (state: Pending) => Promise<CallOutcome<Verdict>>[]
@@ -293,15 +293,18 @@ export class Attempt {
   private async paced(finishOne: (shard: number) => Promise<CallOutcome>): Promise<CallOutcome[]> {
     const { leases, options } = this.steps
     const { clock } = options
-    const lease = { ...this.lease, deadline: clock.now() + transactionLimits.attemptMs }
-    leases.held.add(lease)
     const shards = [...this.contacted]
+    const rounds = Math.ceil(shards.length / this.width)
+    const preparedMs = (clock.now() - this.lease.startedMs) / rounds
+    const waitMs = Math.max(finishWait.msMin, finishWait.factor * preparedMs)
+    const lease = { ...this.lease, deadline: clock.now() + rounds * waitMs }
+    leases.held.add(lease)
     const outcomes: Promise<CallOutcome>[] = []
     for (let from = 0; from < shards.length; from += this.width) {
       const sent = shards.slice(from, from + this.width).map(finishOne)
       outcomes.push(...sent)
       // A shard that is stalled or unavailable must not keep the keys of the later ones locked.
-      await Promise.race([Promise.all(sent), sleep(clock, finishWaitMsMax)])
+      await Promise.race([Promise.all(sent), sleep(clock, waitMs)])
     }
     leases.held.delete(lease)
     return await Promise.all(outcomes)
