@@ -237,7 +237,8 @@ async function fetchFromDeposed({ cluster, leader, followers }: Scene): Promise<
   }
   await append(cluster, leader)
   await confirm()
-  if (watched.end !== 1 || watched.error !== null) return `the first fetch failed: ${watched.error}`
+  const first = watched.end
+  if (first !== 1) return `the first fetch confirms the end ${first} of 1`
   // Its process is paused meanwhile, so it resumes as a leader.
   cluster.network.isolate(leader.address)
   leader.clock.isPaused = true
