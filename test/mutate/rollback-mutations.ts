@@ -42,8 +42,8 @@ export const rollbackMutations: readonly Mutation[] = [
     name: 'install-keeps-next-expiry',
     reason: 'A replica plans its sweeps by the rows that a snapshot has replaced.',
     file: machine,
-    find: 'this.knownExpiry = undefined\n    this.keyspace.geoObjects',
-    replace: 'this.keyspace.geoObjects',
+    find: 'this.knownExpiry = undefined\n    this.keyspace.flushes',
+    replace: 'this.keyspace.flushes',
   },
   {
     name: 'install-keeps-gaps',

@@ -1,16 +1,19 @@
-import { createHash } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
 import { bytesOfJson } from '../../api/json/bytes.ts'
 import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
+import { slotsByName } from '../../metadata/partition-slots.ts'
 import type { TopicConfigs } from '../../metadata/topic-configs.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
-import { databasesOf, type Manifest, type StreamEntry, sizeOf } from '../format/manifest.ts'
+import { databasesOf, type Manifest, physicalFormat, type StreamEntry, sizeOf } from '../format/manifest.ts'
 import { BackupReader } from './backup-reader.ts'
+import { Installer, type InstallTarget } from './install.ts'
 import { type Selection, WriteBack, type WriteTarget, type WrittenCounts } from './write-back.ts'
 
 export interface RestoreTarget extends WriteTarget {
+  readonly images: InstallTarget
   /** The names and current IDs of all streams. */
   streams(): Promise<ReadonlyMap<string, number>>
   restoreRetention(stream: StreamEntry): Promise<void>
@@ -39,6 +42,8 @@ export interface StreamToRestore {
   readonly kafkaConfigs?: TopicConfigs | undefined
   /** The lowest acceptable ID, so that readers with positions in the old stream cannot mistake the new one for it. */
   readonly leastId: number
+  /** Present if the partitions must stay in their shards. */
+  readonly slots?: readonly number[] | undefined
 }
 
 /** Selects what to restore. If nothing is selected, everything is restored. */
@@ -66,6 +71,8 @@ interface Note {
   readonly shards: string
   /** The streams have been created, so existing streams with these names belong to this restore. */
   readonly hasStreams: boolean
+  /** Tells this restore's images from those of an earlier one of the same backup. Absent in earlier releases. */
+  readonly nonce?: string
 }
 
 const filesAtOnce = 8
@@ -111,8 +118,9 @@ export async function restore(
   if (!isResumed && !overwrite) await requireNoConflicts(directory, streams, target, wanted, databases)
   const done = shardsIn(isResumed ? earlier.shards : '')
   let hasStreams = isResumed && earlier.hasStreams
+  const nonce = (isResumed ? earlier.nonce : undefined) ?? randomBytes(8).toString('hex')
   const note = (replaced: readonly string[] = []) => {
-    const text: Note = { backup, choice, shards: shardsText(done), hasStreams }
+    const text: Note = { backup, choice, shards: shardsText(done), hasStreams, nonce }
     return target.writeNote(JSON.stringify(text), wanted.isAll, replaced)
   }
   // The cluster ignores the names of streams that it does not have.
@@ -125,7 +133,16 @@ export async function restore(
   const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   await target.run('KEY.RAISE', [String(revision + seconds * entriesASecondMax)])
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
-  const ids = await createStreams(streams, target, wanted, !hasStreams, leastId)
+  const { shard_count: shardCount } = manifest
+  const usesImages =
+    wanted.isAll &&
+    manifest.format === physicalFormat &&
+    (await target.images.describe()).shardCount === shardCount
+  const ids = await createStreams(streams, target, wanted, {
+    isNew: !hasStreams,
+    leastId,
+    keepsSlots: usesImages,
+  })
   hasStreams = true
   await note()
 
@@ -143,6 +160,10 @@ export async function restore(
     hasOthers: wanted.isAll,
   }
   const othersOnly = { ...wantedData, hasKey: () => false }
+  const renumbered = new Map(streams.map(({ id, name }) => [id, { name, id: ids.get(name)! }]))
+  const installer = usesImages
+    ? new Installer(target.images, { directory, shardCount, nonce, streams: renumbered, signal })
+    : null
   let noting = Promise.resolve()
   let failure: unknown = null
   const take = async () => {
@@ -157,8 +178,21 @@ export async function restore(
         overwrite || wanted.isAll ? 'replace' : 'new',
         counts,
       )
-      await reader.withLines(next, names, isDone ? othersOnly : wantedData, lines => writer.write(lines))
-      options.onProgress(sizeOf(next))
+      let reportedBytes = 0
+      const reached = (bytes: number) => {
+        if (bytes > reportedBytes) options.onProgress(bytes - reportedBytes)
+        reportedBytes = Math.max(reportedBytes, bytes)
+      }
+      const installed = (await installer?.install(next, reached)) ?? null
+      if (installed === null)
+        await reader.withLines(next, names, isDone ? othersOnly : wantedData, lines => writer.write(lines))
+      else {
+        if (!isDone)
+          for (const name of ['keys', 'records', 'expired'] as const) counts[name] += installed.counts[name]
+        for (const [partition, end] of installed.ends) ends.set(partition, end)
+        await writer.write(installed.lines)
+      }
+      reached(sizeOf(next))
       groups.push(...writer.groups)
       fences.push(...writer.fences)
       for (const [partition, end] of writer.ends) ends.set(partition, end)
@@ -292,8 +326,7 @@ async function createStreams(
   streams: readonly StreamEntry[],
   target: RestoreTarget,
   wanted: Wanted,
-  isNew: boolean,
-  leastId: number,
+  { isNew, leastId, keepsSlots }: { isNew: boolean; leastId: number; keepsSlots: boolean },
 ): Promise<ReadonlyMap<string, number>> {
   const existing = await target.streams()
   const ids = new Map<string, number>()
@@ -304,6 +337,7 @@ async function createStreams(
     compression,
     kafka_configs: kafkaConfigs,
     compact_after_ms: compactAfterMs,
+    slots,
   } of streams) {
     const name = wanted.streamName(old)!
     const id = existing.get(name)
@@ -321,6 +355,7 @@ async function createStreams(
             kafkaConfigs,
             compactAfterMs,
             leastId,
+            slots: keepsSlots ? (slots ?? slotsByName(old, partitions)) : undefined,
           }),
     )
   }

@@ -34,6 +34,7 @@ import { shellError } from '../core/remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { streamsOf, withBackup } from './backup.ts'
 import { ByteBar } from './byte-bar.ts'
+import { installTargetOf } from './install-target.ts'
 
 const stepMs = 60_000
 
@@ -196,6 +197,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
   return {
     ...(isStaged ? { staging: stagingOf(client) } : {}),
     inDatabase: async database => targetOf(nodes, await clientOf(database), isStaged),
+    images: installTargetOf(nodes),
     run: (command, args) => client.run(command, ...args),
     load: async keys => {
       const letters = (await client.run('KEY.LOAD', ...keys.flat())) as Buffer
@@ -210,6 +212,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
       kafkaConfigs = {},
       compactAfterMs,
       leastId,
+      slots,
     }) => {
       // No stream has this name, unless the response to an earlier attempt was lost.
       const request = CreateStreamRequest.fromPartial({
@@ -218,6 +221,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>, isStaged = false)
         leastId: BigInt(leastId),
         ifMissing: true,
         kafkaConfigs,
+        ...(slots === undefined ? {} : { placement: { slots: [...slots] } }),
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
         ...partitionerField(partitioner),
         ...compressionField(compression),

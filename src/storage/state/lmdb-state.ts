@@ -4,6 +4,7 @@ import { rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
 import { isError, RoundhouseError } from '../../errors.ts'
+import type { Image } from '../../keyspace/rows/image.ts'
 import { Arena } from '../../lib/arena.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -15,6 +16,7 @@ import { libc } from '../../log/libc.ts'
 import { heapMapper, memoryMapper } from '../../log/mapped-file.ts'
 import { WarmSegments } from '../../log/warm-segments.ts'
 import type { CheckpointMeta, Snapshot, SnapshotManifest, SnapshotPart } from '../../shard/ports.ts'
+import type { PartitionRows } from '../images/image-upload.ts'
 import {
   directoryOf,
   generationDirectory,
@@ -50,6 +52,7 @@ import { FileSnapshot } from './snapshot-files.ts'
 import { partBytesDefault } from './snapshot-format.ts'
 import { type LocalRecords, StagedFiles } from './staged-files.ts'
 import {
+  type BaseLoad,
   type BaseStaged,
   type BeforeChunk,
   firstGeneration,
@@ -58,7 +61,7 @@ import {
 } from './state.ts'
 import type { RepackJob } from './state-repack.ts'
 import type { PunchResult, StateUsage } from './state-space.ts'
-import { type Environment, StateWorker } from './state-worker-port.ts'
+import { type Environment, StateWorker, type WorkerRequest } from './state-worker-port.ts'
 
 /**
  * Checkpointed rows in LMDB: one environment per node, and one named database per replica *generation* (lmdb-env.ts).
@@ -607,24 +610,48 @@ class LmdbBase implements StateBase {
   ): Promise<void> {
     await this.ready()
     const parts = await files.finished()
+    const { index, term, configuration } = manifest
+    await this.replace(replica, flipped, generation => ({
+      kind: 'install',
+      replica,
+      generation,
+      meta: { index, term, configuration },
+      files: parts,
+      dataDir: this.baseDir,
+      records: generationDirectory(replica, generation),
+    }))
+  }
+
+  async load(replica: number, { rows: own, ...load }: BaseLoad, flipped: () => void): Promise<void> {
+    const rows = await packInTurns([own])
+    await this.ready()
+    const dataDir = this.baseDir
+    await this.replace(replica, flipped, generation => ({
+      kind: 'load',
+      replica,
+      generation,
+      rows,
+      dataDir,
+      ...load,
+    }))
+  }
+
+  async checkRecords(image: Image, partitions: PartitionRows): Promise<void> {
+    await this.ready()
+    await this.bulk.request({ kind: 'checkRecords', image, partitions, dataDir: this.baseDir })
+  }
+
+  /** Has the worker fill the next generation and switch to it. */
+  private async replace(
+    replica: number,
+    flipped: () => void,
+    requestFor: (generation: number) => WorkerRequest,
+  ): Promise<void> {
     const generation = (this.generations.get(replica) ?? firstGeneration) + 1
     this.generations.set(replica, generation)
-    const { index, term, configuration } = manifest
-    const meta = { index, term, configuration }
     const sweep = () => this.during(replica, this.sweep(replica))
     try {
-      await this.during(
-        replica,
-        this.bulk.request({
-          kind: 'install',
-          replica,
-          generation,
-          meta,
-          files: parts,
-          dataDir: this.baseDir,
-          records: generationDirectory(replica, generation),
-        }),
-      )
+      await this.during(replica, this.bulk.request(requestFor(generation)))
     } catch (error) {
       // Drop the partial load. A retry uses the next generation.
       if (isError(error, 'CORRUPT') || isError(error, 'NO_SPACE')) await sweep()

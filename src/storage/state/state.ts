@@ -82,9 +82,9 @@ export interface StateBase {
   stage(replica: number, manifest: SnapshotManifest): BaseStaged
   discardStaged(replica: number): void
   /** Installs the image, with `rows` on top, as a new generation. Calls `flipped` like `BaseStaged.install`. */
-  load?(replica: number, load: BaseLoad, flipped: () => void): Promise<void>
+  load(replica: number, load: BaseLoad, flipped: () => void): Promise<void>
   /** Rejects with CORRUPT unless the image's files have all records of these partitions. */
-  checkRecords?(image: Image, partitions: PartitionRows): Promise<void>
+  checkRecords(image: Image, partitions: PartitionRows): Promise<void>
   hurry?(isHurried: boolean): void
   close(): Promise<void>
 }
@@ -427,7 +427,7 @@ class LayeredState implements ReplicaState {
     const rows = new Memtable()
     for (const [key, value] of own.range(...allRows)) rows.set(key, value)
     return this.install(meta, flipped =>
-      this.base.load!(this.replica, { image, revision, rows, meta }, flipped),
+      this.base.load(this.replica, { image, revision, rows, meta }, flipped),
     )
   }
 
@@ -509,9 +509,9 @@ export class LayeredStateStore implements StateStore {
   constructor(base: StateBase, keyIndexBytesMax: number = keyIndexLimits.nodeBytesMax) {
     this.base = base
     this.indexBudget = { bytesLeft: keyIndexBytesMax }
-    const disk = base.load && base.recordContext?.disk
+    const disk = base.recordContext?.disk
     this.images = disk
-      ? new ImageFiles(disk, (image, partitions) => base.checkRecords!(image, partitions))
+      ? new ImageFiles(disk, (image, partitions) => base.checkRecords(image, partitions))
       : null
     if (base.recordContext === null) return
     const named = new Map<number, number | 'unknown'>()

@@ -1,0 +1,75 @@
+import { setTimeout as pause } from 'node:timers/promises'
+import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
+import type { InstallTarget } from '../../backup/restore/install.ts'
+import type { Attempt } from '../../client/core/failure.ts'
+import { hasCode, isErrorCode, RemoteError } from '../../errors.ts'
+import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
+import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import type { InstallOutcome } from '../../node/ports.ts'
+import type { Nodes } from '../core/connection.ts'
+
+const retryMs = 200
+
+export function installTargetOf(nodes: Nodes): InstallTarget {
+  const map = () => nodes.call('read', AdminClient, admin => admin.map, {})
+  const { timeoutMs, signal } = nodes
+  /** Unlike `Nodes.call`, this never turns to another node. */
+  const repeated = async <Response>(call: () => Promise<Attempt<Response>>): Promise<Response> => {
+    const untilMs = performance.now() + timeoutMs
+    for (;;) {
+      const attempt = await call()
+      signal.throwIfAborted()
+      if (attempt.ok) return attempt.response
+      const { text, retry, isFromNode } = attempt.failure
+      const code = isErrorCode(attempt.failure.code) ? attempt.failure.code : 'UNREACHABLE'
+      if (retry === 'never') throw new RemoteError(code, text)
+      if (!isFromNode || code === 'SHUTTING_DOWN') throw new RemoteError('UNREACHABLE', text)
+      if (performance.now() > untilMs) throw new RemoteError(code, text)
+      await pause(retryMs)
+    }
+  }
+  return {
+    describe: async () => {
+      const { shardCount, timeMs } = await map()
+      return { shardCount, timeMs: Number(timeMs) }
+    },
+    placementOf: async name => {
+      const { streams } = await nodes.call('read', StreamsClient, each => each.list, {
+        name,
+        allowStale: false,
+      })
+      const { slots = [], partitions = 0 } = streams[0] ?? {}
+      return { name, partitions, ...(slots.length === 0 ? {} : { slots }) }
+    },
+    probe: async (shardId, restoreId) => {
+      const request = { imageId: restoreId.padEnd(32, '0'), shardId, bytes: 0n, revision: 0n }
+      try {
+        for (;;) {
+          const { outcome } = await nodes.call('read', AdminClient, admin => admin.installImage, request)
+          if (outcome !== 'pending') return outcome as InstallOutcome
+          await pause(retryMs)
+        }
+      } catch (error) {
+        // A node of an earlier release does not know the method.
+        if (hasCode(error, 'LEVEL_TOO_LOW', 'INVALID_ARGUMENT')) return null
+        throw error
+      }
+    },
+    nodeFor: async shard => {
+      // The leader needs the image anyway.
+      const slot = slotsOfShard(shard, (await map()).shardCount).from
+      const link = await nodes.link(Buffer.from(`{${tagOfSlot(slot)}}`))
+      return {
+        write: async ({ id, position, part, data, crc }) => {
+          const request = { imageId: id, position: BigInt(position), part, data: data as Buffer, crc32: crc }
+          await repeated(() => link.call(AdminClient, admin => admin.writeImage, request, timeoutMs, signal))
+        },
+        install: async ({ id, shard: shardId, bytes, revision }) => {
+          const request = { imageId: id, shardId, bytes: BigInt(bytes), revision: BigInt(revision) }
+          const call = () => link.call(AdminClient, admin => admin.installImage, request, timeoutMs, signal)
+          return (await repeated(call)).outcome as InstallOutcome
+        },
+      }
+    },
+  }
+}

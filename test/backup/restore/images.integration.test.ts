@@ -1,0 +1,240 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { setTimeout as pause } from 'node:timers/promises'
+import { finishedManifest } from '../../../src/backup/format/manifest.ts'
+import { type RestoreTarget, restore } from '../../../src/backup/restore/restore.ts'
+import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
+import { exportSubcommand } from '../../../src/cli/backup/export.ts'
+import { restoreSubcommand, targetOf } from '../../../src/cli/backup/restore.ts'
+import { verifySubcommand } from '../../../src/cli/cluster/verify.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { Nodes } from '../../../src/cli/core/connection.ts'
+import { type Client, connect } from '../../../src/client/entry.ts'
+import { crc32 } from '../../../src/lib/crc.ts'
+import type { ImageChunk } from '../../../src/node/ports.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
+
+const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
+const subcommands = [
+  backupSubcommand(openState),
+  restoreSubcommand,
+  exportSubcommand(openState),
+  verifySubcommand,
+]
+const shardCount = 4
+const briefMs = 1_500
+
+async function run(cluster: Cluster, ...args: string[]): Promise<string> {
+  const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses.join() })
+  assert.equal(await runCli(args, shell, subcommands), 0, shell.stderr.text())
+  return shell.stdout.text()
+}
+
+/** The lines of an export, without the IDs of streams. */
+async function contentOf(cluster: Cluster): Promise<string[]> {
+  const lines = (await run(cluster, 'export')).replace(/"(stream_)?id":\d+,/g, '').split('\n')
+  return lines.sort()
+}
+
+describe('a restore into as many shards', () => {
+  let from: Cluster
+  let source: Client
+  let directory: string
+  let expected: string[]
+  let oldRevision: number
+
+  before(async () => {
+    directory = await mkdtemp(join(tmpdir(), 'roundhouse-images-'))
+    from = await startCluster({ nodes: 1, shardCount })
+    source = await connect(from.addresses)
+    await fill(source, from)
+    const expiredAtMs = Date.now() + briefMs
+    await source.run('HSET', 'brief:hash', 'a', '1', 'b', '2')
+    await source.run('HPEXPIRE', 'brief:hash', 600_000, 'FIELDS', 1, 'a')
+    await source.run('RPUSH', 'brief:list', 'a', 'b')
+    await source.run('SET', 'brief:text', 'a')
+    for (const key of ['brief:hash', 'brief:list', 'brief:text'])
+      await source.run('PEXPIREAT', key, expiredAtMs)
+    await run(from, 'backup', directory, '--full-speed')
+    oldRevision = Math.max(...(await finishedManifest(directory)).shards.map(({ revision }) => revision))
+    await pause(expiredAtMs + 100 - Date.now())
+    await source.run('DEL', 'brief:hash', 'brief:list', 'brief:text')
+    expected = await contentOf(from)
+  })
+  after(async () => {
+    await source?.close()
+    await from?.stop()
+    await rm(directory, { recursive: true, force: true })
+  })
+
+  /** Provides a new cluster, and a way to restore into it that reports the shards that got an image. */
+  async function withCluster(
+    options: Parameters<typeof startCluster>[0],
+    test: (to: Cluster, client: Client, restoreWith: RestoreWith) => Promise<void>,
+  ): Promise<void> {
+    const to = await startCluster({ shardCount, ...options })
+    const client = await connect(to.addresses)
+    const { signal } = new AbortController()
+    const nodes = new Nodes(to.addresses, 20_000, signal)
+    const restoreWith: RestoreWith = async ({
+      change = (chunk: ImageChunk) => chunk,
+      overwrite = false,
+      onInstalled,
+      path,
+    } = {}) => {
+      const target = targetOf(nodes, await nodes.connected())
+      const installed: number[] = []
+      const images: RestoreTarget['images'] = {
+        ...target.images,
+        nodeFor: async shard => {
+          const node = await target.images.nodeFor(shard)
+          return {
+            write: async chunk => node.write(await change(chunk)),
+            install: async request => {
+              const outcome = await node.install(request)
+              if (outcome === 'installed') installed.push(shard)
+              if (outcome === 'installed') onInstalled?.()
+              return outcome
+            },
+          }
+        },
+      }
+      const options = { prefixes: [], streams: [], as: null, overwrite, signal, onProgress: () => {} }
+      const backup = path ?? directory
+      const counts = await restore(backup, await finishedManifest(backup), { ...target, images }, options)
+      return { counts, installed: installed.sort() }
+    }
+    try {
+      await test(to, client, restoreWith)
+    } finally {
+      nodes.close()
+      await client.close()
+      await to.stop()
+    }
+  }
+
+  it('installs every shard at all replicas, also at one that was down', () =>
+    withCluster({ nodes: 3 }, async (to, client, restoreWith) => {
+      await to.nodes[2]!.stop()
+      let saving: Promise<unknown> | undefined
+      const { counts, installed } = await restoreWith({
+        change: async chunk => {
+          saving ??= client.geo.save('cars', 'a', { latitude: 7, longitude: 8 })
+          await saving
+          return chunk
+        },
+      })
+      assert.deepEqual(installed, [0, 1, 2, 3])
+      assert.deepEqual(counts, { keys: 207, places: 1, kept: 1, records: 60, expired: 3 })
+      assert.equal(await client.run('DBSIZE'), 206)
+      assert.deepEqual(await client.geo.get('cars', 'a'), { latitude: 7, longitude: 8 })
+      const isOther = (line: string) => !line.includes('"place":"a"')
+      assert.deepEqual((await contentOf(to)).filter(isOther), expected.filter(isOther))
+
+      const { revision } = (await client.getrev('key:1'))!
+      assert.ok(revision > oldRevision + 86_400 * 100_000, `revision ${revision}`)
+      assert.ok((await client.streams.describe('orders')).id > (await source.streams.describe('orders')).id)
+      await client.run('RPUSH', '{list}new', 'x')
+      await client.produce('orders', 'next', { partition: 0 })
+      assert.deepEqual(await client.run('LRANGE', '{list}new', 0, -1), ['x'])
+
+      await to.nodes[2]!.start()
+      await to.settled()
+      const deadlineMs = Date.now() + 20_000
+      const verify = () => run(to, 'verify').catch((error: Error) => error.message)
+      let report = await verify()
+      while (!report.includes('5 of 5') && Date.now() < deadlineMs) report = await pause(200).then(verify)
+      assert.match(report, /5 of 5 shards: all replicas are equal/)
+    }))
+
+  it('rejects a damaged upload, and resumes without installing a shard twice', () =>
+    withCluster({ nodes: 1 }, async (to, client, restoreWith) => {
+      const flip = (part: RegExp, isCrcFixed: boolean) => (chunk: ImageChunk) => {
+        if (!part.test(chunk.part)) return chunk
+        const data = Buffer.from(chunk.data)
+        data[data.length - 1]! ^= 1
+        return { ...chunk, data, crc: isCrcFixed ? crc32(data) : chunk.crc }
+      }
+      await assert.rejects(restoreWith({ change: flip(/rows/, false) }), /checksum mismatch in rows/)
+      await assert.rejects(restoreWith({ change: flip(/rows/, true) }), /row checksum mismatch/)
+      assert.equal(await client.run('DBSIZE'), 0)
+      await assert.rejects(restoreWith({ change: flip(/^log/, true) }), /records \d+ to \d+ are missing/)
+      const interrupt = () => assert.fail('interrupted')
+      await assert.rejects(restoreWith({ onInstalled: interrupt }), /interrupted/)
+      assert.deepEqual((await restoreWith()).installed, [])
+      assert.deepEqual(await contentOf(to), expected)
+    }))
+
+  it('uses commands for a shard that has keys', () =>
+    withCluster({ nodes: 1 }, async (to, client, restoreWith) => {
+      await client.run('SET', 'own', 'kept')
+      assert.equal((await restoreWith({ overwrite: true })).installed.length, shardCount - 1)
+      assert.equal(await client.run('GETDEL', 'own'), 'kept')
+      assert.deepEqual(await contentOf(to), expected)
+    }))
+
+  it('uses commands below feature level 6', () =>
+    withCluster({ nodes: 1, settings: { feature_level_max: '5' } }, async (to, _, restoreWith) => {
+      assert.deepEqual((await restoreWith()).installed, [])
+      assert.deepEqual(await contentOf(to), expected)
+    }))
+
+  it('does not bring back flushed keys, and installs the same backup again after a flush', () =>
+    withCluster({ nodes: 1 }, async (_, client, restoreWith) => {
+      const path = join(directory, 'flushed')
+      for (const name of ['orders', 'latest', 'events']) {
+        if (name === 'events') await source.run('GEO.FENCE.DELETE', 'cars', 'depot')
+        await source.streams.delete(name)
+      }
+      await source.geo.drop('cars')
+      await source.run('MSET', ...Array.from({ length: 5_000 }, (_, i) => [`{a}${i}`, 'x']).flat())
+      await source.run('FLUSHALL')
+      for (const key of ['a', 'b']) await source.run('SET', key, '1')
+      await run(from, 'backup', path, '--full-speed')
+      for (let i = 0; i < 2; i++) {
+        await restoreWith({ path })
+        assert.deepEqual(((await client.run('KEYS', '*')) as string[]).sort(), ['a', 'b'])
+        await client.run('FLUSHALL')
+      }
+    }))
+})
+
+type RestoreWith = (options?: {
+  readonly change?: (chunk: ImageChunk) => ImageChunk | Promise<ImageChunk>
+  readonly overwrite?: boolean
+  readonly onInstalled?: () => void
+  readonly path?: string
+}) => Promise<{ readonly counts: object; readonly installed: readonly number[] }>
+
+async function fill(client: Client, { addresses }: Cluster): Promise<void> {
+  await Promise.all(Array.from({ length: 200 }, (_, i) => client.run('SET', `key:${i}`, `value ${i}`)))
+  await client.run('SET', 'large', randomBytes(1_500_000).toString('base64'), 'EX', 3_600)
+  await client.run('RPUSH', '{list}', 'a', 'b', 'c')
+  await client.run('HSET', 'hash', 'a', '1', 'b', '2')
+  await client.run('HPEXPIRE', 'hash', 3_600_000, 'FIELDS', 1, 'a')
+  await client.run('SADD', 'set', 'a', 'b')
+  await client.run('ZADD', 'zset', 1, 'a', 2, 'b')
+  await client.run('XADD', 'entries', '1-1', 'a', 'b')
+  await client.run('XGROUP', 'CREATE', 'entries', 'readers', '0')
+  const other = await connect({ addresses, database: 3 })
+  await other.run('SADD', 'set', 'other')
+  await other.close()
+  await client.streams.create('gone', { partitions: 4 })
+  await client.produce('gone', 'x')
+  await client.streams.delete('gone')
+  await client.streams.create('orders', { partitions: 3 })
+  await client.streams.create('latest', { partitions: 1, compactAfterMs: 3_600_000 })
+  for (let i = 0; i < 50; i++) await client.produce('orders', `order ${i}`, { partition: i % 2 })
+  for (let i = 0; i < 10; i++) await client.produce('latest', { key: `k${i}`, value: 'v' })
+  const { id } = await client.streams.describe('orders')
+  await client.run('GROUP.RESET', 'billing', 'FORCE', id, 0, 5, id, 1, 7)
+  for (const name of ['a', 'b']) await client.geo.save('cars', name, { latitude: 1, longitude: 2 })
+  await client.streams.create('events', { partitions: 1 })
+  await client.run('GEO.FENCE.CREATE', 'cars', 'depot', 'events', 'CIRCLE', 50, 50, 100, 'SPREAD')
+}
