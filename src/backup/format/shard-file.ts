@@ -6,6 +6,7 @@ import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { RoundhouseError } from '../../errors.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
 import type { Pace } from '../dump/pace.ts'
 import { type FileEntry, filesOf, type ShardEntry } from './manifest.ts'
 import { writeNewFile } from './new-file.ts'
@@ -105,6 +106,7 @@ async function checkFile(
       sum.update(chunk as Buffer)
       bytes += (chunk as Buffer).length
       onRead?.((chunk as Buffer).length)
+      dispose(disposable(chunk as Buffer))
     }
   } catch (error) {
     if (signal.aborted) throw error

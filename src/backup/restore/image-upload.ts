@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
+import { crc32 } from '@node-rs/crc32'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32 } from '../../lib/crc.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
 import type { ImageService, InstallOutcome } from '../../node/ports.ts'
 
 /** The size at which the pieces of a part are sent. */
@@ -10,7 +11,7 @@ const chunkBytes = 1024 * 1024
 export class ImageUpload {
   private readonly node: ImageService
   private readonly id: string
-  private readonly gathered = new Map<string, { readonly pieces: Bytes[]; bytes: number }>()
+  private readonly gathered = new Map<string, { readonly buffer: Buffer; bytes: number }>()
   private position = 0
   private sending: Promise<void> = Promise.resolve()
 
@@ -20,28 +21,31 @@ export class ImageUpload {
     this.id = restoreId + randomBytes(8).toString('hex')
   }
 
-  /** Appends to a part. A piece is never split, and must not be modified afterward. */
+  /** Appends copies of the pieces to a part. A piece is never split. */
   async add(part: string, pieces: readonly Bytes[]): Promise<void> {
     for (const piece of pieces) {
       const before = this.gathered.get(part)
       if (before !== undefined && before.bytes + piece.length > chunkBytes) await this.send(part)
-      const chunk = this.gathered.get(part) ?? { pieces: [], bytes: 0 }
+      const chunk = this.gathered.get(part) ?? {
+        buffer: disposable(Buffer.allocUnsafeSlow(Math.max(chunkBytes, piece.length))),
+        bytes: 0,
+      }
       this.gathered.set(part, chunk)
-      chunk.pieces.push(piece)
+      chunk.buffer.set(piece, chunk.bytes)
       chunk.bytes += piece.length
     }
   }
 
   /** Starts sending what has been added to the part. */
   async send(part: string): Promise<void> {
-    const pieces = this.gathered.get(part)?.pieces
-    if (pieces === undefined) return
+    const gathered = this.gathered.get(part)
+    if (gathered === undefined) return
     this.gathered.delete(part)
-    const data = pieces.length === 1 ? pieces[0]! : Buffer.concat(pieces)
+    const data = gathered.buffer.subarray(0, gathered.bytes)
     const chunk = { id: this.id, position: this.position, part, data, crc: crc32(data) }
     this.position += data.length
     await this.sending
-    this.sending = this.node.write(chunk)
+    this.sending = this.node.write(chunk).then(() => dispose(gathered.buffer))
     // The next call reports the failure, if there is one.
     this.sending.catch(() => {})
   }

@@ -6,6 +6,7 @@ import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { endOf, prefixes, systemRows } from '../../keyspace/rows/rows.ts'
 import { logStart, partitionLog, recordCount } from '../../keyspace/streams/partitions.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
 import { partitionKey, type StreamPlacement } from '../../metadata/partition-slots.ts'
 import type { ImageService, InstallOutcome } from '../../node/ports.ts'
 import { parseRecordPartName, recordPartName } from '../../storage/records/record-logs.ts'
@@ -17,13 +18,15 @@ import { ImageFilter } from './image-filter.ts'
 import { ImageUpload } from './image-upload.ts'
 
 export interface InstallTarget {
-  /** The shard count and the time of the cluster. */
+  /** The shard count and the time of the cluster. If that is unknown, it is 0, and sweeps remove the expired keys later. */
   describe(): Promise<{ readonly shardCount: number; readonly timeMs: number }>
   placementOf(stream: string): Promise<StreamPlacement & { readonly partitions: number }>
   /** The outcome that an image of this restore would have. Null if the cluster does not support images. */
   probe(shard: number, restoreId: string): Promise<InstallOutcome | null>
   /** Chooses the node for an upload. Its calls throw UNREACHABLE at once if the connection fails. */
   nodeFor(shard: number): Promise<ImageService>
+  /** Closes the connections of uploads. */
+  close(): void
 }
 
 export interface InstallOptions {
@@ -103,7 +106,7 @@ export class Installer {
       readBytes += bytes
       onRead(readBytes)
     }
-    for await (const block of readRowBlocks(directory, shard)) {
+    for await (const block of freeing(readRowBlocks(directory, shard))) {
       const { rows, patch } = filter.add(block)
       // The keys of an unfinished flush are recognized by their revisions, which an image does not keep.
       if (block.length > blockBytesMax || filter.noted.get(systemRows.flushed) !== undefined) return null
@@ -159,7 +162,7 @@ export class Installer {
       const log = logs.get(file?.log ?? '')
       if (file === null || log === undefined) continue
       const name = recordPartName({ log, baseOffset: file.baseOffset })
-      for await (const chunk of readPart(directory, shard, part)) {
+      for await (const chunk of freeing(readPart(directory, shard, part))) {
         await upload.add(name, [chunk])
         noteRead(chunk.length)
       }
@@ -175,7 +178,7 @@ export class Installer {
     const fail = (what: string) => new RoundhouseError('CORRUPT', { where: shard.file, what })
     const end = endOf(groups.size > 0 ? prefixes.field : prefixes.geoObject)
     const clock = noted.get(systemRows.clock)
-    for await (const block of readRowBlocks(directory, shard)) {
+    for await (const block of freeing(readRowBlocks(directory, shard))) {
       signal.throwIfAborted()
       const geoObjects = new MemoryRows()
       if (clock !== undefined) geoObjects.put(systemRows.clock, clock)
@@ -190,5 +193,15 @@ export class Installer {
       if (last >= end) break
     }
     yield* linesOf(noted)
+  }
+}
+
+/** Frees each frame of a backup once the consumer has moved on to a view of the next one (lib/disposable.ts). */
+async function* freeing(views: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let last: ArrayBufferLike | null = null
+  for await (const view of views) {
+    if (last !== null && last !== view.buffer) dispose(disposable(new Uint8Array(last)))
+    last = view.buffer
+    yield view
   }
 }

@@ -209,6 +209,7 @@ export async function restore(
       }),
     ),
   )
+  target.images.close()
   await reader.close()
   if (failure !== null) throw failure
   for (const group of groups) await restoreGroup(group, target, ids, ends)

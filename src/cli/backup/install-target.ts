@@ -3,12 +3,16 @@ import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
 import type { InstallTarget } from '../../backup/restore/install.ts'
 import type { Attempt } from '../../client/core/failure.ts'
 import { hasCode, isErrorCode, RemoteError } from '../../errors.ts'
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
+import { AdminClient, AdminService, WriteImageRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import type { InstallOutcome } from '../../node/ports.ts'
 import type { Nodes } from '../core/connection.ts'
+import { UploadConnection } from './upload-connection.ts'
 
 const retryMs = 200
+const timeAttemptsMax = 15
+/** The protobuf tag of `WriteImageRequest.data`. */
+const dataTag = (4 << 3) | 2
 
 export function installTargetOf(nodes: Nodes): InstallTarget {
   const map = () => nodes.call('read', AdminClient, admin => admin.map, {})
@@ -28,10 +32,23 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
       await pause(retryMs)
     }
   }
+  const connections = new Map<string, UploadConnection>()
+  const connectionTo = (address: string) => {
+    if (connections.get(address)?.isClosed !== false)
+      connections.set(address, new UploadConnection(address, nodes.security))
+    return connections.get(address)!
+  }
   return {
+    close: () => {
+      for (const connection of connections.values()) connection.close()
+    },
     describe: async () => {
-      const { shardCount, timeMs } = await map()
-      return { shardCount, timeMs: Number(timeMs) }
+      for (let attempt = 1; ; attempt++) {
+        // A node that has just started may not know the time yet.
+        const { shardCount, timeMs } = await map()
+        if (timeMs > 0n || attempt === timeAttemptsMax) return { shardCount, timeMs: Number(timeMs) }
+        await pause(retryMs)
+      }
     },
     placementOf: async name => {
       const { streams } = await nodes.call('read', StreamsClient, each => each.list, {
@@ -59,10 +76,17 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
       // The leader needs the image anyway.
       const slot = slotsOfShard(shard, (await map()).shardCount).from
       const link = await nodes.link(Buffer.from(`{${tagOfSlot(slot)}}`))
+      const connection = connectionTo(link.address)
       return {
         write: async ({ id, position, part, data, crc }) => {
-          const request = { imageId: id, position: BigInt(position), part, data: data as Buffer, crc32: crc }
-          await repeated(() => link.call(AdminClient, admin => admin.writeImage, request, timeoutMs, signal))
+          const fields = WriteImageRequest.create({
+            imageId: id,
+            position: BigInt(position),
+            part,
+            crc32: crc,
+          })
+          const head = WriteImageRequest.encode(fields).uint32(dataTag).uint32(data.length).finish()
+          await repeated(() => connection.call(AdminService.writeImage.path, [head, data], timeoutMs))
         },
         install: async ({ id, shard: shardId, bytes, revision }) => {
           const request = { imageId: id, shardId, bytes: BigInt(bytes), revision: BigInt(revision) }

@@ -32,5 +32,7 @@ export interface ServerMethod<Request> {
   readonly requestStream: boolean
   /** Overrides the server's limit for one request. */
   readonly messageBytesMax?: number
+  /** Requests are large, and arrive as disposable buffers (lib/disposable.ts). Only for trusted callers. */
+  readonly isBulk?: boolean
   readonly requestDeserialize: (bytes: Buffer) => Request
 }

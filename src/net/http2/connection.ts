@@ -113,16 +113,17 @@ export abstract class Connection {
   private changedAtMs = performance.now()
   private hasReceived = true
   private silentTicks = 0
+  private isInputTransient = false
 
   constructor(socket: Duplex, options: ConnectionOptions) {
     this.socket = socket
     this.options = options
-    this.reader = new FrameReader(options.isInputTransient)
+    this.reader = new FrameReader()
     this.output = new Output(socket, () => this.pump())
     this.receiveWindow = options.receiveWindowBytes
     let failure: string | null = null
     socket.on('data', (bytes: Buffer) => this.take(bytes))
-    if (options.isInputTransient === true) socket.on('data', (bytes: Buffer) => dispose(disposable(bytes)))
+    if (options.isInputTransient === true) this.makeInputTransient()
     socket.on('end', () => this.socket.destroy())
     socket.on('error', error => {
       failure = error.message
@@ -261,6 +262,14 @@ export abstract class Connection {
     this.credit = 0
   }
 
+  /** Frees each socket read once it is handled, starting with the next one: receivers may have views of the current one. */
+  makeInputTransient(): void {
+    if (this.isInputTransient) return
+    this.isInputTransient = true
+    this.reader.makeTransient()
+    this.socket.on('data', (bytes: Buffer) => dispose(disposable(bytes)))
+  }
+
   // Methods that differ between client and server.
 
   /** Consumes the connection preface and returns the rest of the chunk. */
@@ -363,7 +372,9 @@ export abstract class Connection {
     const bytes = unpadded(payload, flag)
     const stream = this.streams.get(id)
     if (stream === undefined) this.onClosedStreamData(id)
-    else stream.received(length, bytes, isLast)
+    else if (!this.isInputTransient || stream.copiesInput || this.options.isInputTransient === true)
+      stream.received(length, bytes, isLast)
+    else stream.received(length, Buffer.from(bytes), isLast)
   }
 
   private takePing(flag: number, payload: Buffer): void {

@@ -124,11 +124,11 @@ export class FrameReader {
   /** An incomplete frame, of which `filled` bytes have arrived. It grows to the full size once the header is known. */
   private partial: Buffer = Buffer.alloc(frameHeaderBytes)
   private filled = 0
-  private readonly reused: Buffer | null
+  private reused: Buffer | null = null
 
   /** A transient reader assembles all frames in one buffer, so a payload is valid only while it is being handled. */
-  constructor(isTransient = false) {
-    this.reused = isTransient ? Buffer.allocUnsafeSlow(frameHeaderBytes + framePayloadMax) : null
+  makeTransient(): void {
+    this.reused = Buffer.allocUnsafeSlow(frameHeaderBytes + framePayloadMax)
   }
 
   /** Calls `take` for each complete frame. Throws ConnectionError. */

@@ -35,6 +35,7 @@ export interface StreamConnection {
   headers(stream: number, block: Uint8Array, isLast: boolean): void
   data(stream: number, bytes: Uint8Array, isLast: boolean, head?: Uint8Array): void
   windowUpdate(stream: number, bytes: number): void
+  makeInputTransient(): void
   resetStream(stream: number, code: number): void
   whenTaken(stream: Stream, run: () => void): void
   whenWritten(run: () => void): void
@@ -48,6 +49,8 @@ export class Stream {
   readonly id: number
   private readonly connection: StreamConnection
   private receiver: StreamReceiver = noReceiver
+  /** See `expectBulk`. */
+  copiesInput = false
   private sendWindow: number
   private receiveWindow: number
   /** Bytes consumed but not yet returned to the peer in a WINDOW_UPDATE. */
@@ -100,6 +103,15 @@ export class Stream {
     // The stream was reset while its handler was being created.
     if (this.hasReportedEnd) receiver.closed(true)
     else if (this.isRemoteOver && !this.isClosed) receiver.complete()
+  }
+
+  /**
+   * Declares that the receiver keeps no view of its data, so the connection can free what it has read (lib/disposable.ts).
+   * Its other streams get copies from then on.
+   */
+  expectBulk(): void {
+    this.copiesInput = true
+    this.connection.makeInputTransient()
   }
 
   /** Sends our headers. `isLast` ends the stream without a body. */

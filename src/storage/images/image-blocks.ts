@@ -3,11 +3,13 @@
  *
  *     length u32, little-endian | packed rows (state/row-codec.ts)
  */
+import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
 import { type Image, imageParts, namespaceAt } from '../../keyspace/rows/image.ts'
 import { prefixes, writeNumber } from '../../keyspace/rows/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32, crc32Combined, crc32Short } from '../../lib/crc.ts'
+import { crc32Combined, crc32Short } from '../../lib/crc.ts'
+import { disposable } from '../../lib/disposable.ts'
 import type { Disk, File } from '../../log/ports.ts'
 import { bufferOf, headBytes } from '../state/row-codec.ts'
 
@@ -66,7 +68,7 @@ function* readBlocks(disk: Disk, image: Image, name: string): Generator<Bytes> {
 
 function readWhole(file: File, position: number, length: number, end: number): Buffer | null {
   const bytes = position + length > end ? null : file.read(position, length)
-  return bytes?.length === length ? bufferOf(bytes) : null
+  return bytes?.length === length ? disposable(bufferOf(bytes)) : null
 }
 
 /**

@@ -1,9 +1,11 @@
+import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
+import { databaseMax } from '../../keyspace/rows/database-rows.ts'
 import { databaseAt, type Image, imageParts, isImageRow, namespaceAt } from '../../keyspace/rows/image.ts'
 import { prefixes } from '../../keyspace/rows/rows.ts'
 import { decodePartition, partitionIdOf } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32, crc32Combined, crc32OfView } from '../../lib/crc.ts'
+import { crc32Combined, crc32OfView } from '../../lib/crc.ts'
 import type { ImageStore, ImageUpload } from '../../shard/ports.ts'
 import { parseRecordPartName } from '../records/record-logs.ts'
 import { bufferOf, headBytes, keyBytesMax, rowChecksum, unpackRows } from '../state/row-codec.ts'
@@ -25,8 +27,8 @@ export class CheckedUpload implements ImageUpload {
   private readonly store: ImageStore
   private readonly checkRecords: CheckRecords
   private readonly parts = new Map<string, { name: string; bytes: number; crc: number }>()
-  /** By database. */
-  private readonly keys = new Map<number, number>()
+  /** By database; -1 for one without rows. */
+  private readonly keys = new Float64Array(databaseMax + 1).fill(-1)
   private readonly partitions = new Map<string, Bytes>()
   private lastKey: Bytes = new Uint8Array(0)
 
@@ -57,7 +59,7 @@ export class CheckedUpload implements ImageUpload {
       id: this.id,
       parts: [...this.parts.values()],
       revision,
-      keys: [...this.keys],
+      keys: [...this.keys.entries()].filter(([, count]) => count >= 0),
       streams: [...new Set(partitions.map(([row]) => partitionIdOf(row).stream))],
       lastRecordMs: partitions.reduce((ms, [, value]) => Math.max(ms, decodePartition(value).timestampMs), 0),
     }
@@ -69,7 +71,9 @@ export class CheckedUpload implements ImageUpload {
   /** Creates no string or object for a row. */
   private checkRows(block: Bytes): void {
     const view = new DataView(block.buffer, block.byteOffset, block.length)
-    let [last, lastAt, lastEnd] = [this.lastKey, 0, this.lastKey.length]
+    let last = this.lastKey
+    let lastAt = 0
+    let lastEnd = last.length
     for (let at = 0; at < block.length; ) {
       const keyAt = at + headBytes
       if (keyAt > block.length) throw corrupt('truncated row')
@@ -106,7 +110,7 @@ export class CheckedUpload implements ImageUpload {
   }
 
   private count(database: number, keys: number): void {
-    this.keys.set(database, (this.keys.get(database) ?? 0) + keys)
+    this.keys[database] = Math.max(0, this.keys[database]!) + keys
   }
 }
 

@@ -40,7 +40,9 @@ import {
   WriteImageResponse,
 } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
-import { encodeMessage } from '../../net/grpc/proto-io.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
+import { decodeMessage, encodeMessage } from '../../net/grpc/proto-io.ts'
 import type {
   ClusterStatus,
   NodeStatus,
@@ -52,6 +54,9 @@ import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
 import { rawMethod, unaryOf } from './method.ts'
+
+/** Keeps the encoded request, so that its handler can free it. */
+const decodeChunk = (encoded: Bytes) => ({ ...decodeMessage(WriteImageRequest, encoded), encoded })
 
 export const adminMethods = {
   status: rawMethod(AdminService.status, StatusRequest),
@@ -67,7 +72,7 @@ export const adminMethods = {
   readCopy: rawMethod(AdminService.readCopy, ReadCopyRequest),
   dropCopy: rawMethod(AdminService.dropCopy, DropCopyRequest),
   restore: rawMethod(AdminService.restore, RestoreRequest),
-  writeImage: rawMethod(AdminService.writeImage, WriteImageRequest),
+  writeImage: { ...rawMethod(AdminService.writeImage, decodeChunk), isBulk: true },
   installImage: rawMethod(AdminService.installImage, InstallImageRequest),
 }
 
@@ -184,10 +189,14 @@ export function adminHandlers(
         note === undefined ? null : { note: note === '' ? null : note, holdsClients, replacedStreams }
       return encodeMessage(RestoreResponse, { note: await service.copies.restore(request) })
     }),
-    writeImage: unary<WriteImageRequest>(async ({ imageId, position, part, data, crc32 }, service) => {
-      await service.images.write({ id: imageId, position: Number(position), part, data, crc: crc32 })
-      return encodeMessage(WriteImageResponse, {})
-    }),
+    writeImage: unary<ReturnType<typeof decodeChunk>>(
+      async ({ imageId, position, part, data, crc32, encoded }, service) => {
+        dispose(encoded)
+        await service.images.write({ id: imageId, position: Number(position), part, data, crc: crc32 })
+        dispose(disposable(data))
+        return encodeMessage(WriteImageResponse, {})
+      },
+    ),
     installImage: unary<InstallImageRequest>(async ({ imageId, shardId, bytes, revision }, service) => {
       const request = { id: imageId, shard: shardId, bytes: Number(bytes), revision: Number(revision) }
       return encodeMessage(InstallImageResponse, { outcome: await service.images.install(request) })

@@ -7,6 +7,7 @@ import { gunzip, inflate } from 'node:zlib'
 import { Metadata, status } from '@grpc/grpc-js'
 import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { BulkReader } from '../../net/grpc/bulk-reader.ts'
 import { framePrefixBytes, writeMessage } from '../../net/grpc/frame.ts'
 import { GrpcReader } from '../../net/grpc/reader.ts'
 import type { Respond, ServerCall, ServerMethod } from '../../net/grpc/server-call.ts'
@@ -57,7 +58,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   readonly deadlineMs: number
   private readonly onDenied: (reason: string) => void
   private readonly encoding: Encoding
-  private readonly reader: GrpcReader
+  private readonly reader: GrpcReader | BulkReader
   private timer: NodeJS.Timeout | null = null
   private isPaused = false
   /** Set while a message is being decompressed. Later messages wait. */
@@ -87,11 +88,13 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.stream = options.stream
     this.principal = options.principal
     this.encoding = options.encoding
-    this.reader = new GrpcReader(
-      options.method.messageBytesMax ?? grpcLimits.messageBytesMax,
-      unreadable,
-      this.encoding !== 'identity',
-    )
+    const bytesMax = options.method.messageBytesMax ?? grpcLimits.messageBytesMax
+    const mayCompress = this.encoding !== 'identity'
+    const isBulk = options.method.isBulk === true && !mayCompress
+    this.reader = isBulk
+      ? new BulkReader(bytesMax, unreadable)
+      : new GrpcReader(bytesMax, unreadable, mayCompress)
+    if (isBulk) this.stream.expectBulk()
     this.memory = options.memory
     this.connection = options.connection
     this.deadlineMs = options.deadlineMs

@@ -14,6 +14,8 @@ import { verifySubcommand } from '../../../src/cli/cluster/verify.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { Nodes } from '../../../src/cli/core/connection.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
+import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
+import { AdminClient, WriteImageRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import type { ImageChunk } from '../../../src/node/ports.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
@@ -169,6 +171,27 @@ describe('a restore into as many shards', () => {
       await assert.rejects(restoreWith({ onInstalled: interrupt }), /interrupted/)
       assert.deepEqual((await restoreWith()).installed, [])
       assert.deepEqual(await contentOf(to), expected)
+    }))
+
+  it('keeps the other requests of a connection intact after an upload', () =>
+    withCluster({ nodes: 1 }, async (to, client) => {
+      const nodes = new Nodes(to.addresses, 20_000, new AbortController().signal)
+      const link = await nodes.link()
+      const chunk = WriteImageRequest.create({
+        imageId: 'a'.repeat(32),
+        part: 'rows',
+        data: Buffer.alloc(99),
+      })
+      assert.equal((await link.call(AdminClient, admin => admin.writeImage, chunk, 20_000)).ok, false)
+      const value = randomBytes(500_000).toString('hex')
+      const request = CommandRequest.fromPartial({
+        command: 'SET',
+        key: 'a',
+        args: [Buffer.from(value)],
+      })
+      await link.call(ClusterNodeClient, node => node.runCommand, request, 20_000)
+      nodes.close()
+      assert.equal(await client.run('GET', 'a'), value)
     }))
 
   it('uses commands for a shard that has keys', () =>

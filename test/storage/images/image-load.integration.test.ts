@@ -60,8 +60,8 @@ describe('an image in LMDB', () => {
     ])
     const image = await upload(['rows', rows], ['patch', patch])
     assert.deepEqual(image.keys, [
-      [2, 1],
       [0, 2],
+      [2, 1],
     ])
     await load(image)
     await store.close()
