@@ -34,9 +34,15 @@ export class LoadingWrites {
 
   /** Returns false if the write need not wait. Otherwise it is released later. */
   hold(write: Write): boolean {
+    return (
+      (this.waiting.length > 0 || this.options.prefetcher.isCold(this.replica, 'write')) && this.load(write)
+    )
+  }
+
+  /** It is a method of its own because its closure would cost every write an allocation. */
+  private load(write: Write): boolean {
     const { replica, waiting } = this
     const { prefetcher } = this.options
-    if (waiting.length === 0 && !prefetcher.isCold(replica, 'write')) return false
     this.rehearsed.add(write)
     const held = { write, isLoaded: false }
     held.isLoaded = !prefetcher.write(replica, write, () => {

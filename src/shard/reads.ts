@@ -191,9 +191,11 @@ export class Reads {
 
   /** Returns true if the read waits for its rows. It then returns to the confirmed ones, which may be served at any later index. */
   private waitsForRows(read: Read, batch: Batch): boolean {
-    const { prefetcher } = this.options
-    if (batch.isLoaded || !prefetcher.isCold(this.replica, 'read')) return false
-    const isLoading = prefetcher.read(this.replica, read, isLong => {
+    return !batch.isLoaded && this.options.prefetcher.isCold(this.replica, 'read') && this.load(read, batch)
+  }
+
+  private load(read: Read, batch: Batch): boolean {
+    const isLoading = this.options.prefetcher.read(this.replica, read, isLong => {
       // It may have been settled meanwhile.
       if (!this.loading.has(read)) return
       this.loading.delete(read)

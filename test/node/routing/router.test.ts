@@ -15,6 +15,7 @@ import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { Router } from '../../../src/node/routing/router.ts'
 import { batchCommand, batchLimits } from '../../../src/node/routing/write-batch.ts'
 import type { Host } from '../../../src/shard/host.ts'
+import type { Prefetcher } from '../../../src/shard/prefetcher.ts'
 import { type Read, type Settled, type Write, withdraw } from '../../../src/shard/proposal.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
 
@@ -84,6 +85,7 @@ class Bench {
   forwarded: (address: string, call: Call) => Promise<CallResult> = async () => result('there')
   /** What the other nodes say about their shards. */
   isBusy = false
+  readonly prefetcher: Pick<Prefetcher, 'isCold' | 'read'> = { isCold: () => false, read: () => false }
   readonly router: Router
   private readonly replicas = new Map<number, Replica>()
 
@@ -93,6 +95,7 @@ class Bench {
     const host = {
       group,
       readable,
+      prefetcher: this.prefetcher,
       readsAtFollower: () => false,
       touch: () => {},
     }
@@ -747,6 +750,28 @@ describe('a stale read', () => {
       lagMs: 70,
     })
     assert.deepEqual([bench.here, bench.existing], [[], []])
+  })
+
+  it('that waits for the disk is overtaken by the reads of other connections, but not of its own', async () => {
+    let index = 0
+    const bench = new Bench().hold(0, { readStale: () => ({ ...stale, index: ++index }) })
+    const loads: ((isLong: boolean) => void)[] = []
+    bench.prefetcher.isCold = () => loads.length === 0
+    bench.prefetcher.read = (_, __, done) => loads.length === 0 && loads.push(done) > 0
+    const [own, other] = [new CallOrder(), new CallOrder()]
+    const reads = [own, own, other].map(order => bench.run('GET', [keyOn(0)], { read: 'stale', order }))
+    await reads[2]
+    loads[0]!(false)
+    assert.deepEqual(
+      (await Promise.all(reads)).map(({ revision }) => revision),
+      [2, 3, 1],
+    )
+  })
+
+  it('fails at its deadline if the disk does not respond', async () => {
+    const bench = new Bench().hold(0, { readStale: () => stale })
+    bench.prefetcher.isCold = bench.prefetcher.read = () => true
+    await assert.rejects(bench.run('GET', [keyOn(0)], { read: 'stale' }), { code: 'NOT_READY' })
   })
 
   it('waits for a replica that has just started', async () => {
