@@ -1,7 +1,7 @@
 import { isImageEntry } from '../commands/machine/envelope.ts'
 import { decodeImageEntry } from '../commands/machine/image-entry.ts'
 import { hasCode, isError, RoundhouseError } from '../errors.ts'
-import { type Image, type ImageLoad, type ImagePart, isPartName } from '../keyspace/rows/image.ts'
+import { type Image, type ImageLoad, type ImagePart, imageParts, isPartName } from '../keyspace/rows/image.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { sleep } from '../lib/clock.ts'
 import { crc32 } from '../lib/crc.ts'
@@ -21,6 +21,8 @@ interface Held {
   error: Error | null
   /** By replica: the highest index at which its log may have an entry for the image. */
   readonly pins: Map<number, number>
+  /** The disk space that loading it takes, once `requireSpaceToLoad` has been called. */
+  loadBytes: number
   /** On the monotonic clock. */
   usedAtMs: number
 }
@@ -30,6 +32,8 @@ const transferPrefix = 'image.'
 const chunkBytes = 1024 * 1024
 /** An image that no entry refers to is deleted after this long without use. */
 const idleMsMax = 60_000
+/** Rows take this much more space in the state than in an image. Record files are only linked. */
+const loadFactor = 1.25
 const retryMs = 1_000
 const fetchAttemptsMax = 3
 const scanBytes = 4 * 1024 * 1024
@@ -68,7 +72,13 @@ export class Images {
   }
 
   private add(id: string, state: State): Held {
-    const held: Held = { state, error: null, pins: new Map(), usedAtMs: this.options.clock.now() }
+    const held: Held = {
+      state,
+      error: null,
+      pins: new Map(),
+      loadBytes: 0,
+      usedAtMs: this.options.clock.now(),
+    }
     this.held.set(id, held)
     return held
   }
@@ -148,7 +158,7 @@ export class Images {
     this.download(image, group, node, index).then(
       () => this.stored(image.id),
       (error: Error) => {
-        this.options.log.warn('image download failed', { group, node, error: error.message })
+        this.options.log.warn('image download failed', { group, source: node, error: error.message })
         this.discard(image.id, error)
       },
     )
@@ -203,13 +213,23 @@ export class Images {
   }
 
   /** An image must not take the space that the node's other writes rely on. Throws NO_SPACE. */
-  requireSpace(): void {
+  requireSpace(bytes = 0): void {
     const { freeSpace, nodeId } = this.options
-    if (freeSpace?.isNearlyFull(nodeId) !== true) return
+    if (freeSpace === undefined || (!freeSpace.isNearlyFull(nodeId) && freeSpace.freeBytes() >= bytes)) return
     throw new RoundhouseError('NO_SPACE', {
       what: 'the data of a restore',
       why: `the disk of node ${nodeId} is nearly full`,
     })
+  }
+
+  /** Throws NO_SPACE unless a complete image and those in the logs can be loaded. A load that cannot would block its shard. */
+  requireSpaceToLoad({ id, parts }: Image): void {
+    const rows = parts.filter(({ name }) => name === imageParts.rows || name === imageParts.patch)
+    const own = this.held.get(id)!
+    own.loadBytes = loadFactor * rows.reduce((sum, { bytes }) => sum + bytes, 0)
+    let bytes = 0
+    for (const held of this.held.values()) if (held === own || held.pins.size > 0) bytes += held.loadBytes
+    this.requireSpace(bytes)
   }
 
   /** Serves a download. Returns null if `transfer` names no image. */

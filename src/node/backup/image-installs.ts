@@ -225,7 +225,10 @@ export class ImageInstalls implements ImageService {
 
   fetch({ shard, image, source }: ImageRequest): PeerResponse<'fetch-image'> {
     const { images } = this.options.host
-    if (images.has(image.id)) return { isComplete: true }
+    if (images.has(image.id)) {
+      images.requireSpaceToLoad(image)
+      return { isComplete: true }
+    }
     const error = images.fetch(image, shard, source)
     if (error !== null) throw error
     return { isComplete: false }

@@ -21,6 +21,7 @@ import type { ImageChunk } from '../../../src/node/ports.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
+import { CertificateDirectory } from '../../tls/certificates.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
 const subcommands = [
@@ -193,6 +194,22 @@ describe('a restore into as many shards', () => {
       nodes.close()
       assert.equal(await client.run('GET', 'a'), value)
     }))
+
+  it('uploads over TLS', async () => {
+    const certificates = new CertificateDirectory('node1', 'admin:admin')
+    const { ca, ...admin } = certificates.of('admin')
+    const to = await startCluster({
+      nodes: 1,
+      shardCount,
+      tls: { ca, node: certificates.of('node1'), admin },
+    })
+    try {
+      const flags = ['--tls-ca-path', ca, '--tls-cert-path', admin.cert, '--tls-key-path', admin.key]
+      assert.match(await run(to, 'restore', directory, ...flags), /207 keys/)
+    } finally {
+      await to.stop()
+    }
+  })
 
   it('uses commands for a shard that has keys', () =>
     withCluster({ nodes: 1 }, async (to, client, restoreWith) => {
