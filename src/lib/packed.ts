@@ -12,16 +12,24 @@ export interface Packed {
 }
 
 export function pack(parts: readonly Bytes[]): Packed {
+  const bytes = new Uint8Array(packedLength(parts))
+  packInto(bytes, 0, parts)
+  return { bytes, count: parts.length }
+}
+
+export function packedLength(parts: readonly Bytes[]): number {
   let total = 0
   for (const { length } of parts) total += varintBytes(length) + length
-  const bytes = new Uint8Array(total)
-  let at = 0
+  return total
+}
+
+export function packInto(bytes: Bytes, position: number, parts: readonly Bytes[]): void {
+  let at = position
   for (const part of parts) {
     at = writeVarint(bytes, at, part.length)
     bytes.set(part, at)
     at += part.length
   }
-  return { bytes, count: parts.length }
 }
 
 /** Returns views of the byte strings. Throws Malformed. */

@@ -18,6 +18,7 @@ import {
   readCount,
   readNumber,
   systemRows,
+  typeOfHeader,
 } from '../../keyspace/rows/rows.ts'
 import type { Partition, PartitionId } from '../../keyspace/streams/partitions.ts'
 import { decodeStored, type StoredRecord } from '../../keyspace/streams/record.ts'
@@ -57,10 +58,17 @@ export function revisionOf(rows: RowStore): number {
   return clock === undefined ? 0 : readNumber(clock, 8) + readCount(rows, systemRows.raised)
 }
 
+/** Whether the key is neither flushed nor expired. */
+export function isDumped({ revision, expiresAtMs }: Header, nowMs: number, flushedBefore: number): boolean {
+  return revision >= flushedBefore && (expiresAtMs === null || expiresAtMs > nowMs)
+}
+
 /** Selects the data of a partial export. */
 export interface DumpChoice {
   readonly hasKey: (name: Bytes, database: number) => boolean
   readonly hasOthers: boolean
+  /** Omits the strings, or all keys, because the caller has read them in another way. */
+  readonly skips?: 'strings' | 'keys'
 }
 
 export const everything: DumpChoice = { hasKey: () => true, hasOthers: true }
@@ -81,14 +89,14 @@ export function* dump(
   keyspace.startRead(0, nowMs, null)
   const isLive = (expiresAtMs: number | null) => expiresAtMs === null || expiresAtMs > nowMs
 
-  for (const { database, rows: own, keys } of keyspace.everyDatabase()) {
+  for (const { database, rows: own, keys } of choice.skips === 'keys' ? [] : keyspace.everyDatabase()) {
     const before = counts.keys
     const { flushedBefore } = keys
     for (const [row, bytes] of own.range(prefixes.header, endOf(prefixes.header))) {
+      if (choice.skips === 'strings' && typeOfHeader(bytes) === 'string') continue
       const header = decodeHeader(bytes)
       const name = fromLatin1(row.slice(prefixes.header.length))
-      if (header.revision < flushedBefore || !isLive(header.expiresAtMs) || !choice.hasKey(name, database))
-        continue
+      if (!isDumped(header, nowMs, flushedBefore) || !choice.hasKey(name, database)) continue
       counts.keys++
       if (database !== 0 || header.type === 'stream') counts.format ??= 3
       yield* keyLines(own, database, name, header, nowMs)

@@ -6,6 +6,8 @@ import type { ImageService, InstallOutcome } from '../../node/ports.ts'
 
 /** The size at which the pieces of a part are sent. */
 const chunkBytes = 1024 * 1024
+/** A longer row would not fit in a request. */
+export const rowBytesMax = 12 * 1024 * 1024
 
 /** Sends an image to one node. The next chunk is gathered while the last one is in flight. */
 export class ImageUpload {

@@ -15,7 +15,7 @@ import { dump } from '../dump/dump.ts'
 import type { ShardEntry } from '../format/manifest.ts'
 import { readPart, readRowBlocks } from '../format/snapshot-file.ts'
 import { ImageFilter } from './image-filter.ts'
-import { ImageUpload } from './image-upload.ts'
+import { ImageUpload, rowBytesMax } from './image-upload.ts'
 
 export interface InstallTarget {
   /** The shard count and the time of the cluster. If that is unknown, it is 0, and sweeps remove the expired keys later. */
@@ -49,8 +49,6 @@ export interface InstalledShard {
 
 /** An upload starts over if its node has restarted or is gone. */
 const attemptsMax = 5
-/** A longer row would not fit in a request. */
-const blockBytesMax = 12 * 1024 * 1024
 const generationEnd = 13
 
 /** Restores the shards of a physical backup into a cluster with as many shards, each as one image (shard/images.ts). */
@@ -109,7 +107,7 @@ export class Installer {
     for await (const block of freeing(readRowBlocks(directory, shard))) {
       const { rows, patch } = filter.add(block)
       // The keys of an unfinished flush are recognized by their revisions, which an image does not keep.
-      if (block.length > blockBytesMax || filter.noted.get(systemRows.flushed) !== undefined) return null
+      if (block.length > rowBytesMax || filter.noted.get(systemRows.flushed) !== undefined) return null
       await upload?.add(imageParts.rows, rows)
       await upload?.add(imageParts.patch, patch)
       noteRead(block.length)

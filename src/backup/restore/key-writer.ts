@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { hashTag, slotOf, tagOfSlot } from '../../api/slot.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { encodeWhole, type WholeValue } from '../../keyspace/types/whole-value.ts'
+import { Arena } from '../../lib/arena.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { CallWindow } from './call-window.ts'
 
@@ -72,20 +73,35 @@ export class KeyWriter {
 
   /** `number` is the item's number in the CallWindow. Throws if a part of a large key fails. */
   async add(part: KeyPart, number: number): Promise<void> {
-    const { key, isFirst, isLast, bytes } = part
+    const { key, isFirst, isLast } = part
     if (!isFirst || !isLast) return await this.addLong(part, number)
     await this.settleName(key)
     this.names.add(key.toString('latin1'))
+    await this.addWhole(part, number)
+  }
+
+  /** Adds a key for which no other write is pending. Unless the result is null, the caller must wait for it. */
+  addWhole(
+    { key, type, expiresAtMs, elements, bytes }: Omit<KeyPart, 'isFirst' | 'isLast'>,
+    number: number,
+  ): Promise<void> | null {
     const range = Math.floor(slotOf(key) / slotsTogether)
-    const batch = this.batches.get(range) ?? { range, number, keys: [], bytes: 0 }
-    this.batches.set(range, batch)
-    this.calls.hold(batch.number)
-    batch.keys.push([key, encodeWhole({ ...part, how: this.existing })])
+    let batch = this.batches.get(range)
+    if (batch === undefined) {
+      batch = { range, number, keys: [], bytes: 0, arena: new Arena() }
+      this.batches.set(range, batch)
+      this.calls.hold(number)
+    }
+    // The key may be a view of a large block, which the batch must not retain.
+    batch.keys.push([
+      Buffer.from(key),
+      encodeWhole({ type, how: this.existing, expiresAtMs, elements }, batch.arena),
+    ])
     batch.bytes += keyBytes + bytes
     this.heldBytes += keyBytes + bytes
-    if (batch.keys.length >= keysMax || batch.bytes >= callBytesMax) await this.sendBatch(batch)
-    else if (this.heldBytes > heldBytesMax)
-      await this.sendBatch([...this.batches.values()].reduce((a, b) => (a.bytes < b.bytes ? b : a)))
+    if (batch.keys.length >= keysMax || batch.bytes >= callBytesMax) return this.sendBatch(batch)
+    if (this.heldBytes <= heldBytesMax) return null
+    return this.sendBatch([...this.batches.values()].reduce((a, b) => (a.bytes < b.bytes ? b : a)))
   }
 
   /** Sends all pending batches. `calls` tracks when they are written. */
@@ -98,7 +114,7 @@ export class KeyWriter {
     this.heldBytes -= bytes
     const load = async () => {
       for (const outcome of await this.target.load(keys)) this.counts[outcome]++
-      for (const [key] of keys) this.names.delete(key.toString('latin1'))
+      if (this.names.size > 0) for (const [key] of keys) this.names.delete(key.toString('latin1'))
     }
     await this.calls.start(load, bytes, number)
   }
@@ -154,6 +170,7 @@ interface Batch {
   /** The number of its first key. */
   readonly number: number
   readonly keys: [key: Buffer, value: Bytes][]
+  readonly arena: Arena
   bytes: number
 }
 

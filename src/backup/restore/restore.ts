@@ -4,12 +4,22 @@ import type { Compression } from '../../api/streams/compression.ts'
 import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Outcome } from '../../keyspace/groups/kafka/messages.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import { slotsByName } from '../../metadata/partition-slots.ts'
 import type { TopicConfigs } from '../../metadata/topic-configs.ts'
+import type { DumpChoice } from '../dump/dump.ts'
 import type { FenceLine, GroupLine } from '../format/lines.ts'
-import { databasesOf, type Manifest, physicalFormat, type StreamEntry, sizeOf } from '../format/manifest.ts'
+import {
+  databasesOf,
+  type Manifest,
+  physicalFormat,
+  type ShardEntry,
+  type StreamEntry,
+  sizeOf,
+} from '../format/manifest.ts'
 import { BackupReader } from './backup-reader.ts'
 import { Installer, type InstallTarget } from './install.ts'
+import { reshard } from './reshard.ts'
 import { type Selection, WriteBack, type WriteTarget, type WrittenCounts } from './write-back.ts'
 
 export interface RestoreTarget extends WriteTarget {
@@ -134,14 +144,12 @@ export async function restore(
   await target.run('KEY.RAISE', [String(revision + seconds * entriesASecondMax)])
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
   const { shard_count: shardCount } = manifest
-  const usesImages =
-    wanted.isAll &&
-    manifest.format === physicalFormat &&
-    (await target.images.describe()).shardCount === shardCount
+  const usesImages = wanted.isAll && manifest.format === physicalFormat
+  const keepsShards = usesImages && (await target.images.describe()).shardCount === shardCount
   const ids = await createStreams(streams, target, wanted, {
     isNew: !hasStreams,
     leastId,
-    keepsSlots: usesImages,
+    keepsSlots: keepsShards,
   })
   hasStreams = true
   await note()
@@ -155,13 +163,22 @@ export async function restore(
   const files = [...manifest.shards]
   const reader = new BackupReader(directory, signal)
   const names = new Map(streams.map(({ id, name }) => [id, name]))
-  const wantedData = {
-    hasKey: (_: unknown, database: number) => wanted.hasKeysIn(database),
-    hasOthers: wanted.isAll,
+  const reachedBytes = new Map<ShardEntry, number>()
+  const reached = (shard: ShardEntry, bytes: number) => {
+    const before = reachedBytes.get(shard) ?? 0
+    if (bytes <= before) return
+    reachedBytes.set(shard, bytes)
+    options.onProgress(bytes - before)
   }
-  const othersOnly = { ...wantedData, hasKey: () => false }
+  // Images come first, because a shard that has any key or record no longer accepts one.
+  const keysLeft =
+    usesImages && !keepsShards
+      ? await reshard(target.images, { directory, manifest, nonce, counts, signal, onRead: reached })
+      : wanted.keys
+  const wantedData = { ...keysLeft, hasOthers: wanted.isAll }
+  const othersOnly = { ...wantedData, skips: 'keys' } as const
   const renumbered = new Map(streams.map(({ id, name }) => [id, { name, id: ids.get(name)! }]))
-  const installer = usesImages
+  const installer = keepsShards
     ? new Installer(target.images, { directory, shardCount, nonce, streams: renumbered, signal })
     : null
   let noting = Promise.resolve()
@@ -178,21 +195,17 @@ export async function restore(
         overwrite || wanted.isAll ? 'replace' : 'new',
         counts,
       )
-      let reportedBytes = 0
-      const reached = (bytes: number) => {
-        if (bytes > reportedBytes) options.onProgress(bytes - reportedBytes)
-        reportedBytes = Math.max(reportedBytes, bytes)
-      }
-      const installed = (await installer?.install(next, reached)) ?? null
+      const onRead = reached.bind(null, next)
+      const installed = (await installer?.install(next, onRead)) ?? null
       if (installed === null)
-        await reader.withLines(next, names, isDone ? othersOnly : wantedData, lines => writer.write(lines))
+        await reader.writeBack(next, names, isDone ? othersOnly : wantedData, writer, onRead)
       else {
         if (!isDone)
           for (const name of ['keys', 'records', 'expired'] as const) counts[name] += installed.counts[name]
         for (const [partition, end] of installed.ends) ends.set(partition, end)
         await writer.write(installed.lines)
       }
-      reached(sizeOf(next))
+      onRead(sizeOf(next))
       groups.push(...writer.groups)
       fences.push(...writer.fences)
       for (const [partition, end] of writer.ends) ends.set(partition, end)
@@ -257,10 +270,20 @@ class Wanted {
 
   key(name: Buffer, database: number): Buffer | null {
     if (this.isAll) return name
-    if (!this.hasKeysIn(database)) return null
-    const prefix = this.prefixes.find(each => name.subarray(0, each.length).equals(each))
+    const prefix = this.prefixOf(name, database)
     if (prefix === undefined) return null
     return this.as === null ? name : Buffer.concat([Buffer.from(this.as), name.subarray(prefix.length)])
+  }
+
+  get keys(): Omit<DumpChoice, 'hasOthers'> {
+    if (this.isAll) return { hasKey: () => true }
+    if (this.prefixes.length === 0) return { hasKey: () => false, skips: 'keys' }
+    return { hasKey: (name, database) => this.prefixOf(name, database) !== undefined }
+  }
+
+  private prefixOf(name: Bytes, database: number): Buffer | undefined {
+    if (!this.hasKeysIn(database)) return undefined
+    return this.prefixes.find(prefix => startsWith(name, prefix))
   }
 
   streamName(name: string): string | null {
@@ -272,6 +295,11 @@ class Wanted {
   get newPrefixes(): readonly string[] {
     return this.as === null ? this.prefixes.map(String) : [this.as]
   }
+}
+
+function startsWith(name: Bytes, prefix: Bytes): boolean {
+  for (let i = 0; i < prefix.length; i++) if (name[i] !== prefix[i]) return false
+  return true
 }
 
 function selectionOf(streams: readonly StreamEntry[], wanted: Wanted): Selection {

@@ -18,6 +18,7 @@ import {
 } from '../format/lines.ts'
 import { CallWindow } from './call-window.ts'
 import { type Existing, type KeyTarget, KeyWriter } from './key-writer.ts'
+import type { StringKey } from './string-scan.ts'
 
 /** The cluster that lines are written to. It retries calls and applies each one once. */
 export interface WriteTarget extends KeyTarget {
@@ -125,8 +126,9 @@ export class WriteBack {
     return this.calls.firstUnwritten(this.line + 1)
   }
 
+  /** A list of strings stands for their lines, and counts as one. No key may occur twice in such lists. */
   async write(
-    lines: AsyncIterable<string>,
+    lines: AsyncIterable<string | readonly StringKey[]>,
     onIgnored?: OnIgnoredField,
     numbering: Numbering = 'line',
   ): Promise<void> {
@@ -136,7 +138,8 @@ export class WriteBack {
       for await (const text of lines) {
         if (this.calls.failure !== null) break
         const number = this.line + 1
-        if (text.trim() !== '')
+        if (typeof text !== 'string') await this.strings(text, number)
+        else if (text.trim() !== '')
           await this.one(lineOf(text, number, onIgnored, numbering), number, text.length)
         this.line++
       }
@@ -189,6 +192,23 @@ export class WriteBack {
       isLast: line.more !== true,
     }
     await (this.writers.get(database) ?? (await this.openWriter(database, number))).add(part, number)
+  }
+
+  private async strings(strings: readonly StringKey[], number: number): Promise<void> {
+    for (const { database, key: name, value, expiresAtMs } of strings) {
+      const key = this.selection.key(name, database)
+      if (key === null) continue
+      const writer = this.writers.get(database) ?? (await this.openWriter(database, number))
+      const part = {
+        key,
+        type: 'string',
+        elements: [value],
+        expiresAtMs,
+        bytes: key.length + value.length,
+      } as const
+      const sending = writer.addWhole(part, number)
+      if (sending !== null) await sending
+    }
   }
 
   private async openWriter(database: number, number: number): Promise<KeyWriter> {

@@ -1,6 +1,7 @@
+import type { Arena } from '../../lib/arena.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { pack, unpack } from '../../lib/packed.ts'
+import { packedLength, packInto } from '../../lib/packed.ts'
 import { varintBytes, writeVarint } from '../../lib/varint.ts'
 import { typeBytes } from '../rows/rows.ts'
 
@@ -27,31 +28,31 @@ export interface WholeValue {
 export type LoadedType = (typeof loadedTypes)[number]
 
 const loadedTypes = ['string', 'hash', 'list', 'set', 'zset', 'stream'] as const
+const typesByByte = new Map<number, LoadedType>(loadedTypes.map(type => [typeBytes[type], type]))
 const loadModes = ['new', 'replace', 'more'] as const
 /** Number of `elements` that make up one element of each type. */
 const parts = { string: 1, hash: 3, list: 1, set: 1, zset: 2, stream: 1 } as const
 
-export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue): Bytes {
-  const { bytes: packed } = pack(elements)
-  const at = 2 + varintBytes(expiresAtMs ?? 0)
-  const bytes = new Uint8Array(at + packed.length)
+/** Allocates from `arena` if one is given. */
+export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue, arena?: Arena): Bytes {
+  const length = 2 + varintBytes(expiresAtMs ?? 0) + packedLength(elements)
+  const bytes = arena?.take(length) ?? new Uint8Array(length)
   bytes[0] = typeBytes[type]
   bytes[1] = loadModes.indexOf(how)
-  writeVarint(bytes, 2, expiresAtMs ?? 0)
-  bytes.set(packed, at)
+  packInto(bytes, writeVarint(bytes, 2, expiresAtMs ?? 0), elements)
   return bytes
 }
 
-/** The elements are views of `bytes`. Throws Malformed. */
+/** The elements may be views of `bytes`. Throws Malformed. */
 export function decodeWhole(bytes: Bytes): WholeValue {
   const reader = new ByteReader(bytes)
-  const typeByte = reader.byte()
-  const type = loadedTypes.find(each => typeBytes[each] === typeByte)
+  const type = typesByByte.get(reader.byte())
   const how = loadModes[reader.byte()]
   if (type === undefined || how === undefined)
     throw new Malformed('of no type, or to be written in no known way')
   const expiresAtMs = reader.varint() || null
-  const elements = unpack(reader.raw(reader.remaining))
+  const elements: Bytes[] = []
+  while (!reader.isAtEnd) elements.push(reader.raw(reader.varint()))
   const isWhole = type === 'string' ? elements.length === 1 && how !== 'more' : elements.length > 0
   if (!isWhole || elements.length % parts[type] !== 0)
     throw new Malformed(`${elements.length} elements of a ${type}`)
