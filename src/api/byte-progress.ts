@@ -9,6 +9,12 @@ export interface ByteProgress {
   readonly bytesPerSecond: number
 }
 
+/** A backup or a restore in progress. */
+export interface Job extends ByteProgress {
+  readonly id: string
+  readonly kind: 'backup' | 'restore'
+}
+
 /** `120 MiB of about 800 MiB, 60.0 MiB/s, 12s left`. */
 export function byteProgressText({
   doneBytes,

@@ -190,6 +190,10 @@ export function guardedService(service: Service, guard: Guard): Service {
         authorize('read', 'cluster')
         return service.metrics.ring()
       },
+      async report(job) {
+        authorize('admin', 'cluster')
+        return service.metrics.report(job)
+      },
     },
     streams,
     watches: guardedWatches(service.watches, authorize, guard),

@@ -1,3 +1,4 @@
+import type { Job } from '../api/byte-progress.ts'
 import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { Reply } from '../commands/command.ts'
 import type { Operation } from '../commands/machine/envelope.ts'
@@ -190,6 +191,8 @@ export interface MetricsService {
   of(node: string, after: number): Promise<NodeMetrics>
   /** Returns null until the cluster metadata is known. */
   ring(): RingLayout | null
+  /** Adds a backup or a restore to this node's metrics for a few seconds. */
+  report(job: Job): Promise<void>
 }
 
 export interface NodeMetrics {
@@ -203,6 +206,8 @@ export interface NodeMetrics {
   readonly clockAheadMs: number
   /** The size of each local replica. Absent in responses from an older release. */
   readonly sizes?: readonly (readonly [shard: number, keys: number, bytes: number])[]
+  /** Absent in responses from an older release. */
+  readonly jobs?: readonly Job[]
   readonly stats: Readonly<Record<string, number>>
 }
 

@@ -28,6 +28,7 @@ export function scheduleBackups(settings: Settings, node: Node, log: Logger): Ba
       return meta.leader === node.nodeId && !isRestoring && node.isServing()
     },
     latest: () => node.status().backups[0] ?? null,
+    report: job => node.metrics.report(job),
     note: created => copies.note(created),
     source: () => {
       const { clusterId, shardCount } = node.status()

@@ -3,7 +3,10 @@ import { execFileSync } from 'node:child_process'
 import { resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core'
+import { ByteBar } from '../../src/cli/backup/byte-bar.ts'
+import { Nodes } from '../../src/cli/core/connection.ts'
 import { programVersion } from '../../src/lib/version.ts'
+import { fakeShell } from '../cli/fake-cluster.ts'
 import { Cluster, fastFlags } from '../lib/cluster-harness.ts'
 import { findChromium, openChromium } from './chromium.ts'
 
@@ -42,6 +45,24 @@ describe('the web UI in a browser', { skip }, () => {
     await page.context().close()
     assert.deepEqual(mishaps.splice(0), [])
   }
+
+  it(
+    'shows a restore that reports to another node',
+    shared(async ({ nodes }) => {
+      const page = await open(nodes[0]!.address)
+      const connection = new Nodes([nodes[1]!.address], 20_000, new AbortController().signal)
+      const bar = new ByteBar(fakeShell({}).stderr, 'restore', connection)
+      try {
+        bar.toward(4 * 1024 ** 2)(1024 ** 2)
+        await page.getByRole('progressbar', { name: 'Restore' }).waitFor()
+        await page.getByText(/^1\.0 MiB of 4\.0 MiB/).waitFor()
+      } finally {
+        bar.stop()
+        connection.close()
+      }
+      await end(page)
+    }),
+  )
 
   it(
     'leads with the health verdict, and renders user input as text',

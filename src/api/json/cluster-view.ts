@@ -2,6 +2,7 @@
  * The messages of `/page/events`, one per second. A reader first receives all parts, then only those that have changed.
  * `src/wire/http/web-ui` writes them and `src/web` reads them.
  */
+import type { Job } from '../byte-progress.ts'
 import type { ShardState } from '../health/availability.ts'
 import type { NodeLag } from '../health/lag.ts'
 import type { Verdict } from '../health/verdict.ts'
@@ -49,6 +50,8 @@ export interface ClusterPart {
   readonly lags: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
   /** Scheduled backups: when the latest complete one finished, and the error of the latest one. Null if none has run. */
   readonly backup: { readonly completeMs: number | null; readonly error: string } | null
+  /** The backups and restores in progress. */
+  readonly jobs: readonly Job[]
 }
 
 export interface PageNode {

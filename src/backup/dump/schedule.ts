@@ -1,10 +1,12 @@
 import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { Job } from '../../api/byte-progress.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import { freeBytes } from '../../log/free-bytes.ts'
 import type { BackupRecord } from '../../metadata/metadata.ts'
 import { bytesOf, type Manifest, manifestName, readManifest, unfinishedName } from '../format/manifest.ts'
+import { jobReporter, ProgressMeter } from '../progress.ts'
 import { type BackupSource, backUp } from './backup.ts'
 import { sharingThread } from './pace.ts'
 
@@ -27,6 +29,8 @@ export interface ScheduleOptions {
   /** The latest backup started by any node, or null. */
   readonly latest: () => { readonly startedMs: number; readonly error: string } | null
   readonly source: () => BackupSource
+  /** Shows the progress in the web UI. */
+  readonly report: (job: Job) => Promise<void>
   /** Records a backup in the cluster metadata. */
   readonly note: (created: Omit<BackupRecord, 'nodeId'>) => Promise<void>
 }
@@ -76,6 +80,7 @@ export class BackupSchedule {
     const startedMs = Math.floor(clock.wall())
     const name = new Date(startedMs).toISOString().replace(/\.\d+/, '').replaceAll(':', '-')
     const path = join(directory, name)
+    const meter = new ProgressMeter(jobReporter('backup', this.options.report))
     let error = ''
     let manifest: Manifest | null = null
     try {
@@ -89,13 +94,15 @@ export class BackupSchedule {
         signal: this.stop.signal,
         hasBarrier: false,
         pace: sharingThread(),
-        onProgress: () => {},
+        onProgress: meter.set,
         since: complete.length === 0 ? null : join(directory, complete.at(-1)!.name),
       })
       await this.removeOld(name, source.clusterId)
     } catch (cause) {
       if (this.stop.signal.aborted) return
       error = (cause as Error).message.slice(0, 300)
+    } finally {
+      meter.stop()
     }
     const sum = (field: 'keys' | 'records') =>
       (manifest?.shards ?? []).reduce((all, each) => all + each[field], 0)

@@ -107,7 +107,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
     if (verified !== undefined) return await withBackup(verified, shell, found => verify(found, input, shell))
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
-    const progress = new ByteBar(shell.stderr, 'backup')
+    const progress = new ByteBar(shell.stderr, 'backup', nodes)
     const isPiped = directory === '-'
     if (isPiped && shell.stdout.isTerminal)
       throw new UsageError(['-: standard output is a terminal; redirect it to a file or a pipe'])
@@ -126,7 +126,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
         pace: hasBarrier || isFullSpeed ? fullSpeed : sharingMachine(),
         since: input.options.since === undefined ? null : String(input.options.since),
         ...(archive === null ? {} : { onFile: name => moveInto(archive, path, name) }),
-        onProgress: progress.show,
+        onProgress: progress.set,
       })
       progress.stop()
       await archive?.finish()

@@ -1,34 +1,38 @@
 import { byteProgressText } from '../../api/byte-progress.ts'
-import { type Amounts, metered } from '../../backup/progress.ts'
+import { jobReporter, ProgressMeter } from '../../backup/progress.ts'
+import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
+import type { Nodes } from '../core/connection.ts'
 import { ProgressBar } from '../core/progress.ts'
 import type { Output } from '../core/shell.ts'
 
-/** Shows bytes, rate and time left in a terminal. */
-export class ByteBar {
-  readonly show: (amounts: Amounts) => void
+/** Shows bytes, rate and time left in a terminal and, given `nodes`, in their web UI. */
+export class ByteBar extends ProgressMeter {
   private readonly bar: ProgressBar
-  private doneBytes = 0
 
-  constructor(output: Output, label: string) {
-    this.bar = new ProgressBar(output, label, null)
-    this.show = metered(progress => {
+  constructor(output: Output, label: 'backup' | 'restore' | 'verify', nodes?: Nodes) {
+    const bar = new ProgressBar(output, label, null)
+    const report =
+      nodes === undefined || label === 'verify'
+        ? null
+        : jobReporter(label, ({ id: jobId, doneBytes, totalBytes, isEstimate, ...job }) => {
+            const bytes = {
+              bytesDone: BigInt(doneBytes),
+              bytesTotal: BigInt(totalBytes),
+              estimated: isEstimate,
+            }
+            return nodes.call('read', AdminClient, admin => admin.reportProgress, { ...job, ...bytes, jobId })
+          })
+    super(progress => {
       const { doneBytes: done, totalBytes } = progress
       if (output.isTerminal)
-        this.bar.show({ done, total: Math.max(1, totalBytes), detail: byteProgressText(progress) })
+        bar.show({ done, total: Math.max(1, totalBytes), detail: byteProgressText(progress) })
+      report?.(progress)
     })
+    this.bar = bar
   }
 
-  /** For work whose total is known: returns a function that adds bytes. */
-  toward(totalBytes: number): (bytes: number) => void {
-    const add = (bytes: number) => {
-      this.doneBytes += bytes
-      this.show({ doneBytes: Math.min(this.doneBytes, totalBytes), totalBytes, isEstimate: false })
-    }
-    add(0)
-    return add
-  }
-
-  stop(): void {
+  override stop(): void {
+    super.stop()
     this.bar.stop()
   }
 }

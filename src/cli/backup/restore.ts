@@ -106,7 +106,7 @@ async function restoreFrom(
   const manifest = await finishedManifest(directory)
   const nodes = Nodes.from(input, shell, stepMs)
   const checking = new ByteBar(shell.stderr, 'verify')
-  const progress = new ByteBar(shell.stderr, 'restore')
+  const progress = new ByteBar(shell.stderr, 'restore', nodes)
   try {
     const client = await nodes.connected()
     // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.

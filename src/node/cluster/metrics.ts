@@ -5,15 +5,18 @@
  * Seconds are numbered by cluster time, so the rows of several nodes can be added.
  */
 
+import type { Job } from '../../api/byte-progress.ts'
 import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
 import type { CommandTable } from '../../commands/command.ts'
 import { databaseSizes, sizesIn } from '../../commands/server/databases.ts'
 import { equalBytes } from '../../lib/bytes.ts'
+import type { Clock } from '../../lib/clock.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
 import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
 import { type Hash64, Ring } from '../../ring/ring.ts'
 import type { Host } from '../../shard/host.ts'
+import { Jobs } from '../backup/jobs.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { MetricsService, NodeMetrics, Peers, RingLayout } from '../ports.ts'
 import { requireAddress } from '../require.ts'
@@ -25,6 +28,7 @@ interface MetricsSamplerOptions {
   readonly nodeId: string
   readonly host: Pick<Host, 'all'>
   readonly peers: Peers
+  readonly clock: Pick<Clock, 'now'>
   readonly hash64: Hash64
   readonly commands: CommandTable
   readonly router: Pick<Router, 'durations' | 'failuresByCommand' | 'slotCalls'>
@@ -55,6 +59,7 @@ export class MetricsSampler implements MetricsService {
   static readonly pollMs = 1_000
   private readonly options: MetricsSamplerOptions
   private readonly rows: (readonly number[])[] = []
+  private readonly jobs: Jobs
   private second = 0
   /** The counters at the last sample. */
   private totals: readonly number[] = []
@@ -65,6 +70,11 @@ export class MetricsSampler implements MetricsService {
 
   constructor(options: MetricsSamplerOptions) {
     this.options = options
+    this.jobs = new Jobs(options.clock)
+  }
+
+  async report(job: Job): Promise<void> {
+    this.jobs.report(job)
   }
 
   /** Takes a sample. Called once per second. */
@@ -129,6 +139,7 @@ export class MetricsSampler implements MetricsService {
       heat: this.isIdle ? '' : packHeat(this.rates),
       clockAheadMs: Math.round(this.options.clockAheadMs()),
       sizes: this.sizes(),
+      jobs: this.jobs.running(),
       stats: this.options.stats(),
     }
   }

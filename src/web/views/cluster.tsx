@@ -1,6 +1,7 @@
 /** The cluster view: the verdict, totals, nodes, charts and the ring. */
 
 import { useState } from 'preact/hooks'
+import { byteProgressText } from '../../api/byte-progress.ts'
 import { stateWord } from '../../api/health/availability.ts'
 import type { Action } from '../../api/health/findings.ts'
 import { progressText } from '../../api/health/lag.ts'
@@ -40,6 +41,7 @@ export function ClusterView({ overview }: { readonly overview: Overview }) {
           <BackupWarning overview={overview} />
           <Totals overview={overview} />
           <Moves overview={overview} />
+          <Jobs overview={overview} />
           <Nodes overview={overview} />
           <Lagging overview={overview} />
           <Rates overview={overview} />
@@ -250,6 +252,26 @@ function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
       )}
       {problem !== null && <ErrorMessage problem={problem} />}
     </div>
+  )
+}
+
+const jobTitles = { backup: 'Backup', restore: 'Restore' }
+
+function Jobs({ overview: { cluster } }: { readonly overview: Overview }) {
+  return (
+    <>
+      {cluster.jobs.map(job => (
+        <div key={job.id} class="moves running">
+          <h2>{jobTitles[job.kind]}</h2>
+          <p>{byteProgressText(job)}.</p>
+          <progress
+            max={Math.max(1, job.totalBytes)}
+            value={job.doneBytes}
+            aria-label={jobTitles[job.kind]}
+          />
+        </div>
+      ))}
+    </>
   )
 }
 

@@ -1,5 +1,6 @@
 /** roundhouse.v1.Admin for operators, and roundhouse.v1.Shards for clients that route calls themselves. */
 
+import type { Job } from '../../api/byte-progress.ts'
 import { RoundhouseError } from '../../errors.ts'
 import {
   AdminService,
@@ -28,6 +29,8 @@ import {
   RebalanceResponse,
   ReplaceRequest,
   ReplaceResponse,
+  ReportProgressRequest,
+  ReportProgressResponse,
   RestoreRequest,
   RestoreResponse,
   StatsRequest,
@@ -73,6 +76,7 @@ export const adminMethods = {
   dropCopy: rawMethod(AdminService.dropCopy, DropCopyRequest),
   restore: rawMethod(AdminService.restore, RestoreRequest),
   writeImage: { ...rawMethod(AdminService.writeImage, decodeChunk), isBulk: true },
+  reportProgress: rawMethod(AdminService.reportProgress, ReportProgressRequest),
   installImage: rawMethod(AdminService.installImage, InstallImageRequest),
 }
 
@@ -184,6 +188,10 @@ export function adminHandlers(
       await service.copies.drop(nodeId, copyId)
       return encodeMessage(DropCopyResponse, {})
     }),
+    reportProgress: unary<ReportProgressRequest>(async (request, service) => {
+      await service.metrics.report(jobOf(request))
+      return encodeMessage(ReportProgressResponse, {})
+    }),
     restore: unary<RestoreRequest>(async ({ note, holdsClients, replacedStreams }, service) => {
       const request =
         note === undefined ? null : { note: note === '' ? null : note, holdsClients, replacedStreams }
@@ -201,6 +209,31 @@ export function adminHandlers(
       const request = { id: imageId, shard: shardId, bytes: Number(bytes), revision: Number(revision) }
       return encodeMessage(InstallImageResponse, { outcome: await service.images.install(request) })
     }),
+  }
+}
+
+const jobIdMax = 64
+
+function jobOf({
+  jobId: id,
+  kind,
+  bytesDone,
+  bytesTotal,
+  estimated,
+  bytesPerSecond,
+}: ReportProgressRequest): Job {
+  if ((kind !== 'backup' && kind !== 'restore') || id.length > jobIdMax || !Number.isFinite(bytesPerSecond))
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'progress report',
+      accepted: `the kind backup or restore, an ID of at most ${jobIdMax} characters and a finite rate`,
+    })
+  return {
+    id,
+    kind,
+    doneBytes: Number(bytesDone),
+    totalBytes: Number(bytesTotal),
+    isEstimate: estimated,
+    bytesPerSecond,
   }
 }
 

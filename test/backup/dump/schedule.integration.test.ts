@@ -53,6 +53,7 @@ describe('scheduled backups', () => {
         isResponsible: () => true,
         latest: () => created.at(-1) ?? null,
         source: () => source,
+        report: async () => {},
         note: async backup => void created.push(backup),
       })
     const next = async (count: number) => {

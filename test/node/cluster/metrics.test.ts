@@ -19,6 +19,7 @@ function start() {
   const requested: string[] = []
   const world = { timeMs: 1_000_500 }
   const metrics = new MetricsSampler({
+    clock: { now: () => 0 },
     nodeId: 'n1',
     commands,
     router,

@@ -130,6 +130,7 @@ export class FakeService implements Service {
     restore: async () => '',
   }
   readonly metrics: MetricsService = {
+    report: async () => {},
     of: async () => ({ second: 0, rows: [], heat: '', clockAheadMs: 0, stats: {} }),
     ring: () => null,
   }

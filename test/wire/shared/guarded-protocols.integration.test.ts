@@ -18,7 +18,12 @@ import {
   Operation,
 } from '../../../src/gen/clusterpb/cluster.ts'
 import { ConsumeRequest, LogClient, ProduceRequest } from '../../../src/gen/log/v1/log.ts'
-import { AdminClient, InstallImageRequest, WriteImageRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
+import {
+  AdminClient,
+  InstallImageRequest,
+  ReportProgressRequest,
+  WriteImageRequest,
+} from '../../../src/gen/roundhouse/v1/admin.ts'
 import { PeerClient } from '../../../src/gen/roundhouse/v1/peer.ts'
 import { StreamsClient } from '../../../src/gen/roundhouse/v1/streams.ts'
 import { fromLatin1 } from '../../../src/lib/bytes.ts'
@@ -149,6 +154,8 @@ describe('access rules', () => {
     status: (metadata, done) => clients.admin.status({}, metadata, done),
     leave: (metadata, done) =>
       clients.admin.leave({ nodeId: 'n9', allowUnderReplicated: false }, metadata, done),
+    report: (metadata, done) =>
+      clients.admin.reportProgress(ReportProgressRequest.fromPartial({ kind: 'backup' }), metadata, done),
     upload: (metadata, done) => clients.admin.writeImage(WriteImageRequest.create(), metadata, done),
     // The image has keys, which an administrator may not write without further rights.
     install: (metadata, done) => clients.admin.installImage(InstallImageRequest.create(), metadata, done),
@@ -168,7 +175,7 @@ describe('access rules', () => {
     bob: ['produce'],
     rita: ['get'],
     will: ['set', 'atomic'],
-    ops: ['status', 'leave', 'upload'],
+    ops: ['status', 'leave', 'report', 'upload'],
     idle: [],
     node: Object.keys(calls),
   }

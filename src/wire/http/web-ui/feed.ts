@@ -243,7 +243,16 @@ export class Feed {
       lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),
       backup: backups[0] === undefined ? null : { completeMs, error: backups[0].error },
+      jobs: this.jobs(nowMs),
     }
+  }
+
+  /** A job that has turned to another node is known to both for a while. */
+  private jobs(nowMs: number): ClusterPart['jobs'] {
+    const jobs = [...this.reports.values()]
+      .flatMap(({ metrics, atMs }) => (nowMs - atMs < freshMs ? (metrics.jobs ?? []) : []))
+      .sort((a, b) => a.id.localeCompare(b.id) || b.doneBytes - a.doneBytes)
+    return jobs.filter(({ id }, i) => id !== jobs[i - 1]?.id)
   }
 
   /** A shard that is electing keeps its previous leader, so that the ring does not flicker during a leadership transfer. */
