@@ -1,7 +1,7 @@
 /** The files of a physical backup: frames, the blocks of rows inside them, and the images that a restore uploads. */
 import assert from 'node:assert/strict'
 import { FactRows } from '../../src/backup/dump/shard-facts.ts'
-import { decodeFrame, encodeFrame } from '../../src/backup/format/frames.ts'
+import { decodeFrame, FrameEncoder } from '../../src/backup/format/frames.ts'
 import { crc32 } from '../../src/lib/crc.ts'
 import type { ImageStore } from '../../src/shard/ports.ts'
 import { CheckedUpload } from '../../src/storage/images/image-upload.ts'
@@ -15,7 +15,7 @@ const frames: Family = {
   share: 0.1,
   open: async random => {
     const originals = [random.bytes(300), Buffer.from('a row, '.repeat(200)), new Uint8Array(500_000)]
-    const encoded = await Promise.all(originals.map(bytes => encodeFrame(bytes, crc32(bytes))))
+    const encoded = await Promise.all(originals.map(bytes => new FrameEncoder().encode(bytes, crc32(bytes))))
     const mutator = new Mutator(encoded.map(chunks => Buffer.concat(chunks)))
     return {
       run: random => {

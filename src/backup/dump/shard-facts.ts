@@ -32,13 +32,15 @@ export class FactRows {
     this.splitter = new BlockSplitter(where)
   }
 
+  /** Retains no view of the chunk. */
   add(chunk: Bytes): void {
-    for (const block of this.splitter.add(chunk)) {
+    const blocks = this.splitter.add(chunk)
+    for (const block of blocks) {
       const [first] = unpackRows(block, this.splitter.corrupt)
       const { last } = this
       if (last !== null && (isWanted(last.firstRow) || !isSameNamespace(last.firstRow, first!.key)))
         this.collect(last.block)
-      this.last = { firstRow: first!.key, block }
+      this.last = { firstRow: first!.key, block: block === blocks.at(-1) ? Buffer.from(block) : block }
     }
   }
 

@@ -1,11 +1,13 @@
 /** Writes a shard's copy into a physical backup (format/snapshot-file.ts) as it arrives from the node. */
+
+import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32 } from '../../lib/crc.ts'
+import { dispose } from '../../lib/disposable.ts'
 import type { SnapshotPart } from '../../shard/ports.ts'
 import { isRowsPart } from '../../storage/state/snapshot-format.ts'
-import { encodeFrame, frameBytesMax } from '../format/frames.ts'
+import { FrameEncoder, frameBytesMax } from '../format/frames.ts'
 import {
   type FileEntry,
   type PartEntry,
@@ -143,6 +145,7 @@ class PartWriter {
     visit?: (chunk: Bytes) => void,
   ): Promise<boolean> {
     const { signal, pace } = this.run
+    const frames = new FrameEncoder()
     let { end, crc } = before
     let next = this.fetch(part, end)
     while (next !== null) {
@@ -153,7 +156,8 @@ class PartWriter {
       const startedMs = performance.now()
       crc = crc32(chunk, crc)
       visit?.(chunk)
-      await out.write(...(await encodeFrame(chunk, crc)))
+      await out.write(...(await frames.encode(chunk, crc)))
+      dispose(chunk)
       await pace(performance.now() - startedMs)
     }
     return crc === part.crc

@@ -21,7 +21,7 @@ export class BlockSplitter {
     this.where = where
   }
 
-  /** Returns the blocks that this chunk completes. Most are views of it. */
+  /** Returns the blocks that this chunk completes. Most are views of it, but the splitter retains none. */
   add(chunk: Bytes): Buffer[] {
     const blocks: Buffer[] = []
     this.chunks.push(bufferOf(chunk))
@@ -36,6 +36,8 @@ export class BlockSplitter {
       if (length === 0 || length > blockBytesMax) throw this.corrupt(`a block of ${length} bytes`)
       this.expected = { kind: 'block', bytes: length }
     }
+    const rest = this.chunks.pop()
+    if (rest !== undefined) this.chunks.push(Buffer.from(rest))
     return blocks
   }
 

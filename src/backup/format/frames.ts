@@ -10,9 +10,9 @@
 import { open } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { brotliCompress, brotliDecompress, constants } from 'node:zlib'
+import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32 } from '../../lib/crc.ts'
 
 export const frameBytesMax = 1024 * 1024
 const headBytes = 12
@@ -21,34 +21,46 @@ const headBytes = 12
 const ratioMax = 2 / 3
 /** The share of a frame that is compressed to predict its ratio. */
 const sampleBytes = 32 * 1024
+/** After a sample that does not compress, this many further frames are stored without one. */
+const skippedFrames = 7
 
 const decompress = promisify(brotliDecompress)
+const compressWith = promisify(brotliCompress)
 
 /** At this quality and window, Brotli compresses as well as the fastest level of gzip, at two to four times its speed. */
 const compress = (bytes: Bytes): Promise<Buffer> =>
-  promisify(brotliCompress)(bytes, {
+  compressWith(bytes, {
     chunkSize: Math.max(constants.Z_MIN_CHUNK, bytes.length),
     params: { [constants.BROTLI_PARAM_QUALITY]: 1, [constants.BROTLI_PARAM_LGWIN]: 16 },
   })
 
-/** Returns the head and the stored bytes. `crc` is that of the part through `bytes`. */
-export async function encodeFrame(bytes: Bytes, crc: number): Promise<readonly Bytes[]> {
-  const stored = await storedForm(bytes)
-  const head = Buffer.alloc(headBytes)
-  head.writeUInt32LE(bytes.length, 0)
-  head.writeUInt32LE(stored.length, 4)
-  head.writeUInt32LE(crc, 8)
-  return [head, stored]
-}
+/** Encodes the frames of one part. */
+export class FrameEncoder {
+  private skippedLeft = 0
 
-async function storedForm(bytes: Bytes): Promise<Bytes> {
-  if (bytes.length > 2 * sampleBytes) {
-    const middle = bytes.length >>> 1
-    const sample = await compress(bytes.subarray(middle, middle + sampleBytes))
-    if (sample.length > ratioMax * sampleBytes) return bytes
+  /** Returns the head and the stored bytes. `crc` is that of the part through `bytes`. */
+  async encode(bytes: Bytes, crc: number): Promise<readonly Bytes[]> {
+    const stored = await this.storedForm(bytes)
+    const head = Buffer.alloc(headBytes)
+    head.writeUInt32LE(bytes.length, 0)
+    head.writeUInt32LE(stored.length, 4)
+    head.writeUInt32LE(crc, 8)
+    return [head, stored]
   }
-  const compressed = await compress(bytes)
-  return compressed.length > ratioMax * bytes.length ? bytes : compressed
+
+  private async storedForm(bytes: Bytes): Promise<Bytes> {
+    if (this.skippedLeft-- > 0) return bytes
+    if (bytes.length > 2 * sampleBytes) {
+      const middle = bytes.length >>> 1
+      const sample = await compress(bytes.subarray(middle, middle + sampleBytes))
+      if (sample.length > ratioMax * sampleBytes) {
+        this.skippedLeft = skippedFrames
+        return bytes
+      }
+    }
+    const compressed = await compress(bytes)
+    return compressed.length > ratioMax * bytes.length ? bytes : compressed
+  }
 }
 
 export interface Frame {

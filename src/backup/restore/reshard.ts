@@ -200,9 +200,9 @@ class PartBuffer {
     this.buffer = grown
   }
 
+  /** The result is valid until the next row is added. */
   take(): Buffer {
     const taken = this.buffer.subarray(0, this.length)
-    this.buffer = Buffer.alloc(0)
     this.length = 0
     return taken
   }

@@ -173,7 +173,9 @@ export async function restore(
   // Images come first, because a shard that has any key or record no longer accepts one.
   const keysLeft =
     usesImages && !keepsShards
-      ? await reshard(target.images, { directory, manifest, nonce, counts, signal, onRead: reached })
+      ? await reshard(target.images, { directory, manifest, nonce, counts, signal, onRead: reached }).finally(
+          () => target.images.close(),
+        )
       : wanted.keys
   const wantedData = { ...keysLeft, hasOthers: wanted.isAll }
   const othersOnly = { ...wantedData, skips: 'keys' } as const

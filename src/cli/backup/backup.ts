@@ -22,6 +22,7 @@ import { isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
+import { disposable } from '../../lib/disposable.ts'
 import { bytesText } from '../../lib/units.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import { fetchStatus } from '../core/calls.ts'
@@ -44,6 +45,8 @@ export type OpenCopies = (directory: string) => Promise<StateStore>
 
 const stepMs = 300_000
 const retryMs = 200
+/** The gRPC prefix, and the tag and length of a field. */
+const envelopeBytesMax = 16
 
 export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['backup'],
@@ -240,7 +243,10 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
   const read: ReadCopy = ({ node: nodeId, id: copyId }, part, position, length) =>
     withRetries(nodes, async () => {
       const request = { nodeId, copyId, part, position: BigInt(position), length }
-      return (await nodes.call('read', AdminClient, admin => admin.readCopy, request)).bytes
+      const { bytes } = await nodes.call('read', AdminClient, admin => admin.readCopy, request)
+      // The buffer is not shared if it has no space for more than this response.
+      if (bytes.buffer.byteLength - bytes.length < envelopeBytesMax) disposable(new Uint8Array(bytes.buffer))
+      return bytes
     })
   return {
     clusterId,

@@ -380,7 +380,8 @@ class FileSink {
   private readonly rests: Throttle
   private readonly parts: { name: string; bytes: number; crc: number }[] = []
   private file: number | null = null
-  private pending: Uint8Array[] = []
+  /** One buffer serves all writes, because each discarded one would count toward a full garbage collection. */
+  private readonly pending = Buffer.allocUnsafeSlow(1024 * 1024)
   private pendingBytes = 0
   private restedMs = 0
 
@@ -396,17 +397,19 @@ class FileSink {
   }
 
   write(bytes: Uint8Array): void {
-    // The writer reuses its block: keep a copy until there is enough for a write.
-    this.pending.push(new Uint8Array(bytes))
-    this.pendingBytes += bytes.length
-    if (this.pendingBytes < 1024 * 1024) return
-    this.flush()
-    if (this.restedMs < copyRestsMsMax) this.restedMs += this.rests.rest()
+    for (let at = 0; at < bytes.length; ) {
+      const piece = bytes.subarray(at, at + this.pending.length - this.pendingBytes)
+      this.pending.set(piece, this.pendingBytes)
+      this.pendingBytes += piece.length
+      at += piece.length
+      if (this.pendingBytes < this.pending.length) return
+      this.flush()
+      if (this.restedMs < copyRestsMsMax) this.restedMs += this.rests.rest()
+    }
   }
 
   private flush(): void {
-    const bytes = Buffer.concat(this.pending)
-    this.pending = []
+    const bytes = this.pending.subarray(0, this.pendingBytes)
     this.pendingBytes = 0
     const part = this.parts.at(-1)!
     part.bytes += bytes.length

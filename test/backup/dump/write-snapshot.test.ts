@@ -25,7 +25,10 @@ describe('the facts of a shard', () => {
       const part = rowsPartOf(rows, 1 + random.below(6))
       const facts = new FactRows('a copy')
       const chunkBytes = 1 + random.below(90)
-      for (let at = 0; at < part.length; at += chunkBytes) facts.add(part.subarray(at, at + chunkBytes))
+      for (let at = 0; at < part.length; at += chunkBytes) {
+        facts.add(part.subarray(at, at + chunkBytes))
+        part.subarray(at, at + chunkBytes).fill(0)
+      }
       facts.endPart()
       const wanted = rows.filter(([row]) => /^(d.c|[cpqt])/s.test(row))
       assert.deepEqual([...facts.end().range('', '\xff')], wanted)

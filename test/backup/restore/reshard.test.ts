@@ -106,6 +106,7 @@ describe('a restore into another shard count', () => {
     const target: InstallTarget = {
       describe: async () => ({ shardCount, timeMs }),
       placementOf: () => assert.fail('there are no streams'),
+      close: () => {},
       probe: async () => 'vacant',
       nodeFor: async shard => {
         let last = ''
@@ -117,7 +118,7 @@ describe('a restore into another shard count', () => {
               assert.equal(checksum, rowChecksum(key, value))
               assert.ok(part === 'patch' || key > last, `${key} follows ${last}`)
               if (part === 'rows') last = key
-              news[shard]!.put(key, value)
+              news[shard]!.put(key, Uint8Array.from(value))
               if (databaseOfRow(key) !== 0) markDatabaseUsed(news[shard]!, databaseOfRow(key))
             }
           },
