@@ -79,7 +79,7 @@ export class Installer {
         // Commands need fewer rights, and name the data for which they are missing.
         if (hasCode(error, 'DENIED')) return null
         if (hasCode(error, 'NO_SPACE')) {
-          const why = `the cluster has no space for shard ${shard.shard} (${error.message}); free some and repeat the command`
+          const why = `shard ${shard.shard}: ${error.message}: free some and repeat the command`
           throw new RoundhouseError('BACKUP', { directory: this.options.directory, why })
         }
         if (attempt === attemptsMax || !hasCode(error, 'NO_SUCH_TRANSFER', 'UNREACHABLE')) throw error

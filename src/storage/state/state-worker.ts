@@ -18,11 +18,12 @@ import { isError, RoundhouseError } from '../../errors.ts'
 import type { Image } from '../../keyspace/rows/image.ts'
 import { endOf, prefixes } from '../../keyspace/rows/rows.ts'
 import { crc32 } from '../../lib/crc.ts'
+import { dispose } from '../../lib/disposable.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { FileDisk } from '../../log/file-disk.ts'
 import { freeBytes } from '../../log/free-bytes.ts'
 import { heapMapper } from '../../log/mapped-file.ts'
-import { segmentName, storeSuffix } from '../../log/segment-context.ts'
+import { indexSuffix, segmentName, storeSuffix } from '../../log/segment-context.ts'
 import { WarmSegments } from '../../log/warm-segments.ts'
 import type { CheckpointMeta, SnapshotPart } from '../../shard/ports.ts'
 import { damagedImage, imageDirectory, readPatch, readRows } from '../images/image-blocks.ts'
@@ -245,17 +246,25 @@ class Writer {
     const disk = new FileDisk(dataDir)
     const salt = rowSalt(replica, generation)
     const digest = new RowDigest()
-    for (const blocks of inBatches(readRows(disk, image, request.revision)))
+    for (const blocks of inBatches(readRows(disk, image, request.revision))) {
       this.root.transactionSync(() => {
         const rows = new BlockAppender(this.root, rowsName(replica, generation))
         for (const block of blocks) rows.append(block, salt, digest, fail)
       })
+      for (const block of blocks) dispose(block)
+    }
     const update = (packed: readonly Uint8Array[]) =>
       this.root.transactionSync(() => this.update(replica, generation, sortedRows(packed, fail), digest))
     for (const blocks of inBatches(readPatch(disk, image))) update(blocks)
     update(request.rows)
     const partitions = this.partitions(replica, generation, salt)
-    installRecords(dataDir, generationDirectory(replica, generation), filesOf(image, dataDir), partitions)
+    installRecords(
+      dataDir,
+      generationDirectory(replica, generation),
+      filesOf(image, dataDir),
+      partitions,
+      checkedLogs(image),
+    )
     this.root.transactionSync(() => this.flip(replica, meta, generation, digest))
   }
 
@@ -306,13 +315,16 @@ function filesOf(image: Image, dataDir: string): StagedFile[] {
   })
 }
 
+/** No part has a capital letter in its name. */
+const checkedLogs = ({ id }: Image) => `${imageDirectory(id)}/Logs`
+
 /** Opens the image's logs as a load would, in a directory that is deleted with the image. */
 function checkRecords({
   image,
   partitions,
   dataDir,
 }: Extract<WorkerRequest, { kind: 'checkRecords' }>): void {
-  installRecords(dataDir, `${imageDirectory(image.id)}/Logs`, filesOf(image, dataDir), partitions)
+  installRecords(dataDir, checkedLogs(image), filesOf(image, dataDir), partitions)
 }
 
 /** Hard-links the files into the snapshot's directory, so that they outlive their original names. */
@@ -338,13 +350,15 @@ function sum(path: string, bytes: number, rests: Throttle): number {
 
 /**
  * Turns the received record files into the logs of a generation that is not referenced yet. Links each file into place,
- * builds the indexes so that the main thread does not have to, and syncs the directories.
+ * builds the indexes so that the main thread does not have to, and syncs the directories. `indexed` may have the indexes of
+ * the same files already.
  */
 function installRecords(
   dataDir: string,
   records: string,
   files: readonly StagedFile[],
   partitions: readonly (readonly [row: string, value: Uint8Array])[],
+  indexed: string | null = null,
 ): void {
   const disk = new FileDisk(dataDir)
   // Remove what an earlier attempt left under the same generation.
@@ -357,6 +371,9 @@ function installRecords(
   for (const { log, baseOffset, path } of parts) {
     disk.makeDirectory(`${records}/${log}`)
     linkSync(path, join(dataDir, records, log, `${segmentName(baseOffset)}${storeSuffix}`))
+    const index = `${log}/${segmentName(baseOffset)}${indexSuffix}`
+    if (indexed !== null && disk.exists(`${indexed}/${index}`))
+      linkSync(join(dataDir, indexed, index), join(dataDir, records, index))
   }
   const recordContext = { disk, map: heapMapper(disk), random: systemRandom, warm: new WarmSegments() }
   openLogs(recordContext, records, partitions).close()

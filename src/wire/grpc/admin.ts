@@ -44,8 +44,8 @@ import {
 } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
-import { decodeMessage, encodeMessage } from '../../net/grpc/proto-io.ts'
+import { dispose } from '../../lib/disposable.ts'
+import { decodeMessage, encodeMessage, strictReader } from '../../net/grpc/proto-io.ts'
 import type {
   ClusterStatus,
   NodeStatus,
@@ -58,8 +58,25 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
 import { rawMethod, unaryOf } from './method.ts'
 
-/** Keeps the encoded request, so that its handler can free it. */
-const decodeChunk = (encoded: Bytes) => ({ ...decodeMessage(WriteImageRequest, encoded), encoded })
+/** The protobuf tag of `WriteImageRequest.data`. */
+const dataTag = (4 << 3) | 2
+
+/** Unlike the generated decoder, this returns `data` as a view of the request, which its handler can then free. */
+function decodeChunk(encoded: Bytes): Omit<WriteImageRequest, 'data'> & { readonly data: Bytes } {
+  for (const reader = strictReader(encoded); reader.pos < reader.len; ) {
+    const before = encoded.subarray(0, reader.pos)
+    const tag = reader.uint32()
+    if (tag === dataTag) {
+      const data = reader.bytes()
+      return {
+        ...decodeMessage(WriteImageRequest, Buffer.concat([before, encoded.subarray(reader.pos)])),
+        data,
+      }
+    }
+    reader.skip(tag & 7, tag >>> 3)
+  }
+  return decodeMessage(WriteImageRequest, encoded)
+}
 
 export const adminMethods = {
   status: rawMethod(AdminService.status, StatusRequest),
@@ -198,10 +215,9 @@ export function adminHandlers(
       return encodeMessage(RestoreResponse, { note: await service.copies.restore(request) })
     }),
     writeImage: unary<ReturnType<typeof decodeChunk>>(
-      async ({ imageId, position, part, data, crc32, encoded }, service) => {
-        dispose(encoded)
+      async ({ imageId, position, part, data, crc32 }, service) => {
         await service.images.write({ id: imageId, position: Number(position), part, data, crc: crc32 })
-        dispose(disposable(data))
+        dispose(data)
         return encodeMessage(WriteImageResponse, {})
       },
     ),
