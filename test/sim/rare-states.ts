@@ -38,6 +38,7 @@ const rareStates = {
   'a move waits for its new replica': stallMove,
   'a fetch reaches a leader that was replaced': fetchFromDeposed,
   'a reader starts inside a compressed batch': readInsideBatch,
+  'a new replica responds before it has received any entry': withholdEntries,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -223,6 +224,22 @@ async function stallMove({ cluster, leader, followers: [leaver] }: Scene): Promi
   const hasMoved = () =>
     replicaOf(spare)?.configuration.confState.voters.includes(replicaOf(spare)!.id) === true
   return (await wait(cluster, settleMs, hasMoved)) ? null : 'the move did not finish'
+}
+
+/** The leader's disk is slow to load its log, which is short enough for an empty replica to be near its end. */
+async function withholdEntries({ cluster, leader, followers: [leaver] }: Scene): Promise<string | null> {
+  for (let i = 0; i < 20; i++) await call(cluster, leader, callOf('INCR', 'n'))
+  for (const machine of cluster.machines) {
+    const { log } = replicaOf(machine)!.raft.raft
+    const entriesFrom = log.entriesFrom.bind(log)
+    log.entriesFrom = (from, bytesMax) => (from < 20 ? [] : entriesFrom(from, bytesMax))
+  }
+  const joiner = cluster.add()
+  void joiner.start({ seeds: [leader.address] })
+  await wait(cluster, settleMs, () => joiner.node?.isServing() === true)
+  leader.node!.leave(leaver.nodeId, false).catch(() => {})
+  await wait(cluster, electionsMs)
+  return replicaOf(joiner) === undefined ? 'no move has started' : null
 }
 
 async function fetchFromDeposed({ cluster, leader, followers }: Scene): Promise<string | null> {

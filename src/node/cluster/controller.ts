@@ -298,11 +298,14 @@ export class Controller {
     this.options.host.touch(replica)
   }
 
-  /** Raft knows only what a follower has stored. A leader must also have applied it before it can serve. */
+  /**
+   * Raft knows only what a follower has stored, and a leader must also have applied it before it can serve. A count of entries
+   * alone would also accept a new replica that has none of a short log.
+   */
   private isCaughtUp(leader: Replica, member: number): boolean {
     return (
       leader.isCaughtUp(member, lagEntriesMax) &&
-      this.options.host.catchUp.syncOf(leader, member) !== 'behind'
+      this.options.host.catchUp.syncOf(leader, member) === 'in_sync'
     )
   }
 
