@@ -385,9 +385,8 @@ export const mutations: readonly Mutation[] = [
     reason: 'A replica deletes its rows as soon as the placement omits it, before the group has removed it.',
     file: 'src/metadata/metadata.ts',
     find: 'if (record === undefined || record.voters.some(member => member.replica === replica)) return false',
-    replace: `if (record === undefined) return false
-  if (record.operation !== null)
-    return ![...record.operation.voters, ...record.operation.learners].some(each => each.replica === replica)`,
+    replace:
+      'if (record === undefined) return false; if (record.operation !== null) return ![...record.operation.voters, ...record.operation.learners].some(each => each.replica === replica)',
   },
   {
     name: 'promote-who-lags',
