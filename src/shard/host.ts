@@ -543,6 +543,7 @@ export class Host implements Loop {
       if (!this.isIdle(replica)) this.tickActive(replica, nowMs)
     }
     this.snapshotter.tick()
+    this.prefetcher.tick(this.replicas, nowMs)
   }
 
   private tickActive(replica: Replica, nowMs: number): void {

@@ -13,6 +13,7 @@ import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import { Rehearsal, type Stage } from '../commands/machine/rehearsal.ts'
 import { Outlasted } from '../commands/scripts/supervision.ts'
 import { RoundhouseError } from '../errors.ts'
+import { systemRows } from '../keyspace/rows/rows.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import { Durations } from '../lib/durations.ts'
@@ -23,6 +24,9 @@ import type { ReplicaView } from './replica-view.ts'
 
 /** A call runs after this many loads, whatever is missing. They may evict each other, or follow a long chain of keys. */
 export const loadRoundsMax = 64
+
+/** While calls wait for the disk, each replica's system rows are read this often. */
+const touchIntervalMs = 1_000
 
 /** `entry` is a committed write that its leader has not rehearsed here. */
 type Kind = 'read' | 'write' | 'entry'
@@ -50,6 +54,8 @@ export class Prefetcher {
   private readonly clock: Clock
   private readonly rehearsals = new Map<CommandTable, Rehearsal>()
   private readonly random = new Prng(0)
+  private hasWaited = false
+  private touchedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: PrefetcherOptions) {
     this.options = options
@@ -88,6 +94,26 @@ export class Prefetcher {
     return { writes: works.length, loads }
   }
 
+  /**
+   * Keeps the system rows cached. Metrics and periodic checks read them in all shards at once and without a rehearsal, but too
+   * rarely to prevent their eviction.
+   */
+  tick(replicas: { all(): Iterable<ReplicaView> }, nowMs: number): void {
+    if (!this.hasWaited || nowMs - this.touchedMs < touchIntervalMs) return
+    this.hasWaited = false
+    this.touchedMs = nowMs
+    for (const { state } of replicas.all()) {
+      const rows = state.probe()
+      try {
+        rows?.get(systemRows.sessions)
+        rows?.get(systemRows.databases)
+      } catch {
+        // Their readers report it.
+      }
+      rows?.load(() => {})
+    }
+  }
+
   private start(replica: ReplicaView, kind: Kind, work: Work, done: Done): boolean {
     let startedMs = 0
     let rounds = 0
@@ -109,6 +135,7 @@ export class Prefetcher {
     }
     if (!round()) return false
     startedMs = this.clock.now()
+    this.hasWaited = true
     return true
   }
 

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import type { Operation } from '../../src/commands/machine/envelope.ts'
 import { commands } from '../../src/commands/table.ts'
 import type { RoundhouseError } from '../../src/errors.ts'
+import { systemRows } from '../../src/keyspace/rows/rows.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { loadRoundsMax } from '../../src/shard/prefetcher.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
@@ -91,6 +92,15 @@ describe('a replica whose rows are not in memory', () => {
     await outcomeOf(send([script(body)]))
     assert.deepEqual([host.get(1, 'k7'), host.get(1, 'other')], ['k7!', null])
     assert.ok(cache.hasRow(1, 'kk7'))
+  })
+
+  it('keeps its system rows cached while calls wait for the disk', async () => {
+    const { host, read, outcomeOf, cache } = await coldLeader()
+    await host.run(2_000)
+    cache.evictAll()
+    await outcomeOf(read(op('GET', 'k1')))
+    await host.run(2_000)
+    assert.ok(cache.hasRow(1, systemRows.databases))
   })
 
   it('runs a call whose pages never fit in the cache together', async () => {
