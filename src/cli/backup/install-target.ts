@@ -1,3 +1,4 @@
+import { setMaxListeners } from 'node:events'
 import { setTimeout as pause } from 'node:timers/promises'
 import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
 import type { InstallTarget } from '../../backup/restore/install.ts'
@@ -17,6 +18,8 @@ const dataTag = (4 << 3) | 2
 export function installTargetOf(nodes: Nodes): InstallTarget {
   const map = () => nodes.call('read', AdminClient, admin => admin.map, {})
   const { timeoutMs, signal } = nodes
+  // Each image that is being installed has a call that listens to the signal.
+  setMaxListeners(0, signal)
   /** Unlike `Nodes.call`, this never turns to another node. */
   const repeated = async <Response>(call: () => Promise<Attempt<Response>>): Promise<Response> => {
     const untilMs = performance.now() + timeoutMs
