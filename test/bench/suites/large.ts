@@ -14,7 +14,8 @@ import { pause } from './pause.ts'
 import { Records } from './records.ts'
 import { type Cell, type Context, eachOf, failedOf, measure, type Suite, sizeText } from './suite.ts'
 
-export const largeRows: readonly string[] = ['join', 'backup', 'restore', 'latency', 'peer']
+const operations = ['join', 'backup', 'restore'] as const
+export const largeRows: readonly string[] = [...operations, 'latency', 'peer']
 
 type Source =
   | { readonly kind: 'keys'; readonly keys: number }
@@ -74,9 +75,9 @@ export const large: Suite = {
         removeDirectory(directory)
       }
     })
-    const operations = {
+    const durations = {
       caption: `One node with 64 shards and --memory ${largeMemory}. The peer is Redis for keys, and cp with sync for records`,
-      head: ['data', 'operation', 's', 'peer s', 'ratio', 's/GiB', 'CPU s', 'node MiB', 'CLI MiB'],
+      head: ['data', 'operation', 's', 'peer s', 'ratio', 'CPU s', 'node MiB', 'CLI MiB'],
       rows: data.flatMap(operationRows),
     }
     const latencies = {
@@ -84,17 +85,25 @@ export const large: Suite = {
       head: ['data', 'p99 before', 'p99 during', 'ratio', 'MiB/s', 'failed'],
       rows: data.flatMap(({ name, latency }) => (latency === null ? [] : [[name, ...latency]])),
     }
-    return { tables: [operations, latencies], charts: [], notes: [], missing, data }
+    const perGib = {
+      caption: 'Seconds per GiB of keys and values',
+      head: ['data', ...operations],
+      rows: data.map(({ name, bytes, usages }) => [
+        name,
+        ...operations.map(each => (usages[each] ? (usages[each].seconds * 2 ** 30) / bytes : null)),
+      ]),
+    }
+    return { tables: [durations, latencies, perGib], charts: [], notes: [], missing, data }
   },
 }
 
-function operationRows({ name, bytes, usages, peer }: Measured): Cell[][] {
-  return (['join', 'backup', 'restore'] as const).flatMap(operation => {
+function operationRows({ name, usages, peer }: Measured): Cell[][] {
+  return operations.flatMap(operation => {
     if (usages[operation] === undefined) return []
     const { seconds, cpuS, nodeMib, cliMib } = usages[operation]
     const peerS = peer[operation] ?? null
     const ratio = peerS === null ? null : seconds / peerS
-    return [[name, operation, seconds, peerS, ratio, seconds / (bytes / 2 ** 30), cpuS, nodeMib, cliMib]]
+    return [[name, operation, seconds, peerS, ratio, cpuS, nodeMib, cliMib]]
   })
 }
 

@@ -320,8 +320,7 @@ async function main(): Promise<number> {
     try {
       const limitMs = givenLimitMs ?? suite.limitMs ?? limitMsDefault
       result = await guarded(suite, { options, program, print, signal: controller.signal }, limitMs)
-      if (isForPage && (result.missing ?? []).length === 0)
-        writeSections(root, facts, name, result.tables[0]!)
+      if (isForPage && (result.missing ?? []).length === 0) writeSections(root, facts, name, result.tables)
     } catch (thrown) {
       const text = thrown instanceof Error ? thrown.message : String(thrown)
       print(`not measured: ${text}`)

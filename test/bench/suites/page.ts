@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- page` measures every table of docs/reference/benchmarks.md and the one in the README. Each table stands
+ * `npm run bench -- page` measures every table of docs/reference/benchmarks.md and those in the README. Each table stands
  * between markers, with a line that says where it was measured, so a run of only some suites leaves the other labels true.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -23,6 +23,7 @@ export const pageFlags: readonly string[] = [
     '--queue-duration',
     '3s',
   ],
+  ...['--large-keys', '5000000'],
   ...['--out', join(tmpdir(), 'roundhouse-figures')],
 ]
 
@@ -33,7 +34,9 @@ type Row = Readonly<Record<string, Cell>>
 interface Section {
   readonly suite: string
   readonly page: string
-  /** By heading on the page: the heading in the suite's first table. */
+  /** A table other than the suite's first: its position, and the name in its markers. */
+  readonly other?: { readonly position: number; readonly name: string }
+  /** By heading on the page: the heading in the suite's table. */
   readonly columns: Readonly<Record<string, string>>
   readonly keeps?: (row: Row) => boolean
   /** What the label adds to the machine and the release. */
@@ -154,24 +157,62 @@ export const sections: readonly Section[] = [
     columns: { Value: 'value', Operation: 'workload', 'Ops/s': 'ops/s', 'MB/s': 'MB/s' },
     keeps: row => row.value !== '128 B',
   },
+  {
+    suite: 'large',
+    page,
+    columns: {
+      Data: 'data',
+      Operation: 'operation',
+      Seconds: 's',
+      'Redis or `cp`': 'peer s',
+      Ratio: 'ratio',
+      'CPU seconds': 'CPU s',
+      'Node MiB': 'node MiB',
+      'CLI MiB': 'CLI MiB',
+    },
+  },
+  {
+    suite: 'large',
+    page,
+    other: { position: 1, name: 'large-latency' },
+    columns: {
+      Data: 'data',
+      'p99 ms before': 'p99 before',
+      'p99 ms during': 'p99 during',
+      Ratio: 'ratio',
+      'MiB/s moved': 'MiB/s',
+      Failed: 'failed',
+    },
+  },
+  {
+    suite: 'large',
+    page: 'README.md',
+    other: { position: 2, name: 'large' },
+    columns: { Data: 'data', Join: 'join', Backup: 'backup', Restore: 'restore' },
+  },
 ]
 
 /** Replaces the tables that come from this suite. Throws if the suite's table lacks a column. */
-export function writeSections(root: string, facts: Facts, suite: string, table: Table): void {
+export function writeSections(root: string, facts: Facts, suite: string, tables: readonly Table[]): void {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string }
   const { cores, cpu, node, date, isClean } = facts
   const label = `Measured on ${date} with Roundhouse ${version}${isClean ? '' : ' (modified)'} and Node.js ${node}, on ${cores} cores of ${cpu}.`
-  // Of several columns with one heading, the first counts.
-  const rows = table.rows.map(
-    (cells): Row => Object.fromEntries(table.head.map((head, i) => [head, cells[i]!] as const).reverse()),
-  )
-  for (const { page, columns, keeps = () => true, detail } of sections.filter(each => each.suite === suite)) {
+  for (const { page, other, columns, keeps = () => true, detail } of sections.filter(
+    each => each.suite === suite,
+  )) {
+    const table = tables[other?.position ?? 0]!
+    // A run of only some rows leaves the other tables as they are.
+    if (table.rows.length === 0) continue
+    // Of several columns with one heading, the first counts.
+    const rows = table.rows.map(
+      (cells): Row => Object.fromEntries(table.head.map((head, i) => [head, cells[i]!] as const).reverse()),
+    )
     const missing = Object.values(columns).filter(head => !table.head.includes(head))
     if (missing.length > 0) throw new Error(`the table of ${suite} has no column ${missing.join(', ')}`)
     const shown = rows.filter(keeps).map(row => Object.values(columns).map(head => nameOf(row[head]!)))
     const text = `${tableText({ caption: '', head: Object.keys(columns), rows: shown })}\n\n${label}${detail === undefined ? '' : `\n${detail(table, rows)}`}`
     const path = join(root, page)
-    writeFileSync(path, withTable(readFileSync(path, 'utf8'), `bench ${suite}`, text))
+    writeFileSync(path, withTable(readFileSync(path, 'utf8'), `bench ${other?.name ?? suite}`, text))
   }
 }
 
