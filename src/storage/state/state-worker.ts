@@ -14,11 +14,11 @@ import {
 import { constants } from 'node:os'
 import { dirname, join } from 'node:path'
 import { parentPort, workerData } from 'node:worker_threads'
+import { crc32 } from '@node-rs/crc32'
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { Image } from '../../keyspace/rows/image.ts'
 import { endOf, prefixes } from '../../keyspace/rows/rows.ts'
-import { crc32 } from '../../lib/crc.ts'
-import { dispose } from '../../lib/disposable.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { FileDisk } from '../../log/file-disk.ts'
 import { freeBytes } from '../../log/free-bytes.ts'
@@ -342,6 +342,7 @@ function sum(path: string, bytes: number, rests: Throttle): number {
         throw new RoundhouseError('CORRUPT', { where: path, what: `it ends before ${bytes} bytes` })
       crc = crc32(chunk, crc)
       at += chunk.length
+      dispose(disposable(chunk))
       rests.rest()
     }
   })
