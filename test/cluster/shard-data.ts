@@ -10,6 +10,7 @@ import { programPath } from '../lib/cluster-program.ts'
 
 const valueBytes = 32 * 1024
 const keyCount = 384
+const keysInFlight = 32
 const recordCount = 64
 
 const range = (count: number) => Array.from({ length: count }, (_, i) => i)
@@ -22,11 +23,14 @@ type Client = Awaited<ReturnType<typeof connect>>
 
 async function withClient(node: NodeProcess, work: (client: Client) => Promise<unknown>): Promise<void> {
   const client = await connect(node.address)
-  await work(client).finally(() => client.close())
+  await work(client.with({ timeoutMs: 60_000 })).finally(() => client.close())
 }
 
 export function writeKeys(node: NodeProcess): Promise<void> {
-  return withClient(node, client => Promise.all(range(keyCount).map(i => client.set(`key${i}`, valueAt(i)))))
+  return withClient(node, async client => {
+    for (let from = 0; from < keyCount; from += keysInFlight)
+      await Promise.all(range(keysInFlight).map(i => client.set(`key${from + i}`, valueAt(from + i))))
+  })
 }
 
 export async function loadShards(cluster: Cluster): Promise<void> {

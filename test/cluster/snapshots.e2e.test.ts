@@ -10,7 +10,7 @@ import { checkShards, keyBytes, loadShards } from './shard-data.ts'
 
 const mebibyte = 2 ** 20
 const waitMs = 60_000
-const flags = [...fastFlags, '--rebalance-bandwidth', '8MiB']
+const flags = [...fastFlags, '--rebalance-bandwidth', '4MiB']
 
 /** Runs `cause`, and waits until the node logs a line that matches. */
 async function logs(node: NodeProcess, line: RegExp, cause: () => unknown): Promise<void> {
