@@ -23,7 +23,7 @@ type Client = Awaited<ReturnType<typeof connect>>
 
 async function withClient(node: NodeProcess, work: (client: Client) => Promise<unknown>): Promise<void> {
   const client = await connect(node.address)
-  await work(client.with({ timeoutMs: 60_000 })).finally(() => client.close())
+  await work(client.with({ timeout: 60_000 })).finally(() => client.close())
 }
 
 export function writeKeys(node: NodeProcess): Promise<void> {
