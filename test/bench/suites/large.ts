@@ -88,10 +88,12 @@ export const large: Suite = {
     const perGib = {
       caption: 'Seconds per GiB of keys and values',
       head: ['data', ...operations],
-      rows: data.map(({ name, bytes, usages }) => [
-        name,
-        ...operations.map(each => (usages[each] ? (usages[each].seconds * 2 ** 30) / bytes : null)),
-      ]),
+      rows: data
+        .filter(({ usages }) => Object.keys(usages).length > 0)
+        .map(({ name, bytes, usages }) => [
+          name,
+          ...operations.map(each => (usages[each] ? (usages[each].seconds * 2 ** 30) / bytes : null)),
+        ]),
     }
     return { tables: [durations, latencies, perGib], charts: [], notes: [], missing, data }
   },
