@@ -8,7 +8,7 @@ import { run } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { bundle } from './bundle.mjs'
-import { readTimes, writeBatches } from './runner/batches.mjs'
+import { needsQuietMachine, readTimes, writeBatches } from './runner/batches.mjs'
 import { Report } from './runner/report.mjs'
 import { filesOf, tiers } from './runner/tiers.mjs'
 
@@ -79,13 +79,21 @@ const report = new Report({
   showsOutput: hasNamedFiles || values.verbose,
   isStrict: process.env.TEST_STRICT === '1',
 })
-const events = run({
-  files: [...batches.keys()],
-  concurrency: Number(process.env.TEST_CONCURRENCY ?? 2),
-  timeout: Number(process.env.TEST_TIMEOUT_MS ?? tier.timeoutMs),
-  ...(values.name === undefined ? {} : { testNamePatterns: [values.name, '^start of '] }),
-})
-for await (const event of events) report.add(event)
+const all = [...batches.keys()]
+const undisturbed = all.filter(batch => batches.get(batch).some(needsQuietMachine))
+for (const [files, concurrency] of [
+  [all.filter(batch => !undisturbed.includes(batch)), Number(process.env.TEST_CONCURRENCY ?? 2)],
+  [undisturbed, 1],
+]) {
+  if (files.length === 0) continue
+  const events = run({
+    files,
+    concurrency,
+    timeout: Number(process.env.TEST_TIMEOUT_MS ?? tier.timeoutMs),
+    ...(values.name === undefined ? {} : { testNamePatterns: [values.name, '^start of '] }),
+  })
+  for await (const event of events) report.add(event)
+}
 
 const times = readTimes(compiled).map(time => ({ ...time, file: relative('.', time.file) }))
 process.exitCode = report.finish(times, values.times || hasNamedFiles) ? 0 : 1

@@ -17,6 +17,9 @@ function needsOwnProcess(source) {
   return /^(before|after)(Each)?\(|process\.(env\.\w+ =|exitCode|on\()/m.test(readFileSync(source, 'utf8'))
 }
 
+/** Such a file asserts that no election happens, which another test's load on the disk could cause. */
+export const needsQuietMachine = source => source.endsWith(join('cluster', 'sizes.e2e.test.ts'))
+
 /** Writes the batches and returns a map from the path of each to its source files, in the order in which to start them. */
 export function writeBatches(compiled) {
   const files = [...compiled.sources].map(([module, source]) => ({ module, source }))
