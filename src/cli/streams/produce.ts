@@ -143,7 +143,7 @@ class ProduceRun {
     let problem: unknown = null
     try {
       for await (const lines of linesOf(untilEnd(source, signal), options)) {
-        // The input may go on for days, and the stream can gain partitions. A failed lookup keeps the earlier result.
+        // The stream can gain partitions while the input is open. A failed lookup keeps the earlier result.
         if (only === null && partitions.cached(this.stream) === null)
           partitioning = await partitions.lookUp(this.stream, deadline).catch(() => partitioning)
         for (const bytes of lines) {

@@ -67,7 +67,7 @@ export class StagedFiles {
   private readonly unsynced = new Map<number, number>()
   private failed: Error | null = null
 
-  /** Of other snapshots staged for this replica, only records remain. With `isTemporary`, nothing is synced or resumed. */
+  /** Deletes the replica's other staged snapshots, except their records. With `isTemporary`, nothing is synced or resumed. */
   constructor(
     staging: string,
     replica: number,
