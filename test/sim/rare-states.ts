@@ -9,6 +9,7 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import type { Call } from '../../src/node/ports.ts'
+import { CallOrder } from '../../src/node/routing/call-order.ts'
 import { encodeChange } from '../../src/shard/configuration.ts'
 import { stopThrottling } from './behind.ts'
 import { compressed, paddingHeaders } from './compression.ts'
@@ -39,6 +40,7 @@ const rareStates = {
   'a fetch reaches a leader that was replaced': fetchFromDeposed,
   'a reader starts inside a compressed batch': readInsideBatch,
   'a new replica responds before it has received any entry': withholdEntries,
+  'a transfer of leadership is aborted in the middle of a pipeline': abortTransfer,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -240,6 +242,25 @@ async function withholdEntries({ cluster, leader, followers: [leaver] }: Scene):
   leader.node!.leave(leaver.nodeId, false).catch(() => {})
   await wait(cluster, electionsMs)
   return replicaOf(joiner) === undefined ? 'no move has started' : null
+}
+
+/** The second write does not fit beside the first, so it still waits when Raft drops the first. */
+async function abortTransfer({ cluster, random, leader }: Scene): Promise<string | null> {
+  const { raft } = replicaOf(leader)!
+  Object.assign(raft.raft.config, { maxUncommittedEntriesSize: 100 })
+  const proposeAll = raft.proposeAll.bind(raft)
+  raft.proposeAll = () => {
+    raft.proposeAll = proposeAll
+    return 'transferring'
+  }
+  const [id, order] = [sessionId(Math.floor(cluster.world.wallMs), random.bytes(10)), new CallOrder()]
+  const sent = ['a', 'b'].map((letter, i) => {
+    const session = { id, sequence: i + 1, ackedBelow: 1 }
+    return send(leader, { ...callOf('APPEND', 'key', letter.repeat(200)), session, order })
+  })
+  await settle(cluster, sent)
+  const { text } = await call(cluster, leader, callOf('GET', 'key'))
+  return /^a+b+$/.test(text) ? null : `the writes were applied as "${text.replace(/(.)\1+/g, '$1')}"`
 }
 
 async function fetchFromDeposed({ cluster, leader, followers }: Scene): Promise<string | null> {
