@@ -199,13 +199,15 @@ describe('a large transaction', () => {
       .flatMap(({ node }) => [...node!.host.all()])
       .filter(each => each.isLeader)
     let partialMax = 0
+    let inFlightMax = 0
     let isSmallFirst = false
     await world.run(world.nowMs + 500, () => {
       partialMax = Math.max(partialMax, leaders.filter(each => each.isPartial).length)
+      inFlightMax = Math.max(inFlightMax, leaders.filter(each => each.raft.uncommittedBytes > 500).length)
       isSmallFirst ||= small.outcome === 'done' && large.outcome === 'pending'
       return false
     })
-    assert.deepEqual([large.outcome, partialMax, isSmallFirst], ['done', 1, true])
+    assert.deepEqual([large.outcome, partialMax, inFlightMax, isSmallFirst], ['done', 1, 1, true])
     assert.equal(await promptly(callOf('EXISTS', ...keys)), '400')
   })
 })
