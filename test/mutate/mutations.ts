@@ -389,6 +389,21 @@ export const mutations: readonly Mutation[] = [
       'if (record === undefined) return false; if (record.operation !== null) return ![...record.operation.voters, ...record.operation.learners].some(each => each.replica === replica)',
   },
   {
+    name: 'promote-unconfirmed',
+    reason: 'A learner becomes a voter when it has responded, although it has no entry of a short log.',
+    file: 'src/node/cluster/controller.ts',
+    find: "syncOf(leader, member) === 'in_sync'",
+    replace: "syncOf(leader, member) !== 'behind'",
+  },
+  {
+    name: 'waiting-write-overtakes',
+    reason:
+      'A write that waits at the leader is applied before the retry of an earlier one that Raft has dropped.',
+    file: 'src/shard/writes.ts',
+    find: 'this.rejectQueued(this.replica.notLeader())',
+    replace: '',
+  },
+  {
     name: 'promote-who-lags',
     reason:
       'A learner becomes a voter before it has the log: after a joint change, no quorum may have everything.',
