@@ -21,7 +21,7 @@ const headerCode = prefixes.header.charCodeAt(0)
 const cursorRow = (database: number) => systemRows.flushed + String.fromCharCode(database)
 
 /** Returns the revision below which the headers of a database are flushed, given the row `systemRows.flushed`. */
-export function flushedBefore(value: Bytes | undefined, database: number): number {
+function flushedBefore(value: Bytes | undefined, database: number): number {
   return value === undefined ? 0 : readNumber(value, 8 * database)
 }
 
@@ -30,7 +30,7 @@ export class Flushes {
   private readonly rows: RowStore
   /**
    * Saves a read for every key. Only the absence of the row is cached, because a write that creates it may be rolled back.
-   * Only a sweep deletes it, and no sweep is.
+   * Its deletion is safe to cache: only a sweep deletes it, and `refresh` runs only after that sweep is committed.
    */
   private isKnownEmpty = false
 
