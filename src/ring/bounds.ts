@@ -12,6 +12,7 @@ const epsilon = 1e-9
 
 /** One entry per node. All values except `mean` are whole numbers of replicas or leaders. */
 export interface Bounds {
+  /** Positive, so that loads can be divided by it. */
   readonly mean: Float64Array
   /** ⌊mean⌋. A receiving node is filled to this level, and no donor drops below it. */
   readonly share: Int32Array
@@ -32,17 +33,34 @@ export interface ZoneLimits {
 
 /**
  * Bounds for distributing `total` items by `weights`. What a node or a zone cannot take because of its limit goes to the
- * others. The limits must leave enough capacity, so `mean` sums to `total`.
+ * others. The limits must leave enough capacity, so `mean` sums to `total`. A node's share is at least the number of items
+ * that are `pinned` to it.
  */
 export function boundsFor(
   weights: readonly number[],
   total: number,
   perNodeMax: number,
   limits: ZoneLimits | null = null,
+  pinned: ArrayLike<number> = [],
 ): Bounds {
   assert(total <= perNodeMax * weights.length, `${total} can't be held by ${weights.length} × ${perNodeMax}`)
-  const mean = fairShares(weights, total, perNodeMax)
-  if (limits !== null) limitZones(mean, weights, total, perNodeMax, limits)
+  const mean = new Float64Array(weights.length)
+  const distribute = (nodes: readonly number[], amount: number): void => {
+    const shares = fairShares(
+      nodes.map(node => weights[node]!),
+      amount,
+      perNodeMax,
+    )
+    for (const [i, node] of nodes.entries()) mean[node] = Math.max(shares[i]!, pinned[node] ?? 0, epsilon / 2)
+    const raised = nodes.filter((node, i) => (pinned[node] ?? 0) > Math.max(0, shares[i]!))
+    if (raised.length === 0) return
+    distribute(
+      nodes.filter(node => !raised.includes(node)),
+      raised.reduce((left, node) => left - mean[node]!, amount),
+    )
+  }
+  distribute([...weights.keys()], total)
+  if (limits !== null) limitZones(mean, total, limits, distribute)
   return {
     mean,
     share: Int32Array.from(mean, floor),
@@ -56,20 +74,11 @@ export function boundsFor(
 /** Lowers each zone that exceeds its limit and redistributes the excess, until all zones are within their limits. */
 function limitZones(
   mean: Float64Array,
-  weights: readonly number[],
   total: number,
-  perNodeMax: number,
   { zones, perZoneMax, spare }: ZoneLimits,
+  distribute: (nodes: readonly number[], amount: number) => void,
 ): void {
   const sum = (nodes: readonly number[]) => nodes.reduce((all, node) => all + mean[node]!, 0)
-  const distribute = (nodes: readonly number[], amount: number) => {
-    const shares = fairShares(
-      nodes.map(node => weights[node]!),
-      amount,
-      perNodeMax,
-    )
-    for (const [i, node] of nodes.entries()) mean[node] = shares[i]!
-  }
   const groups = [...new Set(zones)].map(zone => [...zones.keys()].filter(node => zones[node] === zone))
   const excessOf = (nodes: readonly number[]) => Math.max(0, sum(nodes) - perZoneMax)
   const excess = groups.reduce((all, nodes) => all + excessOf(nodes), 0)
@@ -82,7 +91,7 @@ function limitZones(
     if (over.length === 0) return
     for (const { nodes, max } of over) {
       distribute(nodes, max)
-      left -= max
+      left -= Math.max(max, sum(nodes) - epsilon)
     }
     open = open.filter(zone => !over.includes(zone))
     distribute(

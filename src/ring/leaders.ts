@@ -19,6 +19,8 @@ export interface LeadersInput {
   readonly keepsVoters: boolean
   /** The current leader of each shard, or -1. */
   readonly today: readonly number[]
+  /** The node that must lead the shard. It is one of the shard's replicas. */
+  readonly pinned: ReadonlyMap<number, number>
 }
 
 export interface LedShard {
@@ -57,7 +59,9 @@ class LeaderTable {
   choose(): LedShard[] {
     const { weights, replicas, voterCount } = this.input
     const shardCount = replicas.length
-    const bounds = boundsFor(weights, shardCount, shardCount)
+    const pinCounts = new Int32Array(this.nodeCount)
+    for (const node of this.input.pinned.values()) pinCounts[node]! += 1
+    const bounds = boundsFor(weights, shardCount, shardCount, null, pinCounts)
     const { mean, share, lower, upper } = bounds
     const excess = (node: number) => this.load[node]! / mean[node]!
 
@@ -196,6 +200,8 @@ class LeaderTable {
   }
 
   private candidatesOf(shard: number): readonly number[] {
+    const pinned = this.input.pinned.get(shard)
+    if (pinned !== undefined) return [pinned]
     const nodes = this.input.replicas[shard]!
     return nodes.length <= this.candidateCount ? nodes : nodes.slice(0, this.candidateCount)
   }

@@ -13,12 +13,14 @@
  * bounds. The result depends only on the input, and passing it back as `today` changes nothing. The zone rule
  * (zones.ts) takes priority over equal load: each shard has enough replicas in different zones to choose its voters by
  * that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone, a join copies exactly the
- * new node's share; with zones, further moves may be needed.
+ * new node's share; with zones, further moves may be needed. Pins (pins.ts) take priority over the bounds, but not over
+ * the zone rule.
  */
 
 import { isShardCount, shardCountMax } from '../api/slot.ts'
 import { assert } from '../lib/assert.ts'
 import { chooseLeaders } from './leaders.ts'
+import { type Pin, pinsInEffect } from './pins.ts'
 import { ReplicaTable } from './replica-table.ts'
 import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'
 
@@ -37,6 +39,8 @@ export interface ShardPlacement {
   readonly replicas: readonly string[]
   /** One of the voters; null only in a shard without replicas. */
   readonly leader: string | null
+  /** Set if a pin chose the leader. Otherwise, any replica may vote in its place. */
+  readonly isLeaderPinned?: true
 }
 
 export interface Placement {
@@ -53,6 +57,8 @@ export interface PlacementInput {
   readonly replicationFactor: number
   /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
   readonly today: readonly ShardPlacement[]
+  /** If a shard's pins conflict, its first leader pin takes priority, and then the earlier ones. */
+  readonly pins?: readonly Pin[]
   readonly hash64: Hash64
   readonly vNodeCount?: number
 }
@@ -94,18 +100,22 @@ export function computePlacement(input: PlacementInput): Placement {
     ...new Set(shard.replicas.flatMap(nodeId => indexOf.get(nodeId) ?? [])),
   ]
 
+  const zones = nodes.map(node => node.zone)
+  const replicas = Math.min(replicationFactor, nodes.length)
+  const pinned = pinsInEffect(input.pins ?? [], { indexOf, zones, shardCount, replicas, voterCount })
+
   const table = new ReplicaTable({
-    zones: nodes.map(node => node.zone),
+    zones,
     weights: nodes.map(node => node.weight),
-    replicas: Math.min(replicationFactor, nodes.length),
+    replicas,
     voterCount,
     ring,
     today: shardsToday.map(indexesOf),
+    pinned: pinned.replicas,
   })
   table.keep()
   table.fill()
-  table.balance()
-  table.spread()
+  table.settle()
 
   const shards = chooseLeaders({
     weights: nodes.map(node => node.weight),
@@ -115,12 +125,14 @@ export function computePlacement(input: PlacementInput): Placement {
     // and would cost a configuration change per shard that the third node makes redundant.
     keepsVoters: voterCount === 1 && nodes.length < replicationFactor,
     today: shardsToday.map(shard => (shard.leader === null ? -1 : (indexOf.get(shard.leader) ?? -1))),
+    pinned: pinned.leaders,
   })
   return {
     voterCount,
-    shards: shards.map(({ replicas, leader }) => ({
+    shards: shards.map(({ replicas, leader }, shard) => ({
       replicas: replicas.map(index => nodes[index]!.nodeId),
       leader: nodes[leader]!.nodeId,
+      ...(pinned.leaders.has(shard) && { isLeaderPinned: true }),
     })),
   }
 }

@@ -5,7 +5,7 @@
  * flow. A fractional placement by weight exists, so an integral one within the bounds is always reached.
  *
  * The zone rule (zones.ts) adds a capacity between each shard and each zone. No move breaks it, and the bounds are derived
- * from it, so the fractional placement still exists.
+ * from it, so the fractional placement still exists. Pinned replicas never move, and can put the bounds out of reach.
  */
 import { assert } from '../lib/assert.ts'
 import { type Bounds, boundsFor } from './bounds.ts'
@@ -25,6 +25,8 @@ export interface ReplicaTableInput {
   readonly ring: Ring
   /** The distinct nodes of each shard, in their current order. */
   readonly today: readonly (readonly number[])[]
+  /** The nodes that must hold each shard. They satisfy the zone rule, and are at most `replicas`. */
+  readonly pinned: ReadonlyMap<number, readonly number[]>
 }
 
 export class ReplicaTable {
@@ -35,6 +37,7 @@ export class ReplicaTable {
   private readonly shardCount: number
   private readonly ring: Ring
   private readonly today: readonly (readonly number[])[]
+  private readonly pinned: ReadonlyMap<number, readonly number[]>
   private readonly bounds: Bounds
   private readonly load: Int32Array
   private readonly zoneOf: Int32Array
@@ -51,6 +54,7 @@ export class ReplicaTable {
   /** Each shard's ring order and each node's rank in it. Computed lazily, since most shards never move. */
   private readonly walks: (Uint16Array | undefined)[]
   private readonly ranks: (Uint16Array | undefined)[]
+  private moveCount = 0
 
   constructor(input: ReplicaTableInput) {
     this.replicaCount = input.replicas
@@ -65,7 +69,10 @@ export class ReplicaTable {
       perZoneMax === null
         ? null
         : { zones: input.zones, perZoneMax: shardCount * perZoneMax, spare: shardCount * this.learnerCount }
-    this.bounds = boundsFor(input.weights, shardCount * this.replicaCount, shardCount, limits)
+    this.pinned = input.pinned
+    const pinCounts = new Int32Array(this.nodeCount)
+    for (const nodes of input.pinned.values()) for (const node of nodes) pinCounts[node]! += 1
+    this.bounds = boundsFor(input.weights, shardCount * this.replicaCount, shardCount, limits, pinCounts)
     this.load = new Int32Array(this.nodeCount)
     const zones = [...new Set(input.zones)]
     this.zoneOf = Int32Array.from(input.zones, zone => zones.indexOf(zone))
@@ -82,18 +89,20 @@ export class ReplicaTable {
   }
 
   /**
-   * Takes over the current placement. A shard first drops the replicas that break the zone rule. If it still has too many,
-   * it drops those that add no zone, and then those on the fullest nodes.
+   * Takes over the current placement and the pins. A shard first drops the replicas that break the zone rule. If it still
+   * has too many, it drops those that add no zone, and then those on the fullest nodes.
    */
   keep(): void {
     this.today.forEach((nodes, shard) => {
-      for (const node of nodes) this.add(shard, node)
+      for (const node of new Set([...nodes, ...(this.pinned.get(shard) ?? [])])) this.add(shard, node)
     })
     this.replicas.forEach((nodes, shard) => {
       const dropOneOf = (candidates: readonly number[]) =>
         this.remove(
           shard,
-          candidates.reduce((worst, node) => (this.dropsBefore(shard, node, worst) ? node : worst)),
+          candidates
+            .filter(node => !this.isPinned(shard, node))
+            .reduce((worst, node) => (this.dropsBefore(shard, node, worst) ? node : worst)),
         )
       while (this.zoneExcessOf(shard) > this.learnerCount)
         dropOneOf(nodes.filter(node => this.zoneUseOf(shard, this.zoneOf[node]!) > this.perZoneMax!))
@@ -111,8 +120,9 @@ export class ReplicaTable {
           continue
         }
         const outside = this.nodesWhere(each => !this.has(shard, each) && this.fitsZones(shard, -1, each))
-        if (this.perZoneMax !== null) {
-          // A path could move this shard as well and so break the zone rule. `balance` relieves the node afterwards.
+        if (this.perZoneMax !== null || this.pinned.size > 0) {
+          // A path could move this shard as well and so break the zone rule, and pins may leave no path at all.
+          // `balance` relieves the node afterwards.
           this.add(shard, this.byExcess(outside).at(-1)!)
           continue
         }
@@ -128,8 +138,18 @@ export class ReplicaTable {
     }
   }
 
+  /** Balances and spreads. If pins keep a node out of its bounds, any move may open a path for it, so this repeats. */
+  settle(): void {
+    let before: number
+    do {
+      before = this.moveCount
+      this.balance()
+      this.spread()
+    } while (this.pinned.size > 0 && this.moveCount > before)
+  }
+
   /** Brings every node within its bounds: drains overloaded nodes, then fills underloaded ones to their share. */
-  balance(): void {
+  private balance(): void {
     const { share, lower, upper } = this.bounds
     for (let node = 0; node < this.nodeCount; node++) {
       while (this.load[node]! > upper[node]!) {
@@ -140,28 +160,29 @@ export class ReplicaTable {
             [node],
             this.nodesWhere(each => this.load[each]! < upper[each]!),
           )
-        assert(found, `node ${node} of ${this.nodeCount} is overloaded, but no node can take a replica`)
+        if (found) continue
+        assert(
+          this.pinned.size > 0,
+          `node ${node} of ${this.nodeCount} is overloaded, but no node can take a replica`,
+        )
+        break
       }
     }
-    const underloaded = this.nodesWhere(each => this.load[each]! < lower[each]!)
     // Fill round-robin, so that nodes that join together are treated equally.
-    for (
-      let rest = underloaded;
-      rest.length > 0;
-      rest = rest.filter(each => this.load[each]! < share[each]!)
-    ) {
-      for (const node of rest) {
-        const donors = this.nodesWhere(each => this.load[each]! > share[each]!)
+    const queue = this.nodesWhere(each => this.load[each]! < lower[each]!)
+    for (const node of queue) {
+      const donors = this.nodesWhere(each => this.load[each]! > share[each]!)
+      if (!this.moveOne(donors, [node]))
         assert(
-          this.moveOne(donors, [node]),
+          this.pinned.size > 0,
           `node ${node} of ${this.nodeCount} is underloaded, but no node can spare a replica`,
         )
-      }
+      else if (this.load[node]! < share[node]!) queue.push(node)
     }
   }
 
   /** Moves or swaps replicas to spread each shard over more zones, where the bounds allow it. */
-  spread(): void {
+  private spread(): void {
     const zonesWanted = Math.min(this.replicaCount, this.zoneCount)
     for (let sweep = 0; sweep < spreadSweepsMax; sweep++) {
       /** 1 at node × zoneCount + zone if none of the node's shards can move to that zone without losing a zone. */
@@ -178,7 +199,7 @@ export class ReplicaTable {
     const { lower, upper } = this.bounds
     const walk = this.walkOf(shard)
     const doubled = this.replicas[shard]!.filter(
-      node => this.zoneUseOf(shard, this.zoneOf[node]!) > 1,
+      node => this.zoneUseOf(shard, this.zoneOf[node]!) > 1 && !this.isPinned(shard, node),
     ).reverse()
     const unused = walk.filter(node => this.zoneUseOf(shard, this.zoneOf[node]!) === 0)
     for (const from of doubled) {
@@ -210,7 +231,7 @@ export class ReplicaTable {
     let hasCandidate = false
     for (let other = 0; other < this.shardCount; other++) {
       if (other === shard || !this.has(other, to) || this.zoneGain(other, to, from) < 0) continue
-      if (!this.fitsZones(other, to, from)) continue
+      if (!this.fitsZones(other, to, from) || this.isPinned(other, to)) continue
       hasCandidate = true
       if (this.has(other, from)) continue
       const cost = this.moveCost(other, to, from)
@@ -302,7 +323,7 @@ export class ReplicaTable {
     for (let shard = 0; shard < this.shardCount; shard++) {
       if (!this.has(shard, from) || this.has(shard, to)) continue
       const gain = this.zoneGain(shard, from, to)
-      if (gain < gainMin || !this.fitsZones(shard, from, to)) continue
+      if (gain < gainMin || !this.fitsZones(shard, from, to) || this.isPinned(shard, from)) continue
       const order = (gain < 0 ? 9 : 0) + (this.moveCost(shard, from, to) + 1) * 3 + (1 - Math.max(0, gain))
       const score = order * this.nodeCount + this.rankOf(shard, to)
       if (best !== -1 && score >= bestScore) continue
@@ -381,6 +402,10 @@ export class ReplicaTable {
     return this.holds[shard * this.nodeCount + node] === 1
   }
 
+  private isPinned(shard: number, node: number): boolean {
+    return this.pinned.get(shard)?.includes(node) === true
+  }
+
   private walkOf(shard: number): Uint16Array {
     let walk = this.walks[shard]
     if (walk === undefined) {
@@ -401,6 +426,7 @@ export class ReplicaTable {
   }
 
   private move(shard: number, from: number, to: number): void {
+    this.moveCount++
     this.remove(shard, from)
     this.add(shard, to)
   }

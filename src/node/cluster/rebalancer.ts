@@ -123,7 +123,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     const record = metadata.shards.get(shard)
     const wanted = target.shards[shard]
     if (record === undefined || wanted === undefined) continue
-    const complete = difference(shard, record, wanted.replicas, voterCount, zones)
+    const complete = difference(shard, record, wanted, voterCount, zones)
     const current = record.operation
     if (current === null && complete !== null) {
       for (const { node } of addedBy(complete)) {
@@ -136,7 +136,13 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     const request =
       interim === null
         ? complete
-        : difference(shard, record, interim, votersFor(replicationFactor, interim.length), zones)
+        : difference(
+            shard,
+            record,
+            { ...wanted, replicas: interim },
+            votersFor(replicationFactor, interim.length),
+            zones,
+          )
     if (request === null) continue
     const added = addedBy(request)
     if (added.some(member => blockerOf(member.node) !== null)) continue
@@ -191,7 +197,7 @@ function interimNodes(
 function difference(
   shard: number,
   record: ShardRecord,
-  wanted: readonly string[],
+  wanted: ShardPlacement,
   voterCount: number,
   zones: ReadonlyMap<string, string>,
 ): OpenRequest | null {
@@ -201,8 +207,10 @@ function difference(
     if (!byNode.has(member.node) && !record.unfit.includes(member.replica)) byNode.set(member.node, member)
   }
   const votes = new Set(record.voters.map(member => member.node))
-  // Existing voters are preferred, because a promotion costs a joint change.
-  const nodes = [...wanted].sort((a, b) => Number(votes.has(b)) - Number(votes.has(a)))
+  // A pinned leader must vote. After it, existing voters are preferred, because a promotion costs a joint change.
+  const claimOf = (node: string) =>
+    wanted.isLeaderPinned && node === wanted.leader ? 2 : Number(votes.has(node))
+  const nodes = [...wanted.replicas].sort((a, b) => claimOf(b) - claimOf(a))
   const named = (node: string) => ({ node, replica: byNode.get(node)?.replica ?? null })
   const chosen =
     votersAcrossZones(nodes, node => zones.get(node) ?? '', voterCount) ?? nodes.slice(0, voterCount)
