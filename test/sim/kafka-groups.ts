@@ -116,10 +116,22 @@ export class KafkaGroup {
     if (member.next === 'join') await this.join(client, member)
     else if (member.next === 'await-join') {
       const before = this.generation
-      this.joined(member, await this.read<JoinResult>(client, 'JOINED', identityOf(member)), before)
+      this.joined(member, await this.poll<JoinResult>(client, 'JOINED', member), before)
     } else if (member.next === 'sync') await this.sync(client, member)
     else if (member.next === 'await-sync')
-      this.assigned(member, await this.read<SyncResult>(client, 'ASSIGNMENT', identityOf(member)))
+      this.assigned(member, await this.poll<SyncResult>(client, 'ASSIGNMENT', member))
+  }
+
+  /** Like a coordinator, it applies a deadline that has passed. By sweeps alone, each deadline can take half a minute. */
+  private async poll<Result extends JoinResult | SyncResult>(
+    client: Client,
+    name: string,
+    member: Member,
+  ): Promise<Result | undefined> {
+    const result = await this.read<Result>(client, name, identityOf(member))
+    if (result?.kind === 'waiting' && (result.dueMs ?? Infinity) <= this.cluster.world.wallMs)
+      await this.write(client, 'HEARTBEAT', { member: '', instance: null, generation: -1 })
+    return result
   }
 
   /** Members also send these requests at the wrong time, like a process that was paused. */
