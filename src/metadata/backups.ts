@@ -1,6 +1,8 @@
 /** Records the progress of a restore, and the backups that nodes make on a schedule. Both need feature level 3. */
 import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
+import { appendEvent } from './event-log/append.ts'
+import { backupEvent } from './event-log/changes.ts'
 import { loadFences } from './fences.ts'
 import type { BackupRecord, ClusterMetadata } from './metadata.ts'
 import {
@@ -98,6 +100,9 @@ const recordBackup = define<BackupRecord>('META.BACKUP', shape, (keyspace, backu
   const retained = backups.slice(0, limits.backupsMax)
   if (complete !== undefined && !retained.includes(complete)) retained[retained.length - 1] = complete
   storeCluster(keyspace, { ...cluster, backups: retained })
+  const { nodeId, startedMs } = backup
+  const event = backupEvent(backup, `it was due on ${nodeId} by backup_interval`)
+  appendEvent(keyspace, { ...event, nodes: [nodeId], key: `backup ${nodeId} ${startedMs}` })
   return json({})
 })
 

@@ -4,6 +4,9 @@ import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { Member } from '../shard/configuration.ts'
 import { backupCommands } from './backups.ts'
+import { appendEvent, reportEvents } from './event-log/append.ts'
+import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './event-log/changes.ts'
+import { eventLogLevel } from './event-log/rows.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
 import { fenceCommands } from './fences.ts'
 import type { FenceCatalog } from './metadata.ts'
@@ -77,6 +80,8 @@ export interface OpenRequest {
   /** A member without a replica ID is assigned a new one. */
   readonly voters: readonly { readonly node: string; readonly replica: number | null }[]
   readonly learners: readonly { readonly node: string; readonly replica: number | null }[]
+  /** Why the replicas move, for the event log. The controller derives it if the plan gives none (event-log/move-cause.ts). */
+  readonly cause?: string
 }
 
 export interface UnfitRequest {
@@ -226,6 +231,7 @@ const setState = define<{ nodeId: string; state: MembershipState }>(
     const order = states
     if (order.indexOf(state) <= order.indexOf(known.state)) return json(known)
     storeNode(keyspace, { ...known, state })
+    appendEvent(keyspace, membershipEvent(known, state))
     storeCluster(keyspace, cluster)
     return json({ ...known, state })
   },
@@ -233,7 +239,7 @@ const setState = define<{ nodeId: string; state: MembershipState }>(
 
 const open = define<OpenRequest>(
   'META.OPEN',
-  { group: id, replaces: id, voters: requestedMembers, learners: requestedMembers },
+  { group: id, replaces: id, voters: requestedMembers, learners: requestedMembers, cause: optional(text) },
   (keyspace, request) => {
     const cluster = loadCluster(keyspace)
     const record = loadShard(keyspace, request.group)
@@ -254,7 +260,9 @@ const open = define<OpenRequest>(
       id: cluster.nextOperation,
       voters: withIds(request.voters),
       learners: withIds(request.learners),
+      ...(keyspace.level >= eventLogLevel ? { cause: request.cause ?? '', openedMs: keyspace.nowMs } : {}),
     }
+    appendEvent(keyspace, canceledMoveEvent(request.group, record, operation))
     const replaced =
       record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
     const former = [...record.former, ...replaced]
@@ -290,6 +298,7 @@ const close = define<CloseRequest>('META.CLOSE', { operation: id, ...configurati
     ...settled(record, request),
     ...(forcedAt === undefined ? {} : { forcedAt }),
   })
+  appendEvent(keyspace, moveEvent(request.group, record, request, keyspace.nowMs))
   const isShard = request.group !== metaGroup
   storeCluster(keyspace, { ...cluster, movesDone: cluster.movesDone + (isShard ? added : 0) })
   return json({})
@@ -315,6 +324,7 @@ const report = define<ReportRequest>(
     if (record === undefined || record.operation !== null || (record.forcedAt ?? 0) >= forcedAt)
       return json({})
     storeShard(keyspace, request.group, { ...settled(record, request), forcedAt })
+    appendEvent(keyspace, forcedEvent(request.group, request))
     storeCluster(keyspace, cluster)
     return json({})
   },
@@ -390,8 +400,9 @@ const pause = define<{ isPaused: boolean }>('META.PAUSE', { isPaused: flag }, (k
 const raiseLevel = define<object>('META.LEVEL', {}, keyspace => {
   const cluster = loadCluster(keyspace)
   const level = commonLevel(loadNodes(keyspace))
-  if (level > (cluster.level ?? 1)) storeCluster(keyspace, { ...cluster, level })
-  return json({})
+  if (level <= (cluster.level ?? 1)) return json({})
+  storeCluster(keyspace, { ...cluster, level })
+  return json({ raisedTo: level })
 })
 
 /** Returns one metadata row. Each node builds its local copy of the metadata from these rows. */
@@ -412,7 +423,7 @@ const read: Command = {
 export const metaCommands: CommandTable = new Map(
   [
     ...[bootstrap, join, setState, open, close, report, unfit, replace, pause, raiseLevel],
-    ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, read],
+    ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read],
   ].map(command => [command.name, command]),
 )
 

@@ -73,6 +73,9 @@ export interface Operation {
   readonly id: number
   readonly voters: readonly Member[]
   readonly learners: readonly Member[]
+  /** Why and when it was opened, for the event log. Absent below feature level 6. */
+  readonly cause?: string
+  readonly openedMs?: number
 }
 
 export interface ShardRecord {

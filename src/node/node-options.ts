@@ -7,6 +7,7 @@ import type { Hash64 } from '../ring/ring.ts'
 import type { HostLimits } from '../shard/host-options.ts'
 import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica.ts'
+import type { BacklogStore } from './event-log/ports.ts'
 import type { ClockMemory, NodeDisk, Peers, QuarantineStore } from './ports.ts'
 import type { ScriptThreads } from './scripts/ports.ts'
 
@@ -77,6 +78,8 @@ export interface NodeOptions {
   readonly disk?: NodeDisk
   /** If absent, a restarted node does not know the cluster time until another node reports it. */
   readonly clockMemory?: ClockMemory
+  /** If absent, a restart loses the events that are not in the event log yet. */
+  readonly eventBacklog?: BacklogStore
   /** Approximate disk usage of all replicas' state. */
   readonly storedBytes: () => number
   /** Process metrics for the Stats RPC, such as CPU seconds. */

@@ -26,6 +26,9 @@ import { ClusterView } from './cluster/status.ts'
 import { StopCheck } from './cluster/stop-check.ts'
 import { Termination } from './cluster/termination.ts'
 import { dueCheckMs, Verifier } from './cluster/verifier.ts'
+import { EventLog } from './event-log/event-log.ts'
+import { Observer } from './event-log/observer.ts'
+import { replicaEvent } from './event-log/replica-events.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
@@ -104,6 +107,8 @@ export class Node implements Service, PeerService {
   readonly metrics: MetricsSampler
   readonly replication: Replication
   readonly scanCursors: ScanCursors
+  readonly eventLog: EventLog
+  private readonly observer: Observer
   /** They run from `start` until the node stops. */
   readonly intervals: Intervals
   /** Resolves when the node has left the cluster or failed. */
@@ -159,6 +164,27 @@ export class Node implements Service, PeerService {
       hasOthers: () => nodes.others.length > 0,
       ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
     })
+    this.eventLog = new EventLog({
+      nodeId,
+      startCount: options.startCount,
+      version: options.version ?? '',
+      clock,
+      log,
+      store: options.eventBacklog,
+      timeMs: () => this.clusterClock.timeMs,
+      level: () => this.controller.metadata?.level ?? 1,
+      rows: key => this.controller.row(key),
+      hasLeader: () => this.host.group(metaGroup)?.leaderNode != null && this.view.hasQuorum(metaGroup),
+      send: reports => this.controller.execute('META.EVENTS', { reports }),
+    })
+    this.observer = new Observer({
+      node: options,
+      events: this.eventLog,
+      detector: this.detector,
+      metadata: () => this.controller.metadata,
+      disk: () => nodes.diskOf(nodeId),
+      hasQuorum: group => this.view.hasQuorum(group),
+    })
     this.ticker = new Ticker({
       clock,
       tickMs: options.tickMs,
@@ -201,6 +227,7 @@ export class Node implements Service, PeerService {
         isOfUsers: group => group !== metaGroup,
       },
       onFatal: error => this.fail(error),
+      onNotice: notice => this.eventLog.note(replicaEvent(nodeId, notice)),
       onProgress: replicas => {
         for (const replica of replicas) {
           if (replica.group === metaGroup) this.controller.refresh()
@@ -247,6 +274,7 @@ export class Node implements Service, PeerService {
       quarantine: options.quarantine,
       members: () => nodes.known,
       onMetadata: metadata => this.onMetadata(metadata),
+      onEvent: event => this.eventLog.note(event),
     })
     const processGuard = new ProcessGuard({
       node: options,
@@ -396,6 +424,7 @@ export class Node implements Service, PeerService {
     peers.onRefused(node => {
       host.onConnectionRefused(node)
       this.view.noteRefused(node)
+      this.observer.refused(node)
     })
   }
 
@@ -411,6 +440,7 @@ export class Node implements Service, PeerService {
     if (options.clusterId !== null) void membership.checkSeeds()
     this.ticker.start()
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
+    intervals.every(options.heartbeatIntervalMs, () => this.observer.check())
     intervals.every(pollIntervalMs, () => controller.tick())
     intervals.every(pollIntervalMs, () => this.router.shards.forwarded.review())
     intervals.every(pollIntervalMs, () => this.router.shards.gate.review())
@@ -433,6 +463,7 @@ export class Node implements Service, PeerService {
     intervals.every(MetricsSampler.pollMs, () => this.metrics.sample())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
+    this.observer.started()
     // A leader needs the other nodes' clocks before it timestamps its first entry.
     this.heartbeats.sendToAll()
     if (!this.isStopping) void this.heartbeats.search()
@@ -444,6 +475,7 @@ export class Node implements Service, PeerService {
     membership.rejectOlderRelease()
     membership.reportHold()
     this.isReady = true
+    this.eventLog.start()
     void membership.announce()
   }
 
@@ -460,6 +492,7 @@ export class Node implements Service, PeerService {
     if (this.isStopping) return
     const { clock } = this.options
     const startedMs = clock.now()
+    this.observer.stopping()
     this.isReady = false
     this.streams.stop()
     this.watches.stop()
@@ -475,6 +508,7 @@ export class Node implements Service, PeerService {
     this.pops.stop()
     await Promise.all([drained, this.host.checkpointer.checkpointAll(startedMs + stopMsMax)])
     await this.router.transactions.steps.drain(startedMs + stopMsMax)
+    this.eventLog.stop('it was restarted after a shutdown')
     this.isStopping = true
     this.intervals.stop()
     await this.host.stop()
@@ -484,6 +518,7 @@ export class Node implements Service, PeerService {
     if (this.isStopping) return
     if (hasCode(error)) this.options.log.error(error.message, { code: error.code })
     else this.options.log.error('stopping after a fatal error', { error })
+    this.eventLog.stop(`its previous process failed: ${error.message}`)
     this.isReady = false
     this.isStopping = true
     this.intervals.stop()

@@ -46,6 +46,7 @@ import { allocatedBytes } from '../storage/state/state-space.ts'
 import { createServer } from '../wire/server.ts'
 import { connectionLimits } from '../wire/shared/options.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
+import { BacklogFile } from './backlog-file.ts'
 import { cgroupMemoryBytes } from './cgroup.ts'
 import { MemoryGovernor } from './memory-governor.ts'
 import { type MemoryPlan, memoryLimitOf, planMemory } from './memory-plan.ts'
@@ -280,6 +281,8 @@ async function bind(
   opened.push(() => peers.close())
   const quarantine = new QuarantineDirectory(path, disk)
   opened.push(() => quarantine.close())
+  const eventBacklog = new BacklogFile(path)
+  opened.push(() => eventBacklog.close())
   node = new Node({
     // The zone, intervals and limits have the same names as their settings.
     ...settings,
@@ -317,6 +320,7 @@ async function bind(
     setClusterId: id => directory.setClusterId(id),
     disk: space,
     quarantine,
+    eventBacklog,
     clockMemory: new ClockFile(path),
     storedBytes,
     processStats: () => ({

@@ -260,6 +260,10 @@ export class CatchUp {
       if (!needsThrottle(pressure)) return
       led.throttle = new WriteThrottle(this.nodeBudget, clock.now())
       log.warn('writes are slowed so that a replica can catch up', { group, bytes: pinnedBytes })
+      const nodes = [...led.followers].flatMap(([id, each]) =>
+        isHelped(each) ? (replica.nodeOf(id) ?? []) : [],
+      )
+      this.options.onNotice?.({ kind: 'writes_slowed', group, nodes })
     }
     const rates = helped.map(follower => allowedBytesPerSecond(pressure, pinnedBytes, follower))
     led.throttle.bytesPerSecond = Math.min(...rates)

@@ -4,6 +4,7 @@ import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
 import type { DirtyReplicas } from './dirty-replicas.ts'
 import type { LongRunner } from './long-runner.ts'
+import type { OnNotice } from './notices.ts'
 import type { FreeSpace, Journal, Outbox, StateStore } from './ports.ts'
 import type { RaftSettings, Replica } from './replica.ts'
 import type { SnapshotFetch } from './snapshot-receiver.ts'
@@ -47,6 +48,7 @@ export interface HostOptions {
   readonly freeSpace?: FreeSpace
   /** Called when writes can no longer be made durable (a failed sync or commit). The node must stop serving. */
   readonly onFatal: (error: Error) => void
+  readonly onNotice?: OnNotice
   /** Called after a turn with the replicas that applied entries or changed leadership or configuration. */
   readonly onProgress: (replicas: ReadonlySet<Replica>) => void
 }

@@ -135,7 +135,7 @@ export class Replicas {
       applied,
       onHalt: (halted, why, isPermanent) => {
         if (isPermanent) this.quarantine(id, halted.configuration, why)
-        else log.error('replica is quarantined', { group: halted.group, replica: id, why })
+        else this.reportQuarantine(halted.group, id, why)
         onHalt(halted)
       },
       snapshotFor,
@@ -156,13 +156,19 @@ export class Replicas {
   /** Permanently excludes a replica. It never sends messages or votes again, even after a restart. */
   quarantine(id: number, configuration: Configuration | null, reason: string): void {
     const group = configuration?.group ?? null
-    this.options.host.log.error('replica is quarantined', { group, replica: id, why: reason })
+    this.reportQuarantine(group, id, reason)
     this.unreadable.delete(id)
     this.quarantined.set(id, { group, reason })
     if (configuration === null || configuration.quarantined !== undefined) return
     const bytes = encodeConfiguration({ ...configuration, quarantined: reason })
     this.options.journal.add({ replica: id, hardState: null, entries: [], configuration: bytes })
     this.options.loop.wake()
+  }
+
+  private reportQuarantine(group: number | null, replica: number, why: string): void {
+    const { log, onNotice } = this.options.host
+    log.error('replica is quarantined', { group, replica, why })
+    onNotice?.({ kind: 'quarantine', group, replica, why })
   }
 
   /** Destroys a replica that has left its group. The journal tombstone is durable before the rows are deleted. */

@@ -5,6 +5,7 @@ import { dispose } from '../lib/disposable.ts'
 import type { Durations } from '../lib/durations.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Message, Snapshot as RaftSnapshot } from '../raft/types.ts'
+import type { OnNotice } from './notices.ts'
 import type { SnapshotManifest, StagedSnapshot } from './ports.ts'
 import { PullPace } from './pull-pace.ts'
 import type { Replica } from './replica.ts'
@@ -44,6 +45,7 @@ interface SnapshotReceiverOptions {
   /** Notifies the node that offered a snapshot that the download failed. */
   readonly reportFailure: (node: string, group: number, receiver: number) => void
   readonly touch: (replica: Replica) => void
+  readonly onNotice?: OnNotice
 }
 
 /** The payload of MsgSnap. */
@@ -169,7 +171,15 @@ export class SnapshotReceiver {
         this.options.touch(replica)
         // Raft ignores the snapshot if there is a newer leader or the log already covers it. No install follows then.
         incoming.isTaken = replica.raft.hasPendingSnapshot
-        if (!incoming.isTaken) this.cancel(replica, incoming)
+        if (!incoming.isTaken) return this.cancel(replica, incoming)
+        this.options.onNotice?.({
+          kind: 'snapshot',
+          group: replica.group,
+          from: node,
+          bytes: incoming.staged.manifest.parts.reduce((sum, { bytes }) => sum + bytes, 0),
+          durationMs: clock.now() - startedMs,
+          isNew: replica.appliedIndex === 0,
+        })
       })
     } catch (error) {
       this.complete(() => {
@@ -183,6 +193,7 @@ export class SnapshotReceiver {
         if (incoming.isCanceled) return
         this.cancel(replica, incoming)
         this.options.reportFailure(node, replica.group, replica.id)
+        this.options.onNotice?.({ kind: 'snapshot_failed', group: replica.group, from: node, why: message })
       })
     }
   }

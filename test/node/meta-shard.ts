@@ -90,12 +90,13 @@ export class MetaShard {
     this.run('META.CLOSE', { group, operation: id, voters, learners, index })
   }
 
+  row(key: Uint8Array): Uint8Array | undefined {
+    const result = this.machine.read(metaCommands.get('META.READ')!, [key], { wallNowMs: null })
+    return result.kind === 'reply' && result.reply.kind === 'value' ? result.reply.value : undefined
+  }
+
   get known(): ClusterMetadata | null {
-    const command = metaCommands.get('META.READ')!
-    return this.reader.read(key => {
-      const result = this.machine.read(command, [key], { wallNowMs: null })
-      return result.kind === 'reply' && result.reply.kind === 'value' ? result.reply.value : undefined
-    })
+    return this.reader.read(key => this.row(key))
   }
 
   get metadata(): ClusterMetadata {

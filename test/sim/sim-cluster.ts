@@ -8,6 +8,7 @@ import { silentLogger } from '../../src/lib/logger.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import type { ClusterClock } from '../../src/node/cluster/cluster-clock.ts'
+import type { EventBacklog } from '../../src/node/event-log/ports.ts'
 import { Node } from '../../src/node/node.ts'
 import type { NodeOptions } from '../../src/node/node-options.ts'
 import type { Identity } from '../../src/node/ports.ts'
@@ -131,6 +132,7 @@ export class SimMachine {
   private storeId: string
   private clusterId: string | null = null
   private startCount = 0
+  private eventBacklog: EventBacklog | null = null
   wallOffsetMs = 0
   /** The cluster time that its last process knew, and when. */
   private rememberedMs: { readonly clusterMs: number; readonly atMs: number } | null = null
@@ -346,6 +348,12 @@ export class SimMachine {
         },
         count: () => this.savedReplicas.length,
       },
+      eventBacklog: {
+        previous: this.eventBacklog,
+        save: current => {
+          this.eventBacklog = structuredClone(current())
+        },
+      },
       storedBytes: () => 0,
       processStats: () => ({}),
     })
@@ -449,6 +457,7 @@ export class SimMachine {
     this.clusterId = null
     this.startCount = 0
     this.rememberedMs = null
+    this.eventBacklog = null
     this.ended = null
     this.cluster.invariants?.journal.lost(this.nodeId)
   }

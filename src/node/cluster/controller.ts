@@ -1,5 +1,5 @@
 import { hasCode, RoundhouseError } from '../../errors.ts'
-import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import {
   type CloseRequest,
@@ -8,6 +8,7 @@ import {
   type ReportRequest,
   type UnfitResponse,
 } from '../../metadata/commands.ts'
+import { clipped } from '../../metadata/event-log/rows.ts'
 import { commonLevel, rejectAbove } from '../../metadata/feature-level.ts'
 import {
   type ClusterMetadata,
@@ -20,6 +21,8 @@ import {
 import { encodeChange } from '../../shard/configuration.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
+import { causeOfMove } from '../event-log/move-cause.ts'
+import type { NewEvent } from '../event-log/ports.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { QuarantineStore } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -50,6 +53,7 @@ export interface ControllerOptions extends NodeContext {
   readonly members: () => readonly string[]
   /** Called when the cluster metadata has changed. */
   readonly onMetadata: (metadata: ClusterMetadata) => void
+  readonly onEvent: (event: NewEvent) => void
 }
 
 /** A follower that is not behind and lags by at most this many entries can become a voter or the leader. */
@@ -114,17 +118,21 @@ export class Controller {
     return this.lastPlan.plan
   }
 
+  /** Returns a row of the local meta replica, undefined if it is missing, or null if it cannot be read now. */
+  row(key: Bytes): Bytes | undefined | null {
+    const reply = this.options.host.group(metaGroup)?.peek(metaCommands.get('META.READ')!, [key]) ?? null
+    return reply === null ? null : reply.kind === 'value' ? reply.value : undefined
+  }
+
   /** Reloads the metadata after the meta replica has applied entries. */
   refresh(): void {
-    const replica = this.options.host.group(metaGroup)
-    if (replica === undefined) return
-    const command = metaCommands.get('META.READ')!
+    if (this.options.host.group(metaGroup) === undefined) return
     let isComplete = true
     const metadata = this.reader.read(key => {
-      const reply = replica.peek(command, [key])
+      const row = this.row(key)
       // An unreadable row must not be mistaken for a missing one.
-      if (reply === null) isComplete = false
-      return reply?.kind === 'value' ? reply.value : undefined
+      if (row === null) isComplete = false
+      return row ?? undefined
     })
     if (!isComplete) {
       this.reader = new MetadataReader()
@@ -364,7 +372,12 @@ export class Controller {
   private async raiseLevel(metadata: ClusterMetadata): Promise<void> {
     const level = commonLevel(metadata.nodes)
     if (level <= metadata.level) return
-    await this.execute('META.LEVEL', {})
+    const { raisedTo } = await this.execute<{ raisedTo?: number }>('META.LEVEL', {})
+    // The entry cannot record this itself, because it is written at the level before.
+    if (raisedTo !== undefined) {
+      const message = `the feature level rose from ${metadata.level} to ${raisedTo}`
+      this.options.onEvent({ kind: 'upgrade', message, cause: 'every member supports and allows it' })
+    }
     this.options.log.info('feature level raised', { from: metadata.level, to: level })
   }
 
@@ -383,7 +396,12 @@ export class Controller {
   private async openOperations(metadata: ClusterMetadata): Promise<void> {
     const plan = this.plan()
     if (plan === null || this.known !== metadata) return
-    await Promise.all(plan.operations.map(request => this.execute('META.OPEN', request)))
+    await Promise.all(
+      plan.operations.map(request => {
+        const cause = clipped(request.cause ?? causeOfMove(metadata, request, this.options))
+        return this.execute('META.OPEN', { ...request, cause })
+      }),
+    )
   }
 
   /** Moves leaders to the nodes that the placement prefers, a few at a time. It skips shards with an open operation. */

@@ -1,0 +1,176 @@
+/**
+ * A node's access to the event log in the meta shard (metadata/event-log/append.ts).
+ *
+ * The events that matter most happen while the log cannot be written. An event therefore gets its time and a key at once,
+ * and waits in a bounded backlog that survives restarts. The node sends the backlog until the meta shard has confirmed it.
+ * The key makes a repeated report harmless, whichever leader receives it.
+ */
+import { type Clock, sleep } from '../../lib/clock.ts'
+import { type Deferred, deferred } from '../../lib/deferred.ts'
+import type { Logger } from '../../lib/logger.ts'
+import { reportsPerEntryMax } from '../../metadata/event-log/append.ts'
+import { bounded, clipped, type EventReport, eventLogLevel, queueOf } from '../../metadata/event-log/rows.ts'
+import type { BacklogStore, EventLogService, EventPage, EventQuery, NewEvent } from './ports.ts'
+import { type MetaRows, readEvents, readIndex } from './read-events.ts'
+
+export const backlogMax = 1_000
+/** The least time between two entries of one node. A burst of events shares entries. */
+const pauseMs = 200
+const retryMs = 1_000
+const confirmationMsMax = 1_000
+
+export interface EventLogOptions {
+  readonly nodeId: string
+  readonly startCount: number
+  readonly version: string
+  readonly clock: Clock
+  readonly log: Logger
+  readonly store: BacklogStore | undefined
+  /** The cluster time, or 0 if it is not known. */
+  readonly timeMs: () => number
+  readonly level: () => number
+  readonly rows: MetaRows
+  readonly hasLeader: () => boolean
+  readonly send: (reports: readonly EventReport[]) => Promise<unknown>
+}
+
+export class EventLog implements EventLogService {
+  private readonly options: EventLogOptions
+  /** Distinguishes the keys of this process, even if its directory is a copy that repeats a start count. */
+  private readonly keyPrefix: string
+  private keyCount = 0
+  private backlog: EventReport[]
+  private droppedCount = 0
+  /** The events that are timed by the wall clock, because the cluster time was not known yet. */
+  private readonly byWallClock = new WeakSet<EventReport>()
+  private emptied: Deferred<void> | null = null
+  private ending: string | undefined
+  private state: 'starting' | 'idle' | 'sending' | 'stopped' = 'starting'
+
+  constructor(options: EventLogOptions) {
+    this.options = options
+    this.keyPrefix = `${options.nodeId} ${options.startCount} ${Math.floor(options.clock.wall())}`
+    this.backlog = [...(options.store?.previous?.reports ?? [])]
+  }
+
+  /** Called once the node is a member. */
+  start(): void {
+    if (this.state !== 'starting') return
+    this.state = 'idle'
+    void this.send()
+  }
+
+  /** The node's next process gives `ending` as the cause of its start. */
+  stop(ending: string): void {
+    this.state = 'stopped'
+    this.ending = clipped(ending)
+    this.save()
+  }
+
+  /** Records an event that happened `agoMs` ago. */
+  note(event: NewEvent, agoMs = 0): void {
+    if (this.state === 'stopped') return
+    const clusterMs = this.options.timeMs()
+    const atMs = Math.max(0, Math.floor((clusterMs || this.options.clock.wall()) - agoMs))
+    const report = bounded({ atMs, ...event, key: event.key ?? `${this.keyPrefix} ${++this.keyCount}` })
+    if (this.backlog.some(({ key }) => key === report.key)) return
+    if (clusterMs === 0) this.byWallClock.add(report)
+    this.backlog.push(report)
+    if (this.backlog.length > backlogMax) this.dropOne()
+    this.save()
+    void this.send()
+  }
+
+  async record(event: NewEvent): Promise<void> {
+    this.note(event)
+    if (this.state !== 'sending' || !this.canSend) return
+    this.emptied ??= deferred()
+    await Promise.race([this.emptied.promise, sleep(this.options.clock, confirmationMsMax)])
+  }
+
+  async list(query: EventQuery): Promise<EventPage> {
+    const { rows, clock, hasLeader } = this.options
+    const page = await readEvents(rows, this.backlog, query, () => sleep(clock, 0))
+    return { ...page, isCurrent: page.isCurrent && hasLeader() }
+  }
+
+  backupMs(): number | null {
+    return readIndex(this.options.rows)?.backupMs ?? null
+  }
+
+  /** Follows the rule of the log: the topic with the most events loses its oldest one. */
+  private dropOne(): void {
+    const queues = this.backlog.map(queueOf)
+    const counts = new Map<string, number>()
+    for (const queue of queues) counts.set(queue, (counts.get(queue) ?? 0) + 1)
+    const [longest] = [...counts].reduce((a, b) => (b[1] > a[1] ? b : a))
+    this.backlog.splice(queues.indexOf(longest), 1)
+    this.droppedCount++
+  }
+
+  private save(): void {
+    const { store, version } = this.options
+    store?.save(() => ({ version, reports: this.backlog, ending: this.ending }))
+  }
+
+  private get canSend(): boolean {
+    return this.options.level() >= eventLogLevel && this.options.hasLeader()
+  }
+
+  private get isSending(): boolean {
+    return this.state === 'sending'
+  }
+
+  private async send(): Promise<void> {
+    if (this.state !== 'idle') return
+    this.state = 'sending'
+    while (this.isSending && this.backlog.length > 0) {
+      const isSent = this.canSend && (await this.sendBatch())
+      await sleep(this.options.clock, isSent ? pauseMs : retryMs)
+    }
+    if (this.isSending) this.state = 'idle'
+  }
+
+  private async sendBatch(): Promise<boolean> {
+    this.correctTimes()
+    const batch = this.backlog.slice(0, reportsPerEntryMax)
+    try {
+      await this.options.send(batch)
+    } catch (error) {
+      this.options.log.debug('events are not recorded yet', { error: (error as Error).message })
+      return false
+    }
+    if (!this.isSending) return true
+    // These were dropped while they were in flight.
+    this.droppedCount -= batch.filter(report => !this.backlog.includes(report)).length
+    this.backlog = this.backlog.filter(report => !batch.includes(report))
+    this.save()
+    if (this.backlog.length > 0) return true
+    this.emptied?.resolve()
+    this.emptied = null
+    this.noteDropped()
+    return true
+  }
+
+  private correctTimes(): void {
+    const clusterMs = this.options.timeMs()
+    if (clusterMs === 0) return
+    const offMs = Math.round(clusterMs - this.options.clock.wall())
+    this.backlog = this.backlog.map(report =>
+      this.byWallClock.has(report) ? { ...report, atMs: Math.max(0, report.atMs + offMs) } : report,
+    )
+  }
+
+  private noteDropped(): void {
+    const { droppedCount } = this
+    const { nodeId } = this.options
+    if (droppedCount === 0) return
+    this.droppedCount = 0
+    this.note({
+      kind: 'events_dropped',
+      nodes: [nodeId],
+      message: `${nodeId} dropped ${droppedCount} events`,
+      cause: `more than ${backlogMax} were waiting to be recorded`,
+    })
+  }
+}

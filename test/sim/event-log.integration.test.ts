@@ -1,0 +1,213 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { ClusterEventKind } from '../../src/api/event-log/cluster-event.ts'
+import { thisRelease } from '../../src/commands/machine/release.ts'
+import { metaGroup } from '../../src/metadata/metadata.ts'
+import { backlogMax } from '../../src/node/event-log/event-log.ts'
+import { loggedEvents, wrongEventLog } from './event-log.ts'
+import { SimCluster, type SimMachine, type SimSettings } from './sim-cluster.ts'
+
+async function boot(nodes: number, settings: Partial<SimSettings> = {}) {
+  const cluster = new SimCluster(5, { isWatched: true, ...settings })
+  assert.ok(await cluster.boot(nodes))
+  const { world, machines } = cluster
+  const pass = (ms: number) => world.run(world.nowMs + ms)
+  await pass(10_000)
+  const running = () => machines.find(({ node }) => node !== null)!
+  const after = Math.max(...(await loggedEvents(running())).map(({ id }) => id!))
+  const metaLeader = () => machines.find(({ node }) => node?.host.group(metaGroup)?.isLeader)!
+  return {
+    cluster,
+    machines: machines as [SimMachine, SimMachine, SimMachine, SimMachine, SimMachine],
+    pass,
+    metaLeader,
+    start: (machine: SimMachine) => void machine.start({ seeds: machines.map(({ address }) => address) }),
+    nowMs: () => running().node!.status().timeMs,
+    /** The events since the cluster formed. */
+    events: (...kinds: ClusterEventKind[]) => loggedEvents(running(), { after, kinds }),
+    check: async () => {
+      assert.equal(await wrongEventLog(cluster), null)
+      assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
+    },
+  }
+}
+
+const lines = (events: readonly { message: string; cause: string }[]) =>
+  events.map(({ message, cause }) => `${message}: ${cause}`.replaceAll(/\d+s\b/g, 'Ns'))
+
+describe('the event log of a simulated cluster', () => {
+  it('is not written while the cluster is idle, and never raises the epoch', async () => {
+    const { machines, pass, metaLeader, events } = await boot(3)
+    const { node } = metaLeader()
+    const [{ metadata }, index] = [node!.controller, node!.host.group(metaGroup)!.raft.lastIndex]
+    await pass(120_000)
+    assert.equal(node!.host.group(metaGroup)!.raft.lastIndex, index)
+    machines[1].node!.eventLog.note({ kind: 'admin', message: 'm', cause: 'c' })
+    await pass(1_000)
+    assert.deepEqual(lines(await events('admin')), ['m: c'])
+    assert.equal(node!.controller.metadata, metadata)
+  })
+
+  it('has one event for a crash of the meta leader and one for its return', async () => {
+    const { pass, metaLeader, start, nowMs, events, check } = await boot(5)
+    const [victim, crashMs] = [metaLeader(), nowMs()]
+    victim.crash()
+    await pass(30_000)
+    start(victim)
+    await pass(15_000)
+    const [down, up, ...rest] = await events('node_down', 'node_up', 'quorum_lost')
+    assert.deepEqual([down?.kind, down?.nodes, up?.kind, rest], ['node_down', [victim.nodeId], 'node_up', []])
+    assert.ok(Math.abs(down!.atMs - crashMs) < 3_000)
+    assert.match(up!.cause, /killed or crashed/)
+    await check()
+  })
+
+  it('tells a shutdown from a crash', async () => {
+    const { machines, pass, start, events } = await boot(3)
+    void machines[2].stop()
+    await pass(10_000)
+    start(machines[2])
+    await pass(10_000)
+    assert.deepEqual(lines(await events('node_down', 'node_up')), [
+      'node3 is down: it was shut down',
+      'node3 started: it was restarted after a shutdown',
+    ])
+  })
+
+  it('does not blame the others for what a partitioned node sees', async () => {
+    const { cluster, machines, pass, events, check } = await boot(7)
+    for (const victim of [machines[1], cluster.machines[6]!]) {
+      cluster.network.isolate(victim.address)
+      await pass(40_000)
+      cluster.network.heal()
+      await pass(20_000)
+    }
+    const found = await events('node_down', 'node_up', 'quorum_lost', 'quorum_restored', 'shards_unavailable')
+    for (const node of ['node2', 'node7']) {
+      const kinds = found.filter(({ nodes }) => nodes![0] === node).map(({ kind }) => kind)
+      assert.deepEqual(kinds.sort(), ['node_down', 'node_up', 'quorum_lost', 'quorum_restored'], node)
+    }
+    assert.equal(found.length, 8)
+    await check()
+  })
+
+  it('shows an outage while it lasts, and records it with its own time after every node has restarted', async () => {
+    const { machines, pass, start, nowMs, events, check } = await boot(3)
+    const outageMs = nowMs()
+    for (const machine of machines.slice(1)) machine.crash()
+    await pass(20_000)
+    const reading = machines[0].node!.eventLog.list({ limit: 100, sinceMs: outageMs })
+    await pass(100)
+    const page = await reading
+    assert.equal(page.isCurrent, false)
+    const lost = page.events.find(({ kind }) => kind === 'quorum_lost')
+    assert.deepEqual([lost?.id, lost?.cause], [null, 'it cannot reach node2, node3'])
+    machines[0].crash()
+    await pass(60_000)
+    for (const machine of machines) start(machine)
+    await pass(20_000)
+    const recorded = await events('quorum_lost')
+    assert.deepEqual(recorded, [{ ...lost, id: recorded[0]?.id }])
+    assert.equal((await events('node_up')).length, 3)
+    await check()
+  })
+
+  it('bounds the backlog without losing the rare events, and says how many it dropped', async () => {
+    const { cluster, machines, pass, events } = await boot(3)
+    cluster.network.isolate(machines[2].address)
+    await pass(10_000)
+    const { eventLog } = machines[2].node!
+    for (let i = 0; i < backlogMax + 49; i++) eventLog.note({ kind: 'flush', message: `${i}`, cause: 'c' })
+    cluster.network.heal()
+    await pass(20_000)
+    const kept = await events('flush', 'quorum_lost', 'quorum_restored')
+    assert.equal(kept[0]!.kind, 'quorum_lost')
+    const [dropped] = await events('events_dropped')
+    assert.equal(kept.length + Number(/\d+(?= events)/.exec(dropped!.message)), backlogMax + 51)
+  })
+
+  it('records a report once, although its confirmation is lost', async () => {
+    const { machines, pass, metaLeader, start, events, check } = await boot(3)
+    const reporter = machines.find(machine => machine !== metaLeader())!
+    const { controller, eventLog } = reporter.node!
+    const execute = controller.execute.bind(controller)
+    controller.execute = (...args) => execute(...args).then(() => Promise.reject(new Error('lost')))
+    eventLog.note({ kind: 'admin', message: 'm', cause: 'c' })
+    await pass(3_000)
+    const leader = metaLeader()
+    leader.crash()
+    await pass(6_000)
+    reporter.crash()
+    for (const machine of [leader, reporter]) start(machine)
+    await pass(15_000)
+    assert.deepEqual(lines(await events('admin')), ['m: c'])
+    await check()
+  })
+
+  it('gives the cause of each move', async () => {
+    const { cluster, machines, pass, start, events, check } = await boot(4, { nodeDownAfterMs: 20_000 })
+    let seen = 0
+    const causes = async () => {
+      const moves = (await events('move')).filter(({ shard }) => shard !== metaGroup).slice(seen)
+      seen += moves.length
+      return [...new Set(moves.map(({ cause }) => cause))]
+    }
+    start(cluster.add())
+    await pass(20_000)
+    assert.ok((await causes()).includes('balancing: node5 had less than an even share of the replicas'))
+    void machines[0].node!.leave('node5', false)
+    await pass(20_000)
+    assert.ok((await causes()).includes('node5 is leaving'))
+    assert.deepEqual(await events('node_down'), [])
+    machines[3].crash()
+    await pass(60_000)
+    assert.deepEqual(await causes(), ['node4 has been down for longer than node_down_after'])
+    const { host } = machines[1].node!
+    machines[1].isDamaged = true
+    host.declareLost(host.group(2)!.id, 'a row is damaged')
+    await pass(20_000)
+    assert.deepEqual(await causes(), ['the replica on node2 was quarantined'])
+    assert.deepEqual(lines(await events('node_joined', 'node_left', 'quarantine')), [
+      `node5 joined the cluster: it was started at ${machines[4].address} and requested to join`,
+      'node5 left the cluster: its removal was requested, and it has no replicas left',
+      'the replica of shard 2 on node2 was quarantined: a row is damaged',
+    ])
+    await check()
+  })
+
+  it('records a hung disk, and shards that lose their quorum while the meta shard has one', async () => {
+    const { machines, pass, start, events } = await boot(5, { shardCount: 8 })
+    machines[1].disk.stall()
+    machines[1].node!.eventLog.note({ kind: 'admin', message: 'a write for the disk', cause: 'c' })
+    await pass(20_000)
+    machines[1].disk.unstall()
+    await pass(10_000)
+    const kinds = async (...wanted: ClusterEventKind[]) => (await events(...wanted)).map(({ kind }) => kind)
+    assert.deepEqual(await kinds('disk_hung', 'disk_ok'), ['disk_hung', 'disk_ok'])
+    const { voters } = machines[0].node!.status().shards[0]!
+    const victims = machines.filter(({ nodeId }) => nodeId !== 'node1' && voters.includes(nodeId)).slice(0, 2)
+    for (const machine of victims) machine.crash()
+    await pass(30_000)
+    for (const machine of victims) start(machine)
+    await pass(20_000)
+    const wanted: ClusterEventKind[] = ['shards_unavailable', 'shards_available']
+    assert.deepEqual(await kinds(...wanted), wanted)
+  })
+
+  it('keeps the events of an upgrade until the feature level allows them', async () => {
+    const cluster = new SimCluster(5, { isWatched: true })
+    const { world, machines } = cluster
+    assert.ok(await cluster.boot(3, machine => Object.assign(machine, { featureLevelMax: 5 })))
+    for (const machine of machines) {
+      assert.deepEqual(await loggedEvents(machine), [])
+      machine.crash()
+      machine.featureLevelMax = thisRelease.level
+      void machine.start({ seeds: machines.map(({ address }) => address) })
+      await world.run(world.nowMs + 10_000)
+    }
+    assert.equal((await loggedEvents(machines[0]!, { kinds: ['node_up'] })).length, 6)
+    assert.deepEqual(lines(await loggedEvents(machines[0]!, { kinds: ['upgrade'] })), [
+      `the feature level rose from 5 to ${thisRelease.level}: every member supports and allows it`,
+    ])
+  })
+})
