@@ -73,9 +73,12 @@ describe('a move', () => {
   })
 
   it('pauses for clients', async () => {
-    const { run, startClient, join } = await loaded(1, 4 * mebibyte, oneShard)
+    const { node, run, startClient, join } = await loaded(1, 4 * mebibyte, oneShard)
     startClient()
-    await run(2_000)
+    // The new node learns of the clients from a heartbeat, so it joins shortly before one.
+    const { heartbeat } = node.detector.view.self
+    await run(3_000, () => node.detector.view.self.heartbeat === heartbeat + 2)
+    await run(750)
     const { transferMs } = await join()
     assert.ok(transferMs > 600, `${transferMs} ms`)
   })
