@@ -73,13 +73,14 @@ describe('a move', () => {
   })
 
   it('pauses for clients', async () => {
-    const { node, run, startClient, join } = await loaded(1, 4 * mebibyte, oneShard)
+    const { cluster, node, run, startClient, join } = await loaded(1, 4 * mebibyte, oneShard)
     startClient()
-    // The new node learns of the clients from a heartbeat, so it joins shortly before one.
-    const { heartbeat } = node.detector.view.self
-    await run(3_000, () => node.detector.view.self.heartbeat === heartbeat + 2)
-    await run(750)
-    const { transferMs } = await join()
+    await run(2_000)
+    // The new node learns of the clients by gossip, whose next round could come after this short transfer.
+    const { transferMs } = await join(() => {
+      const { node: joiner, clock } = cluster.machines[1]!
+      joiner!.detector.receive(node.detector.payload(), clock.now())
+    })
     assert.ok(transferMs > 600, `${transferMs} ms`)
   })
 
