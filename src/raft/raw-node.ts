@@ -107,6 +107,11 @@ export class RawNode {
     return this.raft.log.unstable.snapshot !== null
   }
 
+  /** The index of that snapshot, or 0. */
+  get pendingSnapshotIndex(): number {
+    return this.raft.log.unstable.snapshot?.meta.index ?? 0
+  }
+
   /** Returns false if no timer has expired, so that the tick has produced no work. */
   tick(): boolean {
     return this.raft.tick()

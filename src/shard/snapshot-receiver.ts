@@ -166,11 +166,14 @@ export class SnapshotReceiver {
       this.complete(() => {
         if (incoming.isCanceled) return
         this.counters.received++
+        this.options.log.debug('snapshot received', { group: replica.group, replica: replica.id })
         durations.observe('receive', clock.now() - startedMs)
         replica.step(incoming.message)
         this.options.touch(replica)
         // Raft ignores the snapshot if there is a newer leader or the log already covers it. No install follows then.
-        incoming.isTaken = replica.raft.hasPendingSnapshot
+        // An earlier snapshot stays pending after its install, until the journal has recorded it. That one has a lower index,
+        // because `receive` accepts only snapshots beyond the applied index.
+        incoming.isTaken = replica.raft.pendingSnapshotIndex === incoming.staged.manifest.index
         if (!incoming.isTaken) return this.cancel(replica, incoming)
         this.options.onNotice?.({
           kind: 'snapshot',

@@ -12,15 +12,15 @@ import { SnapshotReceiver } from '../../src/shard/snapshot-receiver.ts'
 class Bench {
   readonly staged: number[] = []
   discards = 0
-  readonly raft = { hasPendingSnapshot: false }
+  readonly raft = { pendingSnapshotIndex: 0 }
   readonly replica = {
     id: 8,
     group: 0,
     appliedIndex: 1,
     isFresh: true,
     raft: this.raft,
-    step: () => {
-      this.raft.hasPendingSnapshot = true
+    step: ({ snapshot }: Message) => {
+      this.raft.pendingSnapshotIndex = snapshot!.meta.index
     },
     state: {
       stage: (manifest: { index: number }) => {
@@ -87,15 +87,27 @@ describe('an incoming snapshot', () => {
     assert.equal(bench.discards, 1)
   })
 
+  it('that Raft ignores does not block later offers, even while an earlier one waits for the journal', async () => {
+    const bench = new Bench()
+    bench.offer(1, 10)
+    await settled()
+    await bench.install(10)
+    bench.replica.step = () => {}
+    bench.offer(2, 11)
+    await settled()
+    bench.offer(2, 50)
+    assert.deepEqual(bench.staged, [10, 11, 50])
+  })
+
   it('is installed once Raft has accepted it, even if another one is offered', async () => {
     const bench = new Bench()
     bench.offer(1, 10)
     await settled()
-    assert.equal(bench.raft.hasPendingSnapshot, true)
+    assert.equal(bench.raft.pendingSnapshotIndex, 10)
     bench.offer(2, 12)
     assert.deepEqual([bench.staged, bench.discards], [[10], 0])
     assert.equal(await bench.install(10), null)
-    bench.raft.hasPendingSnapshot = false
+    bench.raft.pendingSnapshotIndex = 0
     bench.offer(2, 12)
     assert.deepEqual(bench.staged, [10, 12])
   })
