@@ -13,7 +13,7 @@ const firstEntryIndex = initialIndex + 1
  *
  *     below half of its budget    the latest `entriesRetained` entries, and all that a member needs (catch-up.ts)
  *     within its budget           the entries that a member needs
- *     at its budget               the pinned entries, and as many of the needed ones as fit
+ *     at its budget               the pinned entries, those that a follower in sync lacks, and as many other needed ones as fit
  *     on a nearly full disk       nothing for other members, which a snapshot can still bring back
  */
 export class Compactor {
@@ -59,12 +59,12 @@ export class Compactor {
       this.compact(replica, 0)
       if (checkpointOf(replica) < this.neededAfter(replica)) wanted.push(replica)
     }
-    // Only the oldest entries go. A follower that is merely a moment behind still finds the ones that it needs.
+    // Only the oldest entries go.
     for (const { replica: id, index } of journal.overflow(id => this.isPinned(id))) {
       const replica = this.replicas.get(id)
       if (replica === undefined || replica.halted !== null) continue
-      this.compactThrough(replica, Math.min(index, this.pinnedAfter(replica)))
-      if (checkpointOf(replica) < Math.min(index, this.pinnedAfter(replica))) wanted.push(replica)
+      this.compactThrough(replica, Math.min(index, this.keptAfter(replica)))
+      if (checkpointOf(replica) < Math.min(index, this.keptAfter(replica))) wanted.push(replica)
     }
     return wanted
   }
@@ -85,21 +85,17 @@ export class Compactor {
 
   private isPinned(id: number): boolean {
     const replica = this.replicas.get(id)
-    return replica !== undefined && this.pinnedAfter(replica) <= replica.raft.firstIndex
+    return replica !== undefined && this.keptAfter(replica) <= replica.raft.firstIndex
   }
 
   private neededAfter(replica: Replica): number {
     if (this.isDiskShort) return Number.POSITIVE_INFINITY
     const oldest = checkpointOf(replica) - this.limits.neededEntriesMax
-    return Math.min(
-      Math.max(this.catchUp.retentionOf(replica).neededAfter, oldest),
-      this.pinnedAfter(replica),
-    )
+    return Math.min(Math.max(this.catchUp.retentionOf(replica).neededAfter, oldest), this.keptAfter(replica))
   }
 
-  private pinnedAfter(replica: Replica): number {
-    const { pinnedAfter } = this.catchUp.retentionOf(replica)
-    return pinnedAfter === 0 || this.isDiskShort ? Number.POSITIVE_INFINITY : pinnedAfter
+  private keptAfter(replica: Replica): number {
+    return this.isDiskShort ? Number.POSITIVE_INFINITY : this.catchUp.keptAfter(replica)
   }
 
   private get isDiskShort(): boolean {

@@ -66,6 +66,9 @@ export class FollowerLag {
       this.targetIndex = leaderIndex
       this.reviewsSinceTarget = 0
     } else if (transfer !== null || this.reviewsSinceTarget > behindAfterReviews) this.sync = 'behind'
+    // Reaching the target through a snapshot says nothing about keeping up with the log, however quickly that went.
+    if (transfer !== null)
+      this.reviewsSinceTarget = Math.max(this.reviewsSinceTarget, inSyncWithinReviews + 1)
 
     const hasAdvanced = !before.isResponsive || now.match > before.match || appliedIndex > before.appliedIndex
     if (isResponsive && (transfer?.isActive ?? hasAdvanced)) {

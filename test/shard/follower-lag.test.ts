@@ -65,6 +65,13 @@ describe('a follower', () => {
     assert.deepEqual([state, isCatchingUp, neededAfter], ['snapshot', true, 900])
   })
 
+  it('must keep up with the log after a snapshot, even one that took less than 2 s', () => {
+    const bench = new Bench()
+    bench.review({ match: 0, transfer: { index: 1_000, bytesLeft: 5, isActive: true } })
+    assert.equal(bench.review({ match: 1_000 }), 'behind')
+    assert.equal(bench.review({ match: 1_200 }), 'in_sync')
+  })
+
   it('counts as catching up through a short absence, but not after 30 s without progress', () => {
     const bench = new Bench()
     bench.review({ behindBy: 900 }, 10)

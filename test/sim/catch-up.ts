@@ -2,11 +2,12 @@
  * A node returns to shards that are larger than the journal, over a slow link and with a slow disk, while clients keep writing.
  * The campaign's own shards are tiny, so this runs on a cluster of its own. After the last fault:
  *
- * - every replica is in sync within a bound, after at most one snapshot, or none if the journal had room for the outage;
+ * - every replica is in sync within a bound, after at most one snapshot each, or none if the journal had room for the outage;
  * - records that the node had are not sent again, and no journal outgrows its limit;
  * - the status reports the lag, and no other node passes the stop check until stopping it is harmless.
  */
 import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { plainCall } from '../../src/node/ports.ts'
 import { keyIn } from './fork.ts'
@@ -43,11 +44,13 @@ class Scene {
   private acknowledgedAtMs = 0
   private longestGapMs = 0
   private journalBytes = 0
+  /** The group of each snapshot that a node has received since the last fault. */
+  private readonly received: unknown[] = []
 
   constructor(seed: number) {
     const random = new Prng(seed)
     this.random = random
-    this.cluster = new SimCluster(seed, {
+    const settings = {
       isWatched: true,
       shardCount: 1 + random.below(2),
       journalSegmentBytes: 32 * kib,
@@ -63,7 +66,13 @@ class Scene {
         activeSharesMax: 1,
         catchUpWindowBytes: 64 * kib,
       },
-    })
+    }
+    this.cluster = new SimCluster(seed, settings, () => ({
+      ...silentLogger,
+      debug: (message, fields) => {
+        if (message === 'snapshot received') this.received.push(fields?.group)
+      },
+    }))
   }
 
   async play(outage: Outage): Promise<string | null> {
@@ -123,9 +132,9 @@ class Scene {
   ): Promise<string | null> {
     const { world, settings } = this.cluster
     const { counters } = absent.node!.host.snapshotReceiver
-    const receivedBefore = counters.received
+    const { received } = this
+    received.length = 0
     const startedMs = world.nowMs
-    const snapshotsMax = outage === 'short' ? 0 : settings.shardCount
     /** What each shard had applied at each poll. */
     const history: { readonly atMs: number; readonly indexes: readonly number[] }[] = []
     const appliedAt = ({ node }: SimMachine) =>
@@ -135,8 +144,8 @@ class Scene {
       history.push({ atMs: world.nowMs, indexes: appliedAt(client) })
       const { lagging } = client.node!.status()
       hasReported ||= lagging.some(({ node, state }) => node === absent.nodeId && state !== 'absent')
-      if (counters.received - receivedBefore > snapshotsMax)
-        return `${counters.received - receivedBefore} snapshots for ${settings.shardCount} shards`
+      if (received.length > (outage === 'short' ? 0 : new Set(received).size))
+        return `too many snapshots, of the groups ${received.join(', ')}`
       if (this.journalBytes > journalBytesMax) return `a journal grew to ${this.journalBytes} bytes`
       if (await this.mayStop(client, other)) break
       if (world.nowMs - startedMs > inSyncMsMax || this.isBroken)
