@@ -89,6 +89,11 @@ export class Checkpointer {
     return this.isRunning && this.exceeds(1)
   }
 
+  /** Whether the last checkpoint has failed for lack of disk space. */
+  get isOutOfSpace(): boolean {
+    return this.nextMs !== 0
+  }
+
   private exceeds(fractionOfLimit: number): boolean {
     const bytesMax = fractionOfLimit * this.memtablesBytesMax
     return this.countedBytes > bytesMax && this.recount() > bytesMax

@@ -67,6 +67,8 @@ const unusedMsMax = 300_000
 /** A receiver reads nothing while it reuses, verifies or installs data. It gets this long, plus a second per MiB. */
 const silentMsMin = 30_000
 const silentMsPerByte = 1_000 / 2 ** 20
+/** Raft asks for a failed copy again at every heartbeat, but a replica's failures are logged only this often. */
+const warningIntervalMs = 60_000
 
 export class Snapshotter {
   private readonly options: SnapshotterOptions
@@ -75,6 +77,7 @@ export class Snapshotter {
   private readonly senders = new Map<Replica, Sender>()
   /** Copies that no longer match their manifest. Their receivers get new ones. */
   private readonly damaged = new WeakSet<Snapshot>()
+  private readonly quietUntilMs = new WeakMap<Replica, number>()
   /** The total size of the copies so far, and what their replicas occupied on disk. */
   private readonly sizes = { copiedBytes: 1, storedBytes: 1 }
   readonly counters = { sent: 0, bytesSent: 0 }
@@ -202,6 +205,8 @@ export class Snapshotter {
     const failed = ({ message }: Error) => {
       sender.copyingIndex = null
       sender.waiting.clear()
+      if (clock.now() < (this.quietUntilMs.get(replica) ?? 0)) return
+      this.quietUntilMs.set(replica, clock.now() + warningIntervalMs)
       log.warn('snapshot failed', { group: replica.group, replica: replica.id, error: message })
     }
     replica.state.takeSnapshot().then(

@@ -89,7 +89,7 @@ export class Cluster {
   private async start(): Promise<void> {
     await this.reported(async () => {
       for (let number = 1; number <= this.count; number++) (await this.add()).start()
-      await this.settled()
+      if (this.count > 0) await this.settled()
     })
   }
 

@@ -1,11 +1,12 @@
 import { get } from '../../commands/strings/strings.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
 import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RestoreRequest } from '../../metadata/backups.ts'
 import type { BackupRecord, RestoreRecord } from '../../metadata/metadata.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
+import { noSpaceRetryMs } from '../../shard/host-options.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
@@ -269,6 +270,10 @@ export class ShardCopies implements CopyService {
       const { id, term, parts } = snapshot.manifest
       this.copies.set(id, { snapshot, usedAtMs: clock.now() })
       return { node: nodeId, id, index: snapshot.manifest.index, term, parts }
+    } catch (error) {
+      if (!isError(error, 'NO_SPACE')) throw error
+      const why = `it has no disk space for a temporary copy of shard ${shard} (${error.facts.why}); free some and run the command again`
+      throw new RoundhouseError('BACKUP', { directory: `node ${nodeId}`, why })
     } finally {
       this.making--
     }
@@ -303,11 +308,15 @@ export class ShardCopies implements CopyService {
   /** Resolves when the entry is in a durable checkpoint. */
   private async checkpointed(replica: Replica, index: number): Promise<void> {
     const { host, clock } = this.options
-    const untilMs = clock.now() + checkpointMsMax
+    const startedMs = clock.now()
+    const untilMs = startedMs + checkpointMsMax
     replica.checkpointWantedAt = Math.max(replica.checkpointWantedAt, index)
     host.touch(replica)
     while ((replica.state.checkpointed?.index ?? 0) < index) {
       const isGone = replica.halted !== null || host.replica(replica.id) !== replica
+      // A failure from before this call is retried by then.
+      if (host.checkpointer.isOutOfSpace && clock.now() > startedMs + 2 * noSpaceRetryMs)
+        throw new RoundhouseError('NO_SPACE', { what: 'a checkpoint', why: 'its checkpoint does not fit' })
       if (isGone || clock.now() > untilMs || this.isStopped)
         throw new RoundhouseError('NOT_READY', {
           why: `shard ${replica.group} did not complete a checkpoint`,

@@ -12,6 +12,7 @@ import { deferred } from '../../lib/deferred.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { FileDisk } from '../../log/file-disk.ts'
 import { FileLoader } from '../../log/file-loader.ts'
+import { freeBytes } from '../../log/free-bytes.ts'
 import { libc } from '../../log/libc.ts'
 import { heapMapper, memoryMapper } from '../../log/mapped-file.ts'
 import { WarmSegments } from '../../log/warm-segments.ts'
@@ -26,6 +27,7 @@ import {
 } from '../records/record-logs.ts'
 import { filesOfLog } from '../records/record-reuse.ts'
 import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
+import { CopySpace } from './copy-space.ts'
 import { LmdbCache } from './lmdb-cache.ts'
 import {
   checkedValue,
@@ -118,6 +120,7 @@ class LmdbBase implements StateBase {
   private readonly root: Root
   private readonly directory: Rows
   private readonly snapshots: string
+  private readonly copySpace = new CopySpace(() => freeBytes(this.snapshots))
   private readonly staging: string
   private readonly partBytes: number
   private readonly isTemporary: boolean
@@ -466,12 +469,14 @@ class LmdbBase implements StateBase {
     await this.ready()
     const id = randomBytes(16).toString('hex')
     const directory = join(this.snapshots, id)
-    const copying = this.bulk.request<{ record: CheckpointRecord; parts: SnapshotPart[] }>({
-      kind: 'snapshot',
-      replica,
-      directory,
-      partBytes: this.partBytes,
-    })
+    const copying = this.copySpace.attempt(replica, this.bytesOf(replica), () =>
+      this.bulk.request<{ record: CheckpointRecord; parts: SnapshotPart[] }>({
+        kind: 'snapshot',
+        replica,
+        directory,
+        partBytes: this.partBytes,
+      }),
+    )
     const copied = await this.during(replica, copying).catch(error => {
       if (isError(error, 'CORRUPT')) this.declareLost(replica)
       throw error

@@ -32,6 +32,7 @@ import { generationDirectory, openLogs, parseRecordPartName } from '../records/r
 import { reuseRecords } from '../records/record-reuse.ts'
 import { readCheckpoint } from './checked-rows.ts'
 import { type CheckpointRecord, decodeRecord, encodeRecord } from './checkpoint-record.ts'
+import { copyFreeBytesMin } from './copy-space.ts'
 import {
   abandoned,
   checkedValue,
@@ -421,6 +422,8 @@ class FileSink {
       this.pendingBytes += piece.length
       at += piece.length
       if (this.pendingBytes < this.pending.length) return
+      if (freeBytes(this.directory) < copyFreeBytesMin + this.pending.length)
+        throw Object.assign(new Error('the copy would fill the disk'), { code: 'ENOSPC' })
       this.flush()
       if (this.restedMs < copyRestsMsMax) this.restedMs += this.rests.rest()
     }
