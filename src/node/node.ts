@@ -673,7 +673,7 @@ export class Node implements Service, PeerService {
   }
 
   isHealthy(): boolean {
-    return this.isReady && !this.host.isDiskHung
+    return this.isReady && !this.host.isDiskHung && !this.host.isReplaying
   }
 
   announceTermination(): Promise<boolean> {

@@ -246,6 +246,10 @@ export class Host implements Loop {
     return this.journal.isHung
   }
 
+  get isReplaying(): boolean {
+    return this.recovery.isReplaying
+  }
+
   /** The current journal write latency, or 0 if there was no recent write. */
   get syncMs(): number {
     return this.journal.syncMs

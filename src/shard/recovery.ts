@@ -8,6 +8,8 @@ import type { Replicas, StartingPoint } from './replicas.ts'
 
 /** The delay before retrying files that were unreadable at startup. */
 const unreadableRetryMs = 2_000
+/** A replica that cannot finish its replay, for example on a full disk, keeps the node out of service for at most this long. */
+export const replayMsMax = 30_000
 
 /**
  * Decides at startup whether to open, quarantine or later retry each replica on disk.
@@ -21,6 +23,9 @@ export class Recovery {
   private readonly journal: JournalWriter
   private readonly replicas: Replicas
   private readonly onOpen: (replica: Replica) => void
+  /** The commit indexes that the journal had at startup, until they are applied. */
+  private readonly replaying = new Map<Replica, number>()
+  private replayUntilMs = 0
 
   constructor(
     options: HostOptions,
@@ -46,7 +51,26 @@ export class Recovery {
     this.journal.write()
     for (const { recovery, start } of found.sort((a, b) => a.start.id - b.start.id))
       this.open(recovery, start)
+    for (const { start } of found) {
+      const replica = this.replicas.get(start.id)
+      if (replica !== undefined) this.replaying.set(replica, start.hardState.commit)
+    }
+    this.replayUntilMs = this.options.clock.now() + replayMsMax
     this.loop.wake()
+  }
+
+  /**
+   * Whether entries that were committed before the start remain to be applied. That needs no other node, but with a cold page
+   * cache it takes seconds, during which calls wait behind the entries and their disk reads.
+   */
+  get isReplaying(): boolean {
+    const isLate = this.options.clock.now() >= this.replayUntilMs
+    for (const [replica, commit] of this.replaying) {
+      const isGone = replica.halted !== null || this.replicas.get(replica.id) !== replica
+      if (!isLate && !isGone && replica.appliedIndex < commit) return true
+      this.replaying.delete(replica)
+    }
+    return false
   }
 
   /** Keeps one replica's failure from preventing the others from starting. */

@@ -7,6 +7,7 @@ import { systemRows } from '../../src/keyspace/rows/rows.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { loadRoundsMax } from '../../src/shard/prefetcher.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
+import { replayMsMax } from '../../src/shard/recovery.ts'
 import { textOf } from '../sim/client.ts'
 import { SlowCache } from '../storage/state/slow-cache.ts'
 import { leader, op, script } from './leader.ts'
@@ -139,5 +140,20 @@ describe('a replica whose rows are not in memory', () => {
       names.map(name => host.get(1, name)),
       names.map(name => `${name}!`),
     )
+  })
+
+  it('reports a replay until it is applied, but only for a limited time', async () => {
+    const { host, send, outcomeOf, cache, disk, resume } = await coldLeader()
+    for (const name of names) await outcomeOf(send([op('APPEND', name, '!')]))
+    for (const finish of [resume, () => host.run(replayMsMax)]) {
+      cache.evictAll()
+      disk.isHeld = true
+      await host.restart()
+      await host.run(100)
+      assert.equal(host.host.isReplaying, true)
+      await finish()
+      await host.run(100)
+      assert.equal(host.host.isReplaying, false)
+    }
   })
 })
