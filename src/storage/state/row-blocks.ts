@@ -130,6 +130,12 @@ export class RowCursor {
 
 const appending = { append: true }
 
+/**
+ * Appending fills each page completely. The first new row in any page would then split it, which doubles the writes after a
+ * move or a restore. LMDB has no fill factor, so about one small row per page is first written with padding, and then replaced.
+ */
+const slack = { bytes: 384, everyBytes: 3_400 } as const
+
 /** Loads blocks whose rows are in key order into a new database. Create and use it in a write transaction. */
 export class BlockAppender {
   private readonly rows: ReturnType<Root['openDB']>
@@ -150,6 +156,16 @@ export class BlockAppender {
     const view = viewOf(block)
     // lmdb-js writes the range [start, end) of a value that has these fields, so a row needs no view of its own.
     const value = Object.assign(new Uint8Array(block.buffer), { start: 0, end: 0 })
+    const put = (keyAt: number, keyEnd: number, end: number, options?: typeof appending): unknown => {
+      this.keyAt = keyAt
+      this.keyEnd = keyEnd
+      value.start = block.byteOffset + keyEnd
+      value.end = block.byteOffset + end
+      // The declared result is void, but it says whether the row was written.
+      return this.rows.putSync(0, value, options!)
+    }
+    const padded: [keyAt: number, keyEnd: number, end: number][] = []
+    let paddedAt = 0
     this.block = block
     for (let at = 0; at < block.length; ) {
       const keyAt = at + headBytes
@@ -162,15 +178,18 @@ export class BlockAppender {
       const checksum = view.getUint32(keyEnd, true)
       if (!isIntact(view, keyAt, keyEnd, at, checksum)) throw fail('row checksum mismatch')
       view.setUint32(keyEnd, checksum ^ salt, true)
-      this.keyAt = keyAt
-      this.keyEnd = keyEnd
-      value.start = block.byteOffset + keyEnd
-      value.end = block.byteOffset + at
-      // The declared result is void, but it says whether the row was written.
-      const isWritten: unknown = this.rows.putSync(0, value, appending)
-      if (isWritten !== true) throw fail('rows are out of order')
+      // The padding is whatever follows the row in the block.
+      const isPadded =
+        at - paddedAt >= slack.everyBytes && at - keyAt <= slack.bytes && at + slack.bytes <= block.length
+      if (put(keyAt, keyEnd, isPadded ? at + slack.bytes : at, appending) !== true)
+        throw fail('rows are out of order')
       digest.add(checksum)
+      if (!isPadded) continue
+      padded.push([keyAt, keyEnd, at])
+      paddedAt = at
     }
+    // No padding is ever committed, because an exception aborts the transaction.
+    for (const row of padded) put(...row)
   }
 
   private putKey(target: Bytes, position: number): number {

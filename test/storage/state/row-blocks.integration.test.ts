@@ -83,6 +83,24 @@ describe('blocks of rows', () => {
     )
   })
 
+  it('leave space in most pages, so that the first new rows split few of them', () => {
+    const [count, added, random] = [3_000, 60, new Prng(1)]
+    const keyOf = (i: number) => `key${String(i).padStart(8, '0')}`
+    const rows = Array.from({ length: count }, (_, i): Row => [keyOf(i), Buffer.alloc(138, i)])
+    const { name } = load(pack(rows))
+    assert.ok(read(name, 'pages').packed.equals(pack(rows)))
+    const stored = openRows(root, name)
+    const leaves = () => {
+      root.resetReadTxn()
+      return (stored.getStats() as { treeLeafPageCount: number }).treeLeafPageCount
+    }
+    const before = leaves()
+    root.transactionSync(() => {
+      for (let i = 0; i < added; i++) stored.putSync(`${keyOf(random.below(count))}+${i}`, Buffer.alloc(142))
+    })
+    assert.ok(leaves() - before < added / 6, `${leaves() - before} of ${before} pages were split`)
+  })
+
   it('are rejected if they are out of order, hold a tombstone, or are truncated or damaged anywhere', () => {
     const [a, b] = [['a', Buffer.from('1')] as const, ['b', Buffer.from('22')] as const]
     assert.throws(() => load(pack([b, a])), /out of order/)
