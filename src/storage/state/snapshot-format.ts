@@ -1,6 +1,6 @@
+import { crc32 } from '@node-rs/crc32'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { crc32 } from '../../lib/crc.ts'
 import { bufferOf, packedBytes, packRow } from './row-codec.ts'
 
 /**

@@ -18,7 +18,7 @@ import { crc32 } from '@node-rs/crc32'
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { Image } from '../../keyspace/rows/image.ts'
 import { endOf, prefixes } from '../../keyspace/rows/rows.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
+import { dispose } from '../../lib/disposable.ts'
 import { systemRandom } from '../../lib/prng.ts'
 import { FileDisk } from '../../log/file-disk.ts'
 import { freeBytes } from '../../log/free-bytes.ts'
@@ -72,8 +72,6 @@ import { stepBack, Throttle } from './throttle.ts'
 
 /** A snapshot is loaded in transactions of about this size, so that other replicas' checkpoints can interleave. */
 const installBytes = 4 * 1024 * 1024
-/** Files are read in chunks of this size. */
-const readBytes = 1024 * 1024
 
 class Writer {
   readonly space: StateSpace
@@ -333,21 +331,26 @@ function link(directory: string, files: readonly StagedFile[]): void {
   for (const { name, path } of files) linkSync(path, join(directory, name))
 }
 
+/** Small enough to stay in the CPU's cache between the read and the checksum. */
+const sumBuffer = Buffer.allocUnsafeSlow(256 * 1024)
+
 /** The checksum of a file's first `bytes` bytes. */
 function sum(path: string, bytes: number, rests: Throttle): number {
-  let crc = 0
-  withFile(path, read => {
+  const file = openSync(path, 'r')
+  try {
+    let crc = 0
     for (let at = 0; at < bytes; ) {
-      const chunk = read(at, Math.min(readBytes, bytes - at))
-      if (chunk.length === 0)
+      const length = readSync(file, sumBuffer, 0, Math.min(sumBuffer.length, bytes - at), at)
+      if (length === 0)
         throw new RoundhouseError('CORRUPT', { where: path, what: `it ends before ${bytes} bytes` })
-      crc = crc32(chunk, crc)
-      at += chunk.length
-      dispose(disposable(chunk))
+      crc = crc32(sumBuffer.subarray(0, length), crc)
+      at += length
       rests.rest()
     }
-  })
-  return crc
+    return crc
+  } finally {
+    closeSync(file)
+  }
 }
 
 /**
