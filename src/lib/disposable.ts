@@ -18,6 +18,10 @@ export function disposable<T extends Bytes>(bytes: T): T {
   return bytes
 }
 
+export function isDisposable(bytes: Bytes): boolean {
+  return bytes.length >= disposableBytesMin && marked.has(bytes.buffer)
+}
+
 /** Frees the buffer of `bytes` if it is disposable. The operating system must not be reading or writing it. */
 export function dispose(bytes: Bytes): void {
   if (bytes.length < disposableBytesMin || !marked.delete(bytes.buffer)) return

@@ -19,11 +19,11 @@ import {
 import { isOutOfSpace } from '../../backup/format/new-file.ts'
 import { type ArchiveWriter, openArchive, unpack } from '../../backup/format/tar.ts'
 import { isError, isTransient, RoundhouseError } from '../../errors.ts'
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
+import { AdminClient, AdminService, ReadCopyRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
-import { disposable } from '../../lib/disposable.ts'
 import { bytesText } from '../../lib/units.ts'
+import { encodeMessage, strictReader } from '../../net/grpc/proto-io.ts'
 import type { StateStore } from '../../shard/ports.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
@@ -38,6 +38,7 @@ import {
   type Subcommand,
   UsageError,
 } from '../core/shell.ts'
+import { BulkConnections } from './bulk-connection.ts'
 import { ByteBar } from './byte-bar.ts'
 
 /** Opens a temporary state store in the given directory. */
@@ -45,8 +46,8 @@ export type OpenCopies = (directory: string) => Promise<StateStore>
 
 const stepMs = 300_000
 const retryMs = 200
-/** The gRPC prefix, and the tag and length of a field. */
-const envelopeBytesMax = 16
+/** A node that takes longer for a chunk may be frozen. */
+const chunkMsMax = 7_000
 
 export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['backup'],
@@ -130,7 +131,7 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
         since: input.options.since === undefined ? null : String(input.options.since),
         ...(archive === null ? {} : { onFile: name => moveInto(archive, path, name) }),
         onProgress: progress.set,
-      })
+      }).finally(source.close)
       progress.stop()
       await archive?.finish()
       report(isPiped ? shell.stderr : shell.stdout, isJson, manifest, 'backed up')
@@ -238,17 +239,18 @@ function report(output: Output, isJson: boolean, manifest: Manifest, description
   output.write(`${description}: ${contents.join(', ')}; ${size}, started ${started}${held}\n`)
 }
 
-export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<BackupSource> {
+/** The caller must close the source. */
+export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<BackupSource & { close(): void }> {
   const { clusterId, shards } = await fetchStatus(nodes)
-  const read: ReadCopy = ({ node: nodeId, id: copyId }, part, position, length) =>
-    withRetries(nodes, async () => {
-      const request = { nodeId, copyId, part, position: BigInt(position), length }
-      const { bytes } = await nodes.call('read', AdminClient, admin => admin.readCopy, request)
-      // The buffer is not shared if it has no space for more than this response.
-      if (bytes.buffer.byteLength - bytes.length < envelopeBytesMax) disposable(new Uint8Array(bytes.buffer))
-      return bytes
-    })
+  const connections = new BulkConnections(nodes.security)
+  const close = () => {
+    nodes.signal.removeEventListener('abort', close)
+    connections.close()
+  }
+  nodes.signal.addEventListener('abort', close)
+  const read = readerOf(nodes, connections)
   return {
+    close,
     clusterId,
     shardCount: shards.length,
     streams: () => streamsOf(nodes),
@@ -294,6 +296,25 @@ export async function sourceOf(nodes: Nodes, isFullSpeed = false): Promise<Backu
     drop: async ({ node: nodeId, id: copyId }) => {
       await nodes.call('read', AdminClient, admin => admin.dropCopy, { nodeId, copyId })
     },
+  }
+}
+
+/** The protobuf tag of `ReadCopyResponse.bytes`. */
+const chunkTag = (1 << 3) | 2
+
+/** Reads over a bulk connection. After any failure, the ordinary call finds another node or reports the reason. */
+function readerOf(nodes: Nodes, connections: BulkConnections): ReadCopy {
+  return async ({ node: nodeId, id: copyId }, part, position, length) => {
+    const request = { nodeId, copyId, part, position: BigInt(position), length }
+    if (nodes.address !== null && !nodes.signal.aborted) {
+      const parts = [encodeMessage(ReadCopyRequest, request)]
+      const attempt = await connections.to(nodes.address).call(AdminService.readCopy.path, parts, chunkMsMax)
+      // The generated decoder would copy the chunk.
+      const reader = attempt.ok && attempt.response.length > length ? strictReader(attempt.response) : null
+      if (reader?.uint32() === chunkTag) return reader.bytes()
+    }
+    const call = () => nodes.call('read', AdminClient, admin => admin.readCopy, request)
+    return (await withRetries(nodes, call)).bytes
   }
 }
 

@@ -95,7 +95,10 @@ async function clusterSource(nodes: Nodes, openState: OpenCopies): Promise<Expor
         await use(dump(rows, names, { keys: 0, places: 0, records: 0, groups: 0 }, choice))
       })
     },
-    close: () => puller.close(),
+    close: () => {
+      source.close()
+      return puller.close()
+    },
   }
 }
 

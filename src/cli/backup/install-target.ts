@@ -8,7 +8,7 @@ import { AdminClient, AdminService, WriteImageRequest } from '../../gen/roundhou
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import type { InstallOutcome } from '../../node/ports.ts'
 import type { Nodes } from '../core/connection.ts'
-import { UploadConnection } from './upload-connection.ts'
+import { BulkConnections } from './bulk-connection.ts'
 
 const retryMs = 200
 const timeAttemptsMax = 15
@@ -35,16 +35,9 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
       await pause(retryMs)
     }
   }
-  const connections = new Map<string, UploadConnection>()
-  const connectionTo = (address: string) => {
-    if (connections.get(address)?.isClosed !== false)
-      connections.set(address, new UploadConnection(address, nodes.security))
-    return connections.get(address)!
-  }
+  const connections = new BulkConnections(nodes.security)
   return {
-    close: () => {
-      for (const connection of connections.values()) connection.close()
-    },
+    close: () => connections.close(),
     describe: async () => {
       for (let attempt = 1; ; attempt++) {
         // A node that has just started may not know the time yet.
@@ -79,7 +72,7 @@ export function installTargetOf(nodes: Nodes): InstallTarget {
       // The leader needs the image anyway.
       const slot = slotsOfShard(shard, (await map()).shardCount).from
       const link = await nodes.link(Buffer.from(`{${tagOfSlot(slot)}}`))
-      const connection = connectionTo(link.address)
+      const connection = connections.to(link.address)
       return {
         write: async ({ id, position, part, data, crc }) => {
           const fields = WriteImageRequest.create({

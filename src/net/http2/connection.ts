@@ -12,7 +12,7 @@
  */
 import type { Duplex } from 'node:stream'
 import { ChurnMap } from '../../lib/churn-map.ts'
-import { disposable, dispose } from '../../lib/disposable.ts'
+import { disposable, dispose, isDisposable } from '../../lib/disposable.ts'
 import {
   ConnectionError,
   encodeHeaderFrames,
@@ -200,9 +200,13 @@ export abstract class Connection {
   data(stream: number, bytes: Uint8Array, isLast: boolean, head: Uint8Array | null = null): void {
     this.window -= bytes.length + (head?.length ?? 0)
     // A view retains its whole buffer, which may be a large response to a client that canceled the call and stopped
-    // reading. Only a server faces untrusted clients, so entries for other nodes are sent without a copy.
+    // reading. Only a server faces untrusted clients, so entries for other nodes are sent without a copy. So are the
+    // disposable chunks of bulk transfers, which only nodes and administrators may request.
     const isShare =
-      this.isServer && bytes.length >= largeBytes && retainedRatioMax * bytes.length < bytes.buffer.byteLength
+      this.isServer &&
+      bytes.length >= largeBytes &&
+      retainedRatioMax * bytes.length < bytes.buffer.byteLength &&
+      !isDisposable(bytes)
     this.output.frame(
       frameTypes.data,
       isLast ? flags.endStream : 0,

@@ -24,7 +24,6 @@ import {
   type RebalanceStatus as ProtoRebalance,
   type ShardStatus as ProtoShard,
   ReadCopyRequest,
-  ReadCopyResponse,
   RebalanceRequest,
   RebalanceResponse,
   ReplaceRequest,
@@ -44,8 +43,8 @@ import {
 } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { dispose } from '../../lib/disposable.ts'
-import { decodeMessage, encodeMessage, strictReader } from '../../net/grpc/proto-io.ts'
+import { disposable, dispose } from '../../lib/disposable.ts'
+import { decodeMessage, encodeMessage, encodeWith, strictReader } from '../../net/grpc/proto-io.ts'
 import type {
   ClusterStatus,
   NodeStatus,
@@ -76,6 +75,17 @@ function decodeChunk(encoded: Bytes): Omit<WriteImageRequest, 'data'> & { readon
     reader.skip(tag & 7, tag >>> 3)
   }
   return decodeMessage(WriteImageRequest, encoded)
+}
+
+/** The protobuf tag of `ReadCopyResponse.bytes`. */
+const copyChunkTag = (1 << 3) | 2
+
+/** Frees `bytes`. Unlike the generated encoder, this leaves no garbage of their size. */
+function encodeCopyChunk(bytes: Bytes): Buffer {
+  const head = encodeWith(writer => writer.uint32(copyChunkTag).uint32(bytes.length))
+  const response = disposable(Buffer.concat([head, bytes]))
+  dispose(bytes)
+  return response
 }
 
 export const adminMethods = {
@@ -199,7 +209,7 @@ export function adminHandlers(
     }),
     readCopy: unary<ReadCopyRequest>(async ({ nodeId, copyId, part, position, length }, service) => {
       const transfer = { snapshot: copyId, part, position: Number(position), length }
-      return encodeMessage(ReadCopyResponse, { bytes: await service.copies.read(nodeId, transfer) })
+      return encodeCopyChunk(await service.copies.read(nodeId, transfer))
     }),
     dropCopy: unary<DropCopyRequest>(async ({ nodeId, copyId }, service) => {
       await service.copies.drop(nodeId, copyId)

@@ -7,6 +7,7 @@ import { gunzip, inflate } from 'node:zlib'
 import { Metadata, status } from '@grpc/grpc-js'
 import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { dispose, isDisposable } from '../../lib/disposable.ts'
 import { BulkReader } from '../../net/grpc/bulk-reader.ts'
 import { framePrefixBytes, writeMessage } from '../../net/grpc/frame.ts'
 import { GrpcReader } from '../../net/grpc/reader.ts'
@@ -267,7 +268,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
       this.fail(error)
       return
     }
-    this.write(message!)
+    this.write(message!, isDisposable(message!) ? () => dispose(message!) : undefined)
     this.end()
   }
 

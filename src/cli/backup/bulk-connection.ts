@@ -4,6 +4,7 @@ import type { Security } from '../../client/core/tls.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { deferred } from '../../lib/deferred.ts'
 import { dial } from '../../net/dial.ts'
+import { BulkReader } from '../../net/grpc/bulk-reader.ts'
 import { statusDetailsKey } from '../../net/grpc/error-info.ts'
 import { writeParts } from '../../net/grpc/frame.ts'
 import { ClientConnection } from '../../net/http2/client-connection.ts'
@@ -11,14 +12,36 @@ import { errorCodes } from '../../net/http2/frame.ts'
 import { requestBlock, statusIn } from '../../net/http2/grpc-call.ts'
 import { type HeaderList, headerOf } from '../../net/http2/hpack.ts'
 
-/** Responses are empty. */
-const receiveWindowBytes = 64 * 1024
+/** Holds the chunks of all shards that a backup reads at a time. */
+const receiveWindowBytes = 8 * 1024 * 1024
+const responseBytesMax = 4 * 1024 * 1024
+
+/** One connection to each node that is called. */
+export class BulkConnections {
+  private readonly security: Security
+  private readonly connections = new Map<string, BulkConnection>()
+
+  constructor(security: Security) {
+    this.security = security
+  }
+
+  /** Replaces a connection that has failed. */
+  to(address: string): BulkConnection {
+    if (this.connections.get(address)?.isClosed !== false)
+      this.connections.set(address, new BulkConnection(address, this.security))
+    return this.connections.get(address)!
+  }
+
+  close(): void {
+    for (const connection of this.connections.values()) connection.close()
+  }
+}
 
 /**
- * A connection for unary calls with large requests and empty responses. It sends a request without copying it; the copies of
- * grpc-js, and collecting them, would cost more than the rest of an upload.
+ * A connection for unary calls with large messages. It sends a request without copying it, and returns a response in one
+ * disposable buffer (lib/disposable.ts). The copies of grpc-js, and collecting them, would cost more than the rest of a transfer.
  */
-export class UploadConnection {
+class BulkConnection {
   isClosed = false
   private readonly address: string
   private readonly security: Security
@@ -29,18 +52,24 @@ export class UploadConnection {
     this.address = address
     this.security = security
     this.abortDial = dial(address, security.credentials, (_, socket) => {
-      const options = { receiveWindowBytes, onSettings: () => {}, onClosed: () => this.close() }
+      const options = {
+        receiveWindowBytes,
+        isInputTransient: true,
+        onSettings: () => {},
+        onClosed: () => this.close(),
+      }
       if (socket === null) this.close()
       else this.connection.resolve(new ClientConnection(socket, options))
     })
   }
 
   /** `parts` make up the request. A timeout closes the connection. */
-  async call(path: string, parts: readonly Bytes[], timeoutMs: number): Promise<Attempt<null>> {
+  async call(path: string, parts: readonly Bytes[], timeoutMs: number): Promise<Attempt<Buffer>> {
     const { address } = this
     const { credentials, authorization } = this.security
     const timer = setTimeout(() => this.close(), timeoutMs)
-    const result = deferred<Attempt<null>>()
+    const result = deferred<Attempt<Buffer>>()
+    const reader = new BulkReader(responseBytesMax, () => new RangeError())
     const broke = () => result.resolve({ ok: false, failure: brokenOff(address, 'the connection broke') })
     const more = authorization === null ? [] : ['authorization', authorization]
     const stream = (await this.connection.promise)?.request(
@@ -48,11 +77,11 @@ export class UploadConnection {
       {
         headers: list => {
           const status = statusIn(list)
-          if (status?.name === 'OK') result.resolve({ ok: true, response: null })
+          if (status?.name === 'OK') result.resolve(responseIn(reader, address))
           else if (status !== null)
             result.resolve({ ok: false, failure: statusFailure(errorOf(list, status.text), address) })
         },
-        data: () => {},
+        data: bytes => reader.push(bytes),
         complete: broke,
         closed: broke,
       },
@@ -71,6 +100,16 @@ export class UploadConnection {
     this.connection.resolve(null)
     void this.connection.promise.then(connection => connection?.destroy(errorCodes.none))
   }
+}
+
+function responseIn(reader: BulkReader, address: string): Attempt<Buffer> {
+  try {
+    const response = reader.next()
+    if (response !== null) return { ok: true, response }
+  } catch {
+    // It is compressed or too large.
+  }
+  return { ok: false, failure: brokenOff(address, 'the response is missing or unreadable') }
 }
 
 function errorOf(list: HeaderList, details: string): ServiceError {
