@@ -3,9 +3,10 @@
  * the bounds stay. The rest is fixed with the fewest moves, and each shard prefers nodes in its ring order. (A plain
  * ring walk that ignores the current placement strands shards under a tight bound, and moves up to 1.5 × the minimum.)
  *
- * Replicas are placed in four steps, and leaders after that:
+ * Replicas are placed in five steps, and leaders after that:
  *   keep     retain the current replicas on eligible nodes, at most k per shard
  *   fill     add the missing replicas
+ *   relieve  if sizes are given, move bytes off nodes that hold too many (sizes.ts, relief.ts)
  *   balance  move replicas off nodes above their upper bound and onto nodes below their lower bound
  *   spread   distribute each shard over more zones where the bounds allow it
  *
@@ -13,16 +14,19 @@
  * bounds. The result depends only on the input, and passing it back as `today` changes nothing. The zone rule
  * (zones.ts) takes priority over equal load: each shard has enough replicas in different zones to choose its voters by
  * that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone, a join copies exactly the
- * new node's share; with zones, further moves may be needed. Pins (pins.ts) take priority over the bounds, but not over
- * the zone rule.
+ * new node's share; with zones, further moves may be needed. Pins (pins.ts) and sizes take priority over the bounds,
+ * but not over the zone rule. The search by size is bounded, so repeating it may find further moves.
  */
 
 import { isShardCount, shardCountMax } from '../api/slot.ts'
 import { assert } from '../lib/assert.ts'
 import { chooseLeaders } from './leaders.ts'
 import { type Pin, pinsInEffect } from './pins.ts'
+import type { Overload } from './relief.ts'
 import { ReplicaTable } from './replica-table.ts'
 import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'
+import { ByteLoads, type PlacementSizes } from './sizes.ts'
+import { zoneLimitsFor } from './zones.ts'
 
 export interface PlacementMember {
   readonly nodeId: string
@@ -41,6 +45,8 @@ export interface ShardPlacement {
   readonly leader: string | null
   /** Set if a pin chose the leader. Otherwise, any replica may vote in its place. */
   readonly isLeaderPinned?: true
+  /** Set if the shard moves to relieve a node, either of this replica or by making space for another. */
+  readonly overload?: Overload<string>
 }
 
 export interface Placement {
@@ -59,6 +65,10 @@ export interface PlacementInput {
   readonly today: readonly ShardPlacement[]
   /** If a shard's pins conflict, its first leader pin takes priority, and then the earlier ones. */
   readonly pins?: readonly Pin[]
+  /** If absent, only the number of replicas is balanced. */
+  readonly sizes?: PlacementSizes | undefined
+  /** Skips the last three steps, for a placement that is known to be their result. */
+  readonly isSettled?: boolean
   readonly hash64: Hash64
   readonly vNodeCount?: number
 }
@@ -104,9 +114,13 @@ export function computePlacement(input: PlacementInput): Placement {
   const replicas = Math.min(replicationFactor, nodes.length)
   const pinned = pinsInEffect(input.pins ?? [], { indexOf, zones, shardCount, replicas, voterCount })
 
+  const loads = input.sizes === undefined ? null : loadsFor(nodes, replicationFactor, input.sizes)
+  assert(loads === null || loads.shardBytes.length === shardCount, 'the sizes are not those of these shards')
+
   const table = new ReplicaTable({
     zones,
-    weights: nodes.map(node => node.weight),
+    weights: loads?.weights ?? nodes.map(node => node.weight),
+    loads,
     replicas,
     voterCount,
     ring,
@@ -115,7 +129,7 @@ export function computePlacement(input: PlacementInput): Placement {
   })
   table.keep()
   table.fill()
-  table.settle()
+  if (input.isSettled !== true) table.settle()
 
   const shards = chooseLeaders({
     weights: nodes.map(node => node.weight),
@@ -129,12 +143,41 @@ export function computePlacement(input: PlacementInput): Placement {
   })
   return {
     voterCount,
-    shards: shards.map(({ replicas, leader }, shard) => ({
-      replicas: replicas.map(index => nodes[index]!.nodeId),
-      leader: nodes[leader]!.nodeId,
-      ...(pinned.leaders.has(shard) && { isLeaderPinned: true }),
-    })),
+    shards: shards.map(({ replicas, leader }, shard) => {
+      const overload = table.relief?.overloads.get(shard)
+      return {
+        replicas: replicas.map(index => nodes[index]!.nodeId),
+        leader: nodes[leader]!.nodeId,
+        ...(pinned.leaders.has(shard) && { isLeaderPinned: true }),
+        ...(overload && { overload: { node: nodes[overload.node]!.nodeId, fill: overload.fill } }),
+      }
+    }),
   }
+}
+
+/** The bytes that each eligible node holds in `shards`, divided by its fair share of them. */
+export function fillsOf(
+  input: Pick<PlacementInput, 'members' | 'replicationFactor'>,
+  sizes: PlacementSizes,
+  shards: readonly ShardPlacement[],
+): Map<string, number> {
+  const nodes = input.members.filter(member => member.isEligible).sort(byNodeId)
+  const { shareBytes } = loadsFor(nodes, input.replicationFactor, sizes)
+  const bytes = new Map<string, number>()
+  for (const [shard, { replicas }] of shards.entries())
+    for (const node of replicas) bytes.set(node, (bytes.get(node) ?? 0) + sizes.shardBytes[shard]!)
+  return new Map(nodes.map(({ nodeId }, i) => [nodeId, (bytes.get(nodeId) ?? 0) / shareBytes[i]!]))
+}
+
+function loadsFor(
+  nodes: readonly PlacementMember[],
+  replicationFactor: number,
+  sizes: PlacementSizes,
+): ByteLoads {
+  const replicas = Math.min(replicationFactor, nodes.length)
+  const zones = nodes.map(node => node.zone)
+  const limits = zoneLimitsFor(zones, sizes.shardBytes.length, replicas, votersFor(replicas, replicas))
+  return new ByteLoads({ sizes, nodes, replicas, limits })
 }
 
 const unplaced: ShardPlacement = { replicas: [], leader: null }

@@ -1,16 +1,19 @@
 /**
- * The working table of `place`. It tracks which nodes (by index) hold which shards, and implements the four steps from
+ * The working table of `place`. It tracks which nodes (by index) hold which shards, and implements the steps from
  * the current placement to the target. A replica move is an edge between two nodes. If no single move helps, a shortest
  * path of moves does: u moves one replica to w, and w moves another to v. This is an augmenting path in a bipartite
  * flow. A fractional placement by weight exists, so an integral one within the bounds is always reached.
  *
  * The zone rule (zones.ts) adds a capacity between each shard and each zone. No move breaks it, and the bounds are derived
  * from it, so the fractional placement still exists. Pinned replicas never move, and can put the bounds out of reach.
+ * So can sizes: bytes take priority (relief.ts), and a move for the count needs a node that accepts its bytes.
  */
 import { assert } from '../lib/assert.ts'
 import { type Bounds, boundsFor } from './bounds.ts'
+import { Relief, type Replicas } from './relief.ts'
 import type { Ring } from './ring.ts'
-import { votersPerZoneMax } from './zones.ts'
+import { type ByteLoads, fills } from './sizes.ts'
+import { votersPerZoneMax, zoneLimitsFor } from './zones.ts'
 
 /** The most passes that `spread` makes. It stops early after a pass without changes. */
 const spreadSweepsMax = 8
@@ -27,11 +30,15 @@ export interface ReplicaTableInput {
   readonly today: readonly (readonly number[])[]
   /** The nodes that must hold each shard. They satisfy the zone rule, and are at most `replicas`. */
   readonly pinned: ReadonlyMap<number, readonly number[]>
+  /** Without any bytes yet; the table maintains them. Null balances by count alone. */
+  readonly loads: ByteLoads | null
 }
 
-export class ReplicaTable {
+export class ReplicaTable implements Replicas {
   /** The nodes of each shard: retained nodes in their current order, then new ones. */
   readonly replicas: number[][]
+  /** Null without sizes. */
+  readonly relief: Relief | null
   private readonly replicaCount: number
   private readonly nodeCount: number
   private readonly shardCount: number
@@ -40,6 +47,10 @@ export class ReplicaTable {
   private readonly pinned: ReadonlyMap<number, readonly number[]>
   private readonly bounds: Bounds
   private readonly load: Int32Array
+  private readonly loads: ByteLoads | null
+  /** Whether nothing but the zone rule restricts moves, so that the bounds can always be reached. */
+  private readonly isExact: boolean
+  private readonly shardsByNode: readonly Set<number>[]
   private readonly zoneOf: Int32Array
   private readonly zoneCount: number
   /** The most voters of a shard in one zone; null if the zone rule does not apply. */
@@ -64,11 +75,12 @@ export class ReplicaTable {
     this.today = input.today
     this.perZoneMax = votersPerZoneMax(input.zones, input.voterCount)
     this.learnerCount = input.replicas - input.voterCount
-    const { shardCount, perZoneMax } = this
-    const limits =
-      perZoneMax === null
-        ? null
-        : { zones: input.zones, perZoneMax: shardCount * perZoneMax, spare: shardCount * this.learnerCount }
+    const { shardCount } = this
+    const limits = zoneLimitsFor(input.zones, shardCount, input.replicas, input.voterCount)
+    this.loads = input.loads
+    this.relief = input.loads && new Relief(this, input.loads)
+    this.isExact = input.pinned.size === 0 && input.loads === null
+    this.shardsByNode = input.weights.map(() => new Set())
     this.pinned = input.pinned
     const pinCounts = new Int32Array(this.nodeCount)
     for (const nodes of input.pinned.values()) for (const node of nodes) pinCounts[node]! += 1
@@ -110,8 +122,14 @@ export class ReplicaTable {
     })
   }
 
-  /** Gives every shard its k replicas: the first nodes of its ring order that add a zone and are below their share. */
+  /** Gives every shard its k replicas. */
   fill(): void {
+    if (this.loads === null) this.fillByCount()
+    else this.fillBySize(this.loads)
+  }
+
+  /** Takes the first nodes of each shard's ring order that add a zone and are below their share. */
+  private fillByCount(): void {
     for (let shard = 0; shard < this.shardCount; shard++) {
       while (this.replicas[shard]!.length < this.replicaCount) {
         const node = this.nodeToFill(shard)
@@ -138,14 +156,53 @@ export class ReplicaTable {
     }
   }
 
-  /** Balances and spreads. If pins keep a node out of its bounds, any move may open a path for it, so this repeats. */
+  /** Places the largest shards first, each on the node that ends up emptiest among the most suitable ones. */
+  private fillBySize(loads: ByteLoads): void {
+    const { shardBytes } = loads
+    const incomplete = [...shardBytes.keys()].filter(
+      shard => this.replicas[shard]!.length < this.replicaCount,
+    )
+    for (const shard of incomplete.sort((a, b) => shardBytes[b]! - shardBytes[a]! || a - b)) {
+      const bytes = shardBytes[shard]!
+      // From worst to least: no space, too many bytes, too many replicas, no new zone, not below its share.
+      const drawbackOf = (node: number) => {
+        if (!loads.accepts(node, bytes, fills.tolerated)) return loads.hasSpace(node, bytes) ? 6 : 7
+        const isZoneUsed = this.zoneUseOf(shard, this.zoneOf[node]!) > 0
+        if (this.load[node]! >= this.bounds.upper[node]!) return isZoneUsed ? 5 : 4
+        return (isZoneUsed ? 2 : 0) + (this.load[node]! < this.bounds.share[node]! ? 0 : 1)
+      }
+      const isBetter = (a: number, b: number) =>
+        (drawbackOf(a) - drawbackOf(b) || loads.fillOf(a, bytes) - loads.fillOf(b, bytes)) < 0
+      while (this.replicas[shard]!.length < this.replicaCount) {
+        const outside = this.nodesWhere(each => !this.has(shard, each) && this.fitsZones(shard, -1, each))
+        this.add(
+          shard,
+          outside.reduce((best, node) => (isBetter(node, best) ? node : best)),
+        )
+      }
+    }
+  }
+
+  /**
+   * Relieves, balances and spreads. If a node stays out of its bounds, any move may open a way for it, so this repeats. It
+   * ends because no step undoes the progress of an earlier one.
+   */
   settle(): void {
-    let before: number
-    do {
-      before = this.moveCount
+    const { relief } = this
+    const round = () => {
+      const isRelieved = relief?.run(this.zoneCount > 1) === true
+      const before = this.moveCount
       this.balance()
       this.spread()
-    } while (this.pinned.size > 0 && this.moveCount > before)
+      return !this.isExact && (isRelieved || this.moveCount > before)
+    }
+    while (round());
+    if (relief === null) return
+    // Moves that were undone have changed the order.
+    this.replicas.forEach((nodes, shard) => {
+      const retained = this.today[shard]!.filter(node => this.has(shard, node))
+      this.replicas[shard] = [...new Set([...retained, ...nodes])]
+    })
   }
 
   /** Brings every node within its bounds: drains overloaded nodes, then fills underloaded ones to their share. */
@@ -162,7 +219,7 @@ export class ReplicaTable {
           )
         if (found) continue
         assert(
-          this.pinned.size > 0,
+          !this.isExact,
           `node ${node} of ${this.nodeCount} is overloaded, but no node can take a replica`,
         )
         break
@@ -174,7 +231,7 @@ export class ReplicaTable {
       const donors = this.nodesWhere(each => this.load[each]! > share[each]!)
       if (!this.moveOne(donors, [node]))
         assert(
-          this.pinned.size > 0,
+          !this.isExact,
           `node ${node} of ${this.nodeCount} is underloaded, but no node can spare a replica`,
         )
       else if (this.load[node]! < share[node]!) queue.push(node)
@@ -205,7 +262,7 @@ export class ReplicaTable {
     for (const from of doubled) {
       if (this.load[from]! <= lower[from]!) continue
       for (const to of unused) {
-        if (this.load[to]! >= upper[to]!) continue
+        if (this.load[to]! >= upper[to]! || !this.accepts(to, shard)) continue
         this.move(shard, from, to)
         return true
       }
@@ -229,12 +286,13 @@ export class ReplicaTable {
     let best = -1
     let bestCost = 0
     let hasCandidate = false
-    for (let other = 0; other < this.shardCount; other++) {
-      if (other === shard || !this.has(other, to) || this.zoneGain(other, to, from) < 0) continue
+    for (const other of this.shardsOn(to)) {
+      if (other === shard || this.zoneGain(other, to, from) < 0) continue
       if (!this.fitsZones(other, to, from) || this.isPinned(other, to)) continue
       hasCandidate = true
-      if (this.has(other, from)) continue
-      const cost = this.moveCost(other, to, from)
+      if (this.has(other, from) || !this.accepts(to, shard, other) || !this.accepts(from, other, shard))
+        continue
+      const cost = this.moveCost(other, to, from) * this.shardCount + other
       if (best !== -1 && cost >= bestCost) continue
       best = other
       bestCost = cost
@@ -268,7 +326,8 @@ export class ReplicaTable {
   private moveOne(givers: readonly number[], takers: readonly number[]): boolean {
     const fullest = this.byExcess(givers)
     const emptiest = this.byExcess(takers).reverse()
-    for (const gainMin of this.zoneCount > 1 ? [1, 0] : [0]) {
+    const gainsMin = this.zoneCount === 1 ? [0] : this.loads === null ? [1, 0] : [1, 0, -1]
+    for (const gainMin of gainsMin) {
       for (const to of emptiest) {
         for (const from of fullest) {
           const shard = this.shardToMove(from, to, gainMin)
@@ -278,7 +337,8 @@ export class ReplicaTable {
         }
       }
     }
-    const path = this.pathTo(fullest, emptiest)
+    // With sizes, failures are common and a path is too costly to search for each time.
+    const path = this.loads === null ? this.pathTo(fullest, emptiest) : null
     if (path === null) return false
     this.follow(path)
     return true
@@ -315,32 +375,60 @@ export class ReplicaTable {
 
   /**
    * The best shard to move between two nodes, or -1. In order of priority, it loses no zone, is cheap to move, gains a
-   * zone, and has `to` early in its ring order. Shards that gain fewer than `gainMin` zones are excluded.
+   * zone, and has `to` early in its ring order or, with sizes, suits the bytes that `to` lacks. Shards that gain fewer than
+   * `gainMin` zones are excluded.
    */
   private shardToMove(from: number, to: number, gainMin: number): number {
     let best = -1
     let bestScore = 0
-    for (let shard = 0; shard < this.shardCount; shard++) {
-      if (!this.has(shard, from) || this.has(shard, to)) continue
+    let bestOrder = 0
+    for (const shard of this.shardsOn(from)) {
       const gain = this.zoneGain(shard, from, to)
-      if (gain < gainMin || !this.fitsZones(shard, from, to) || this.isPinned(shard, from)) continue
+      if (gain < gainMin || !this.accepts(to, shard) || !this.mayMove(shard, from, to)) continue
       const order = (gain < 0 ? 9 : 0) + (this.moveCost(shard, from, to) + 1) * 3 + (1 - Math.max(0, gain))
-      const score = order * this.nodeCount + this.rankOf(shard, to)
-      if (best !== -1 && score >= bestScore) continue
+      const score = this.loads === null ? this.rankOf(shard, to) : this.misfitBytes(this.loads, shard, to)
+      if (best !== -1 && (order - bestOrder || score - bestScore || shard - best) > 0) continue
       best = shard
+      bestOrder = order
       bestScore = score
     }
     return best
   }
 
+  /** How far the shard is from the size with which the node would reach its shares of replicas and of bytes together. */
+  private misfitBytes(loads: ByteLoads, shard: number, node: number): number {
+    const missing = this.bounds.share[node]! - this.load[node]!
+    const wantedBytes = missing > 0 ? (loads.shareBytes[node]! - loads.bytes[node]!) / missing : 0
+    return Math.abs(loads.shardBytes[shard]! - wantedBytes)
+  }
+
+  /** Whether the node's bytes allow it to take the shard, possibly in exchange for another. */
+  private accepts(node: number, shard: number, given: number | null = null): boolean {
+    const { loads } = this
+    if (loads === null) return true
+    const addedBytes = loads.shardBytes[shard]! - (given === null ? 0 : loads.shardBytes[given]!)
+    return addedBytes <= 0 || loads.accepts(node, addedBytes)
+  }
+
+  shardsOn(node: number): Iterable<number> {
+    return this.shardsByNode[node]!
+  }
+
+  mayMove(shard: number, from: number, to: number): boolean {
+    return !this.has(shard, to) && this.fitsZones(shard, from, to) && !this.isPinned(shard, from)
+  }
+
+  hasData(shard: number, node: number): boolean {
+    return this.heldToday[shard * this.nodeCount + node] === 1
+  }
+
   /** The number of data copies that the move adds to the plan: -1 cancels one, and 0 redirects a planned one. */
   private moveCost(shard: number, from: number, to: number): number {
-    const row = shard * this.nodeCount
-    return (this.heldToday[row + from]! === 1 ? 1 : 0) - (this.heldToday[row + to]! === 1 ? 1 : 0)
+    return Number(this.hasData(shard, from)) - Number(this.hasData(shard, to))
   }
 
   /** The change in the shard's number of zones: 1, 0 or -1. */
-  private zoneGain(shard: number, from: number, to: number): number {
+  zoneGain(shard: number, from: number, to: number): number {
     const leaves = this.zoneOf[from]!
     const enters = this.zoneOf[to]!
     if (leaves === enters) return 0
@@ -425,7 +513,7 @@ export class ReplicaTable {
     return ranks[node]!
   }
 
-  private move(shard: number, from: number, to: number): void {
+  move(shard: number, from: number, to: number): void {
     this.moveCount++
     this.remove(shard, from)
     this.add(shard, to)
@@ -437,6 +525,8 @@ export class ReplicaTable {
     this.holds[at] = 1
     this.zoneUse[shard * this.zoneCount + this.zoneOf[node]!]! += 1
     this.load[node]! += 1
+    this.shardsByNode[node]!.add(shard)
+    if (this.loads !== null) this.loads.bytes[node]! += this.loads.shardBytes[shard]!
     this.replicas[shard]!.push(node)
   }
 
@@ -446,6 +536,8 @@ export class ReplicaTable {
     this.holds[at] = 0
     this.zoneUse[shard * this.zoneCount + this.zoneOf[node]!]! -= 1
     this.load[node]! -= 1
+    this.shardsByNode[node]!.delete(shard)
+    if (this.loads !== null) this.loads.bytes[node]! -= this.loads.shardBytes[shard]!
     const nodes = this.replicas[shard]!
     nodes.splice(nodes.indexOf(node), 1)
   }

@@ -2,6 +2,7 @@
  * The zone rule: with three or more named zones, no zone holds a majority of a group's voters, so that the group survives
  * the loss of any one zone. Nodes without a zone count as one more zone.
  */
+import type { ZoneLimits } from './bounds.ts'
 
 /** With fewer zones, one of them always holds a majority. */
 const zonesMin = 3
@@ -17,6 +18,19 @@ export function votersPerZoneMax(zones: readonly string[], voterCount: number): 
   const max = Math.floor(voterCount / 2)
   const capacity = [...sizes.values()].reduce((sum, size) => sum + Math.min(size, max), 0)
   return capacity >= voterCount ? max : null
+}
+
+/** The replicas that the rule allows a zone to hold, or null if it does not apply. Learners are exempt. */
+export function zoneLimitsFor(
+  zones: readonly string[],
+  shardCount: number,
+  replicas: number,
+  voterCount: number,
+): ZoneLimits | null {
+  const max = votersPerZoneMax(zones, voterCount)
+  return max === null
+    ? null
+    : { zones, perZoneMax: shardCount * max, spare: shardCount * (replicas - voterCount) }
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Members, placements and their loads, for the tests in this folder. */
 import xxhash from 'xxhash-wasm'
+import type { Prng } from '../../src/lib/prng.ts'
 import type { PlacementMember, ShardPlacement } from '../../src/ring/placement.ts'
 import type { Hash64 } from '../../src/ring/ring.ts'
 
@@ -28,4 +29,15 @@ export function difference(before: readonly ShardPlacement[], after: readonly Sh
   const missing = (from: readonly ShardPlacement[], of: readonly ShardPlacement[]) =>
     of.flatMap(({ replicas }, shard) => replicas.filter(node => !from[shard]?.replicas.includes(node)))
   return { added: missing(before, after), removed: missing(after, before) }
+}
+
+/** Shard sizes in random order. The k-th largest has `largestBytes / k^exponent`. */
+export function zipfianBytes(
+  random: Prng,
+  count: number,
+  exponent: number,
+  largestBytes = 2 ** 30,
+): number[] {
+  const sizes = Array.from({ length: count }, (_, rank) => Math.round(largestBytes / (rank + 1) ** exponent))
+  return Array.from({ length: count }, () => sizes.splice(random.below(sizes.length), 1)[0]!)
 }
