@@ -68,7 +68,7 @@ export class Checkpointer {
     if (this.memtablesBytesMax !== Number.POSITIVE_INFINITY) this.countBytes(isHeartbeat, dirty)
     const nowMs = this.options.clock.now()
     if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
-    const isWanted = (replica: Replica) => replica.markedAt !== null || this.isDue(replica, nowMs)
+    const isWanted = (replica: Replica) => replica.marks.pausedAt !== null || this.isDue(replica, nowMs)
     // Checkpoints start at half of the limit, so that applying rarely has to wait for them.
     const isCrowded = this.exceeds(0.5)
     if (!isHeartbeat && !this.hasEnded && !isCrowded && !dirty.some(isWanted)) return
@@ -141,7 +141,7 @@ export class Checkpointer {
   /** In priority order: a pending VERIFY, corrupt entries, a full journal, then any replica that is due. */
   private candidate(): Replica | null {
     for (const replica of this.replicas.all())
-      if (replica.markedAt !== null && replica.rules.checkpoint === 'go') return replica
+      if (replica.marks.pausedAt !== null && replica.rules.checkpoint === 'go') return replica
     const broken = this.withBrokenEntries()
     if (broken !== null) return broken
     const holding = this.compactor.relieve().find(replica => this.isBehind(replica))
@@ -245,14 +245,14 @@ export class Checkpointer {
     try {
       // The rows are frozen when the call returns, so applying can continue.
       const durable = replica.state.checkpoint(meta)
-      replica.startMark()
+      replica.marks.frozen()
       this.loop.touch(replica)
       await durable
     } catch (error) {
       if (!isError(error, 'NO_SPACE')) onFatal(error as Error)
       else
         this.loop.complete(() => {
-          replica.abandonMark()
+          replica.marks.written(null)
           this.isRunning = false
           if (this.nextMs === 0) log.error('checkpoint failed: the disk is full', { error: error.message })
           this.nextMs = clock.now() + noSpaceRetryMs
@@ -263,7 +263,7 @@ export class Checkpointer {
       this.isRunning = false
       this.hasEnded = true
       this.nextMs = 0
-      replica.endMark()
+      replica.marks.written(replica.state.checkpointDigest)
       this.count++
       const ms = clock.now() - started
       this.durations.observe('', ms)

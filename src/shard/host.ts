@@ -350,7 +350,7 @@ export class Host implements Loop {
   /** The longest time that a row has been waiting for a sweep, in the shards that this node leads. */
   sweepBacklogMs(): number {
     let longestMs = 0
-    for (const replica of this.all()) longestMs = Math.max(longestMs, replica.sweepBacklogMs() ?? 0)
+    for (const replica of this.all()) longestMs = Math.max(longestMs, replica.sweeps.backlogMs() ?? 0)
     return longestMs
   }
 

@@ -1,13 +1,7 @@
 import type { Command, CommandTable, Reply } from '../commands/command.ts'
 import { followsChunks } from '../commands/effects/entry.ts'
 import { encodeImageEntry, hasLoaded } from '../commands/machine/image-entry.ts'
-import {
-  type Applied,
-  clockEnvelope,
-  StateMachine,
-  sweepEnvelope,
-  verifyEnvelope,
-} from '../commands/machine/machine.ts'
+import { type Applied, clockEnvelope, StateMachine, verifyEnvelope } from '../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { MovementRing } from '../keyspace/geo/movements.ts'
 import type { Image, ImageLoad } from '../keyspace/rows/image.ts'
@@ -41,14 +35,15 @@ import {
   nodesOf,
 } from './configuration.ts'
 import type { LongRunner } from './long-runner.ts'
+import { Marks } from './marks.ts'
 import { type Event, hasBatch, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
-import type { CheckpointMeta, Journal, ReplicaState, RowsDigest } from './ports.ts'
+import type { CheckpointMeta, Journal, ReplicaState } from './ports.ts'
 import type { Prefetcher } from './prefetcher.ts'
 import { type Read, reject, type Settled, type UncommittedBudget, type Write } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 import { Reads } from './reads.ts'
 import { type StaleRead, StaleReads } from './stale-reads.ts'
-import { SweepDebt } from './sweep-debt.ts'
+import { Sweeps } from './sweeps.ts'
 import { Writes } from './writes.ts'
 
 /**
@@ -56,7 +51,8 @@ import { Writes } from './writes.ts'
  *
  * A replica does no I/O and never blocks. The host loop steps messages into it, takes its Ready, and reports what has
  * become durable. phases.ts decides what it may do next. Writes are in writes.ts, linearizable reads in reads.ts, and the
- * others in stale-reads.ts. Every request is settled exactly once.
+ * others in stale-reads.ts. sweeps.ts proposes sweeps, and marks.ts tracks VERIFY entries.
+ * Every request is settled exactly once.
  */
 export interface ReplicaOptions {
   readonly id: number
@@ -137,6 +133,8 @@ export class Replica {
   readonly movements = new MovementRing()
   readonly reads: Reads
   readonly writes: Writes
+  readonly sweeps: Sweeps
+  readonly marks = new Marks()
   raft: RawNode
   configuration: Configuration
   appliedIndex: number
@@ -152,14 +150,10 @@ export class Replica {
   rules: Rules = rules.open
   /** The leader's log contradicts entries that are committed here. The rows may be the only copy of acknowledged writes. */
   isDiverged = false
-  /** The index of a just-applied VERIFY entry. Applying pauses until a checkpoint has frozen the rows there. */
-  markedAt: number | null = null
   /** A caller is waiting for a checkpoint that covers this index. */
   checkpointWantedAt = 0
   /** The index of a checkpoint that will be copied. No newer checkpoint replaces it while memory allows. */
   copiedAt: number | null = null
-  /** The digest from the last VERIFY checkpoint. */
-  verified: { readonly index: number; readonly digest: RowsDigest } | null = null
   /** `unwrittenBytes` as the checkpointer last saw it. */
   countedBytes = 0
   /** Owned by dirty-replicas.ts. */
@@ -175,10 +169,6 @@ export class Replica {
   private readonly options: ReplicaOptions
   private readonly machine: StateMachine
   private readonly staleReads: StaleReads
-  private readonly sweepDebt: SweepDebt
-  private sweepEntryIndex: number | null = null
-  /** The result of the last sweep that this replica proposed and applied. */
-  lastSweep = { rows: 0, elapsedMs: 0 }
   /** The last `applyCommitted` stopped in front of a background entry. */
   isAtBackground = false
   private readonly applyQueue: Committed[] = []
@@ -186,7 +176,6 @@ export class Replica {
   private busyUntilMs = Number.NEGATIVE_INFINITY
   /** Total size of the entries queued since the apply queue was last empty. */
   gatheredBytes = 0
-  private marking: number | null = null
   /** Term and vote as they were last handed to the journal. */
   private written: { readonly term: number; readonly vote: number }
   /** Set when the replica is closed. New requests are rejected with this error. */
@@ -206,7 +195,6 @@ export class Replica {
     this.appliedTerm = options.applied.term
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
-    this.sweepDebt = new SweepDebt(this.machine)
     const { table, random, isNearlyFull, clock, log, longRunner, prefetcher } = options
     this.writes = new Writes(this, {
       table,
@@ -235,6 +223,7 @@ export class Replica {
       { prefetcher, touch: () => options.touch(this) },
       { entries: () => this.queuedEntries(), isRehearsed: index => this.writes.isRehearsed(index) },
     )
+    this.sweeps = new Sweeps(this, this.machine, this.writes, options.level)
     const storage = new RaftStorage(
       options.journal,
       options.id,
@@ -446,24 +435,8 @@ export class Replica {
    * Proposed bytes are subtracted from `budget`, the node's remaining budget for uncommitted data.
    */
   proposeQueued(budget: UncommittedBudget): void {
-    if (this.hasQueuedWrites && this.sweepDebt.isOwed && this.rules.upkeep === 'go')
-      this.proposeOwedSweeps(budget)
+    if (this.hasQueuedWrites) this.sweeps.proposeOwed(budget)
     this.writes.propose(budget)
-  }
-
-  private proposeOwedSweeps(budget: UncommittedBudget): void {
-    this.withSweepTime(stampMs =>
-      this.sweepDebt.pay(stampMs, rows => {
-        const bytesBefore = this.raft.uncommittedBytes
-        if (
-          budget.bytesLeft <= 0 ||
-          this.writes.proposeOwn(sweepEnvelope(stampMs, rows, this.options.level())) === null
-        )
-          return false
-        budget.bytesLeft -= this.raft.uncommittedBytes - bytesBefore
-        return true
-      }),
-    )
   }
 
   clockUnknown(): RoundhouseError {
@@ -494,36 +467,6 @@ export class Replica {
     // With an index that is already applied, the reads try again in the next turn.
     if (upkeep === 'wait') return this.appliedIndex
     return upkeep === 'go' ? this.writes.proposeOwn(clockEnvelope(stampMs)) : null
-  }
-
-  /** A sweep that this replica proposed is in flight. */
-  get isSweeping(): boolean {
-    return this.sweepEntryIndex !== null
-  }
-
-  /** Proposes a sweep of up to `rows` rows if this replica leads and something is due. Returns whether it did. */
-  proposeSweep(rows: number): boolean {
-    if (this.isSweeping || this.rules.upkeep !== 'go' || this.sweepBacklogMs() === null) return false
-    this.lastSweep = { rows: 0, elapsedMs: 0 }
-    this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(this.stampMs()!, rows, this.options.level()))
-    return this.isSweeping
-  }
-
-  /** How long the oldest row has been waiting for a sweep. Null if none is due, or if this replica does not lead. */
-  sweepBacklogMs(): number | null {
-    return this.withSweepTime(stampMs => this.sweepDebt.backlogMs(stampMs))
-  }
-
-  /** Runs `work`, which reads the rows that are due, if this replica leads and knows the time. */
-  private withSweepTime<Result>(work: (stampMs: number) => Result): Result | null {
-    const stampMs = this.isLeader && this.rules.upkeep !== 'reject' ? this.stampMs() : null
-    try {
-      return stampMs === null ? null : work(stampMs)
-    } catch (error) {
-      if (!isError(error, 'CORRUPT')) throw error
-      this.halt(error.message)
-      return null
-    }
   }
 
   sessionUsage(level: number): SessionUsage {
@@ -565,27 +508,6 @@ export class Replica {
     this.machine.awaitedLoad = null
     // A follower must not wait for further entries.
     this.gatheredBytes = gatheredBytesMax
-  }
-
-  /** A checkpoint has frozen the rows at the mark, so applying resumes. `verified` is set once it is durable. */
-  startMark(): void {
-    this.marking = this.markedAt
-    this.markedAt = null
-  }
-
-  endMark(): void {
-    const digest = this.state.checkpointDigest
-    if (this.marking !== null && digest !== null) this.verified = { index: this.marking, digest }
-    this.marking = null
-  }
-
-  /** The checkpoint ran out of space. The frozen rows are gone, so another VERIFY is needed. */
-  abandonMark(): void {
-    this.marking = null
-  }
-
-  isMarking(index: number): boolean {
-    return this.markedAt === index || this.marking === index
   }
 
   /** Whether `hardState` changes the term or the vote since the last write. */
@@ -655,7 +577,7 @@ export class Replica {
     // A backlog of large writes would otherwise end every turn within one, and so hold up all reads and checkpoints.
     const wasPartial = this.isPartial
     let increments = 0
-    if (this.markedAt !== null || this.machine.awaitedLoad !== null) return true
+    if (this.marks.pausedAt !== null || this.machine.awaitedLoad !== null) return true
     for (let committed = this.applyQueue[0]; committed !== undefined; committed = this.applyQueue[0]) {
       while (committed.next < committed.entries.length) {
         if (this.appliedIndex > firstIndex && (wasPartial || this.options.clock.now() > untilMs)) return false
@@ -674,7 +596,7 @@ export class Replica {
           continue
         }
         committed.next++
-        if (this.halted !== null || this.markedAt !== null) return true
+        if (this.halted !== null || this.marks.pausedAt !== null) return true
       }
       this.applyQueue.shift()
       for (const response of committed.responses) this.raft.step(response)
@@ -685,11 +607,11 @@ export class Replica {
   }
 
   private applyBackground(entry: Entry, budget: BackgroundBudget): void {
-    const isOwnSweep = entry.index === this.sweepEntryIndex
+    const isOwnSweep = entry.index === this.sweeps.inFlightAt
     const elapsedMs = budget.spend(() => this.applyEntry(entry))
-    if (isOwnSweep) this.lastSweep.elapsedMs = elapsedMs
+    if (isOwnSweep) this.sweeps.last.elapsedMs = elapsedMs
     // The backlog may be gone now. The next write could start a new one, which must not inherit its age.
-    this.sweepBacklogMs()
+    this.sweeps.backlogMs()
   }
 
   private applyEntry(entry: Entry): void {
@@ -719,14 +641,9 @@ export class Replica {
     this.appliedTerm = entry.term
     this.appliedBytes += entry.data.length
     if (results.length > 1) this.sharingWrites += results.length - 1
-    if (this.machine.marked === entry.index) this.markedAt = entry.index
+    if (this.machine.marked === entry.index) this.marks.pausedAt = entry.index
     this.staleReads.applied(this.appliedIndex)
-    if (this.sweepEntryIndex !== null && entry.index >= this.sweepEntryIndex) {
-      const applied = results[0]
-      const reply = applied?.kind === 'replies' ? applied.replies[0] : undefined
-      this.lastSweep.rows = reply?.kind === 'count' ? Number(reply.count) : 0
-      this.sweepEntryIndex = null
-    }
+    this.sweeps.applied(entry.index, results)
     if (isNewTerm) this.writes.rejectOvertaken(entry)
     this.writes.applied(entry, results)
   }
@@ -757,9 +674,7 @@ export class Replica {
   noticeLeadership(): boolean {
     if (!this.isRoleNew) return false
     this.wasLeader = this.isLeader
-    // A sweep that was proposed in an earlier term may have been lost.
-    this.sweepEntryIndex = null
-    this.sweepDebt.reset()
+    this.sweeps.reset()
     if (!this.isLeader) {
       this.writes.rejectQueued(this.notLeader())
       this.reads.failAll()
@@ -794,8 +709,7 @@ export class Replica {
     const meta = this.state.checkpointed
     assert(meta !== null, 'a snapshot was installed and left no checkpoint')
     this.advance({ kind: 'installCompleted' })
-    this.markedAt = null
-    this.marking = null
+    this.marks.clear()
     this.machine.reload()
     this.configuration = decodeConfiguration(meta.configuration)
     this.appliedIndex = meta.index

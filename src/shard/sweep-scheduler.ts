@@ -81,7 +81,7 @@ export class SweepScheduler {
       if (this.mustRest(nowMs)) return
       if (inFlightMs > 0 && (isBehind || inFlightMs + plan.estimateMs > inFlightMsMax)) return
       this.ready.delete(replica)
-      if (!replica.proposeSweep(plan.rows)) continue
+      if (!replica.sweeps.propose(plan.rows)) continue
       this.inFlight.set(replica, { ...plan, proposedMs: nowMs })
       this.loop.dirty.add(replica)
       inFlightMs += plan.estimateMs
@@ -115,10 +115,10 @@ export class SweepScheduler {
   collect(): void {
     if (this.inFlight.size === 0) return
     for (const [replica, plan] of this.inFlight) {
-      if (replica.isLeader && replica.isSweeping) continue
+      if (replica.isLeader && replica.sweeps.inFlightAt !== null) continue
       this.inFlight.delete(replica)
       if (!replica.isLeader) continue
-      const { rows: swept, elapsedMs } = replica.lastSweep
+      const { rows: swept, elapsedMs } = replica.sweeps.last
       this.charge(replica, elapsedMs - plan.estimateMs)
       const msPerRow = elapsedMs / Math.max(1, swept)
       const fitting = msPerRow > 0 ? Math.floor(targetMs / msPerRow) : limits.sweepRowsMax

@@ -79,8 +79,8 @@ const probes: readonly (readonly [name: string, column: keyof Rules, probe: (sce
     'a sweep',
     'upkeep',
     ({ replica }) => {
-      Object.assign(replica, { sweepBacklogMs: () => (replica.isLeader ? 1 : null) })
-      return replica.proposeSweep(1) ? 'go' : waitOrReject(replica)
+      Object.assign(replica.sweeps, { backlogMs: () => (replica.isLeader ? 1 : null) })
+      return replica.sweeps.propose(1) ? 'go' : waitOrReject(replica)
     },
   ],
   [

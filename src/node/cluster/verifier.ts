@@ -80,8 +80,9 @@ export class Verifier {
     const replica = this.options.host.replica(id)
     if (replica === undefined || replica.group !== group) return { state: 'unknown' }
     if (replica.halted !== null) return { state: 'quarantined' }
-    if (replica.verified?.index === index) return { state: 'given', digest: replica.verified.digest }
-    if (replica.appliedIndex < index || replica.isMarking(index)) return { state: 'waiting' }
+    if (replica.marks.verified?.index === index)
+      return { state: 'given', digest: replica.marks.verified.digest }
+    if (replica.appliedIndex < index || replica.marks.isPending(index)) return { state: 'waiting' }
     return { state: 'passed' }
   }
 
@@ -149,7 +150,7 @@ export class Verifier {
   halt({ group, replica: id, index }: DigestRequest): void {
     const replica = this.options.host.replica(id)
     // Act only on a digest that this node reported for exactly that entry.
-    if (replica === undefined || replica.group !== group || replica.verified?.index !== index) return
+    if (replica === undefined || replica.group !== group || replica.marks.verified?.index !== index) return
     replica.halt(`its rows differ from those of the other replicas at entry ${index}`)
     this.options.host.touch(replica)
   }

@@ -92,7 +92,7 @@ describe('scripts that are retried while the feature level rises to 5', () => {
 
     const leader = machines.find(({ node }) => node!.host.group(0)!.isLeader)!
     const index = leader.node!.host.group(0)!.proposeVerify()
-    const digests = () => machines.map(({ node }) => node!.host.group(0)!.verified)
+    const digests = () => machines.map(({ node }) => node!.host.group(0)!.marks.verified)
     assert.ok(await world.run(world.nowMs + 10_000, () => digests().every(each => each?.index === index)))
     assert.deepEqual(digests(), Array(3).fill(digests()[0]))
     assert.deepEqual([...cluster.invariants!.violations, ...cluster.violations], [])

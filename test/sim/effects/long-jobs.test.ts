@@ -66,7 +66,7 @@ describe('a long script', () => {
       await pass(200)
       const index = replica.proposeVerify()
       leader.node!.host.touch(replica)
-      assert.ok(await world.run(world.nowMs + 1_000, () => replica.verified?.index === index))
+      assert.ok(await world.run(world.nowMs + 1_000, () => replica.marks.verified?.index === index))
     }
     assert.deepEqual([sent.text, runs.count], ['1', 1])
   })

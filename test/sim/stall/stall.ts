@@ -100,7 +100,7 @@ class Stall {
     const { proposeQueued } = leader
     const afterMs = this.cluster.world.nowMs + stallMs.min
     leader.proposeQueued = budget => {
-      if (this.cluster.world.nowMs >= afterMs && leader.proposeSweep(sweepRows))
+      if (this.cluster.world.nowMs >= afterMs && leader.sweeps.propose(sweepRows))
         leader.proposeQueued = proposeQueued
       proposeQueued.call(leader, budget)
     }
