@@ -336,6 +336,10 @@ const definitions = {
     'precondition',
     f => `node ${f.node} cannot leave: ${f.why}`,
   ),
+  PLACEMENT_REJECTED: define<{ what: string; why: string }>(
+    'precondition',
+    f => `cannot ${f.what}: ${f.why}`,
+  ),
   UNAUTHENTICATED: define<{ why: string }>(
     'unauthenticated',
     f => `NOAUTH Authentication required: ${f.why}`,

@@ -11,7 +11,7 @@ export function expectedReplicas(nodes: number, factor = replicationFactorDefaul
 
 /** Returns null if the `running` nodes have joined and every shard has its replicas and a leader among them. */
 export function notReadyReason(
-  { nodes, shards, meta }: StatusResponse,
+  { nodes, shards, meta, replicationFactor }: StatusResponse,
   running: readonly string[],
 ): string | null {
   const absent = running.find(id => !nodes.some(({ nodeId, state }) => nodeId === id && state === 'alive'))
@@ -21,7 +21,7 @@ export function notReadyReason(
     ({ leader }) => !running.includes(leader),
   )
   if (leaderless !== undefined) return `shard ${leaderless.shardId} has no leader`
-  const { replicas, voters } = expectedReplicas(nodes.length)
+  const { replicas, voters } = expectedReplicas(nodes.length, replicationFactor)
   const short = shards.find(each => each.voters.length < voters || replicaCount(each) < replicas)
   return short === undefined ? null : describe(short)
 }
@@ -30,7 +30,7 @@ export function notReadyReason(
 export function unsettledReason(status: StatusResponse, running: readonly string[]): string | null {
   const reason = notReadyReason(status, running)
   if (reason !== null) return reason
-  const { replicas, voters } = expectedReplicas(status.nodes.length)
+  const { replicas, voters } = expectedReplicas(status.nodes.length, status.replicationFactor)
   const moving = status.shards.find(each => each.voters.length > voters || replicaCount(each) > replicas)
   if (moving !== undefined) return describe(moving)
   const lag = status.lagging.find(({ nodeId }) => running.includes(nodeId))

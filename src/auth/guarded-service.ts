@@ -181,6 +181,29 @@ export function guardedService(service: Service, guard: Guard): Service {
       authorize('read', 'cluster')
       return service.rebalance(action)
     },
+    placement: {
+      async catchUp() {
+        authorize('read', 'cluster')
+        return service.placement.catchUp()
+      },
+      async preview(change) {
+        authorize('read', 'cluster')
+        return service.placement.preview(change)
+      },
+      setFactor: request =>
+        administer(`replication-factor ${request.factor}`, 'cluster', () =>
+          service.placement.setFactor(request),
+        ),
+      move(request) {
+        const { shard, role, from, to } = request
+        const description = `move ${role} of shard ${shard}${from === null ? '' : ` from ${from}`} to ${to}`
+        return administer(description, 'cluster', () => service.placement.move(request))
+      },
+      unpin: shard =>
+        administer(shard === null ? 'unpin all shards' : `unpin shard ${shard}`, 'cluster', () =>
+          service.placement.unpin(shard),
+        ),
+    },
     metrics: {
       async of(...args) {
         authorize('read', 'cluster')

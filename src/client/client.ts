@@ -5,6 +5,7 @@
 
 import { keysAmong, type ResultKind } from '../api/command-facts.ts'
 import { databaseCount } from '../api/databases.ts'
+import { Placement } from './cluster/placement.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
@@ -365,6 +366,12 @@ class Base<Data> extends PubSubMethods<Data> {
           decode: this.settings.decode,
         }),
     )
+  }
+
+  /** Plans rebalancing, changes the replication factor, and moves replicas and leaders. */
+  get placement(): Placement {
+    const { timeoutMs, signal } = this.settings
+    return new Placement(this.engine, { timeoutMs, signal })
   }
 
   /** Creates, lists, describes, changes, truncates and deletes streams. */

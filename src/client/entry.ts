@@ -13,6 +13,14 @@ export {
   connect,
   type Reply,
 } from './client.ts'
+export type {
+  FactorOptions,
+  MoveOptions,
+  Placement,
+  PlacementInfo,
+  PlanOptions,
+  RebalancePlan,
+} from './cluster/placement.ts'
 export type { Limit } from './commands/arguments.ts'
 export type { AtomicAppend, AtomicCommand, AtomicResult } from './commands/atomic.ts'
 export type { CompareAndSetOptions } from './commands/compare-and-set.ts'

@@ -9,7 +9,7 @@ import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './ev
 import { eventLogLevel } from './event-log/rows.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
 import { fenceCommands } from './fences.ts'
-import type { FenceCatalog } from './metadata.ts'
+import type { FenceCatalog, PinRecord } from './metadata.ts'
 import {
   type ClusterMetadata,
   type ClusterSettings,
@@ -21,6 +21,7 @@ import {
   type ShardRecord,
   storeExpected,
 } from './metadata.ts'
+import { dropPinsOf, placementCommands } from './placement.ts'
 import { newProducerId } from './producer-ids.ts'
 import {
   type ClusterRow,
@@ -37,6 +38,7 @@ import {
   loadNodes,
   nodesKey,
   optional,
+  pinsKey,
   type Shape,
   shardKey,
   store,
@@ -189,7 +191,7 @@ const bootstrap = define<BootstrapRequest>('META.FOUND', bootstrapShape, (keyspa
 /** Registers a node or updates its addresses. A repeated request from the same store gets the same replica ID. */
 const join = define<JoinRequest>('META.JOIN', joiner, (keyspace, { expected, ...request }) => {
   const cluster = loadCluster(keyspace)
-  const differences = differencesOf(expected ?? {}, cluster.settings)
+  const differences = differencesOf(expected ?? {}, cluster)
   if (differences !== null) throw new RoundhouseError('SETTINGS_DIFFER', { differences })
   const level = cluster.level ?? 1
   const supported = levelOfNode(request)
@@ -232,6 +234,7 @@ const setState = define<{ nodeId: string; state: MembershipState }>(
     if (order.indexOf(state) <= order.indexOf(known.state)) return json(known)
     storeNode(keyspace, { ...known, state })
     appendEvent(keyspace, membershipEvent(known, state))
+    if (state !== 'member') dropPinsOf(keyspace, nodeId)
     storeCluster(keyspace, cluster)
     return json({ ...known, state })
   },
@@ -424,6 +427,7 @@ export const metaCommands: CommandTable = new Map(
   [
     ...[bootstrap, join, setState, open, close, report, unfit, replace, pause, raiseLevel],
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read],
+    ...placementCommands,
   ].map(command => [command.name, command]),
 )
 
@@ -446,6 +450,7 @@ export class MetadataReader {
       if (row !== undefined) shards.set(group, this.cached<ShardRecord>(`shard ${group}`, row))
     }
     const fenceRow = get(fencesKey)
+    const pinRow = get(pinsKey)
     const level = cluster.level ?? 1
     this.last = {
       ...cluster,
@@ -454,6 +459,7 @@ export class MetadataReader {
       nodes,
       shards,
       streams: this.catalog.read(get),
+      ...(pinRow && { pins: this.cached<PinRecord[]>('pins', pinRow) }),
       ...(fenceRow && { fences: this.cached<FenceCatalog>('fences', fenceRow) }),
     }
     return this.last

@@ -1,3 +1,4 @@
+import type { PinRole } from '../api/placement.ts'
 import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
 import type { Member } from '../shard/configuration.ts'
@@ -22,13 +23,21 @@ const settingNames: Readonly<Record<keyof ClusterSettings, string>> = {
   vNodeCount: 'v_node_count',
 }
 
-/** Describes every explicit setting of a node that differs from the cluster's. Returns null if there is none. */
-export function differencesOf(expected: Partial<ClusterSettings>, actual: ClusterSettings): string | null {
+/**
+ * Describes every explicit setting of a node that conflicts with the cluster's. Returns null if there is none. Once an operator
+ * has changed the replication factor, a node's own value does not conflict: it must still restart with the settings that it had.
+ */
+export function differencesOf(
+  expected: Partial<ClusterSettings>,
+  { settings: actual, hasFactorChanged }: Pick<ClusterMetadata, 'settings' | 'hasFactorChanged'>,
+): string | null {
   const found: string[] = []
   for (const [name, text] of Object.entries(settingNames) as [keyof ClusterSettings, string][]) {
     const value = expected[name]
     if (value === undefined || value === actual[name]) continue
-    found.push(`${text} is ${value} here and ${actual[name]} in the cluster`)
+    if (name === 'replicationFactor' && hasFactorChanged) continue
+    const hint = name === 'replicationFactor' ? ' ("roundhouse replication-factor" changes it)' : ''
+    found.push(`${text} is ${value} here and ${actual[name]} in the cluster${hint}`)
   }
   return found.length === 0 ? null : found.join('; ')
 }
@@ -101,6 +110,10 @@ export interface ShardRecord {
 export interface ClusterMetadata {
   readonly clusterId: string
   readonly settings: ClusterSettings
+  /** Present once an operator has changed the replication factor. */
+  readonly hasFactorChanged?: true
+  /** Ordered by shard. Absent if nothing was ever pinned. */
+  readonly pins?: readonly PinRecord[]
   /** Increases with every change. */
   readonly epoch: number
   readonly isPaused: boolean
@@ -123,6 +136,13 @@ export interface ClusterMetadata {
   readonly restore?: RestoreRecord
   /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
+}
+
+/** An operator's choice of a node for a replica or the leader of a shard (placement.ts). */
+export interface PinRecord {
+  readonly shard: number
+  readonly nodeId: string
+  readonly role: PinRole
 }
 
 /** An entry in the stream catalog (streams.ts). */

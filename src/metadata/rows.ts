@@ -8,13 +8,14 @@ import type { BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from '.
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
- * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `producer`, `shard:<group>` and those of
+ * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `producer`, `shard:<group>` and those of
  * stream-catalog.ts.
  */
 
 export interface ClusterRow {
   readonly clusterId: string
   readonly settings: ClusterSettings
+  readonly hasFactorChanged?: true
   readonly epoch: number
   readonly isPaused: boolean
   /** The cluster's feature level. The default is 1. */
@@ -33,6 +34,7 @@ export interface ClusterRow {
 export const clusterKey = fromUtf8('cluster')
 export const nodesKey = fromUtf8('nodes')
 export const fencesKey = fromUtf8('fences')
+export const pinsKey = fromUtf8('pins')
 export const shardKey = (group: number) => fromUtf8(`shard:${group}`)
 
 export function load<Row>(keyspace: Keyspace, key: Bytes): Row | undefined {

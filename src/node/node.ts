@@ -20,6 +20,7 @@ import { Heartbeats } from './cluster/heartbeats.ts'
 import { Membership } from './cluster/membership.ts'
 import { MetricsSampler } from './cluster/metrics.ts'
 import { NodeTable } from './cluster/node-table.ts'
+import { PlacementChanges } from './cluster/placement-changes.ts'
 import { ProcessGuard } from './cluster/process-guard.ts'
 import { Replication } from './cluster/replication.ts'
 import { ClusterView } from './cluster/status.ts'
@@ -105,6 +106,7 @@ export class Node implements Service, PeerService {
   readonly copies: ShardCopies
   readonly images: ImageInstalls
   readonly metrics: MetricsSampler
+  readonly placement: PlacementChanges
   readonly replication: Replication
   readonly scanCursors: ScanCursors
   readonly eventLog: EventLog
@@ -391,6 +393,14 @@ export class Node implements Service, PeerService {
       clockAheadMs: () => this.clusterClock.offMs(nodeId),
       stats: () => this.stats(),
     })
+    this.placement = new PlacementChanges({
+      ...context,
+      isLost: node => nodes.isLost(node),
+      isFull: node => nodes.isDiskFull(node),
+      movesMax: options.rebalanceMovesMax,
+      bytesPerSecondMax: options.rebalanceBytesPerSecond,
+      metrics: this.metrics,
+    })
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
     this.scanCursors = new ScanCursors({
       ...context,
@@ -471,8 +481,9 @@ export class Node implements Service, PeerService {
       await sleep(options.clock, 20)
       if (waited % 150 === 149 && controller.metadata === null) await membership.enterAgain()
     }
-    membership.rejectOtherSettings()
     membership.rejectOlderRelease()
+    await membership.rejectOtherSettings()
+    membership.reportOtherFactor()
     membership.reportHold()
     this.isReady = true
     this.eventLog.start()
@@ -539,7 +550,9 @@ export class Node implements Service, PeerService {
       if (nodeId === this.nodeId && storeId === this.options.storeId) this.left()
     }
     this.streams.registered(metadata)
-    if (this.isReady) void this.membership.announce()
+    if (!this.isReady) return
+    this.membership.reportOtherFactor()
+    void this.membership.announce()
   }
 
   // --- Snapshots between nodes --------------------------------------------------------------------------------------

@@ -22,6 +22,7 @@ import type {
   RowsDigest,
   SnapshotManifest,
 } from '../shard/ports.ts'
+import type { PinStatus, PlacementService } from './cluster/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
@@ -144,6 +145,7 @@ export interface Service {
   /** Compares the replicas of a data shard or of the meta shard. */
   verify(shard: number): Promise<VerifyResult>
   rebalance(action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus>
+  readonly placement: PlacementService
   readonly metrics: MetricsService
   /** Shard copies for backups (backup/shard-copies.ts). */
   readonly copies: CopyService
@@ -304,6 +306,8 @@ export interface ClusterStatus {
   /** The replicas that are not in sync, by shard. */
   readonly lagging: readonly ReplicaLag[]
   readonly rebalance: RebalanceStatus
+  /** Ordered by shard. Absent: none. */
+  readonly pins?: readonly PinStatus[]
   /** Client calls are rejected until the restore completes. */
   readonly isRestoring: boolean
   /** Scheduled backups, latest first. */

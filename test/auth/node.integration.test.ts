@@ -129,6 +129,12 @@ describe('a real node with users and rules', () => {
 
   it('records who did what in the audit stream, which clients cannot write to', async () => {
     await assert.rejects(as('ops').produce('audit', 'a lie'), isDenied)
+    const { placement } = as('alice')
+    await assert.rejects(placement.plan(), isDenied)
+    await assert.rejects(placement.setReplicationFactor(1, { allowLowering: true }), isDenied)
+    await assert.rejects(placement.moveLeader(0, 'node1'), isDenied)
+    await assert.rejects(placement.unpin('all'), isDenied)
+    await as('ops').placement.moveLeader(0, 'node1')
     const found: Record<string, string>[] = []
     const has = (event: string, caller: string, description: RegExp) =>
       found.some(each => each.event === event && each.who === caller && description.test(each.what!))
@@ -137,6 +143,7 @@ describe('a real node with users and rules', () => {
       has('refusal', 'alice', /may not produce stream:orders/) &&
       has('refusal', 'ops', /may not produce stream:audit/) &&
       has('administration', 'ops', /^create stream orders$/) &&
+      has('administration', 'ops', /^move leader of shard 0 to node1$/) &&
       cluster.nodes.every(({ id }) => has('rules', id, /^reloaded/))
     for await (const { value } of as('auditor').consume('audit', { from: 'earliest', follow: true })) {
       found.push(JSON.parse(value) as Record<string, string>)

@@ -156,6 +156,7 @@ export function statusOf(
     clusterId: 'c1',
     epoch: 5n,
     restoring: false,
+    pins: [],
     lagging: [],
     backups: [],
     nodes: Object.entries(nodes).map(([nodeId, address], index) => ({

@@ -63,6 +63,8 @@ const descriptions: Record<ErrorCode, string> = {
   OVERFLOW: 'The increment or decrement would overflow.',
   OVERLOADED: 'A limit on concurrent work was reached.',
   PORT_IN_USE: 'Another process is listening on the address.',
+  PLACEMENT_REJECTED:
+    'The shard cannot be moved there, or the replication factor cannot be changed. The message says why.',
   QUARANTINED: 'The replica on this node is corrupt and out of service.',
   RELEASE_TOO_OLD: 'The release of the node does not support the feature level of the cluster.',
   REPLACE_REFUSED: 'The node cannot be replaced.',

@@ -15,6 +15,7 @@ import { forkLogs, stallFollower } from './fork.ts'
 import { runImages } from './images.ts'
 import { largeWriteLimits, shortRunSteps } from './large-writes.ts'
 import { partitionLeader } from './partitioned-leader.ts'
+import { PlacementOperator } from './placement-changes.ts'
 import { probeReads } from './probes.ts'
 import { rareStateNames, runRareState } from './rare-states.ts'
 import { nextRelease } from './releases.ts'
@@ -28,8 +29,10 @@ import {
   drawSwarm,
   type Fault,
   type FaultKind,
+  isPlacementSeed,
   isTransactionSeed,
   type Swarm,
+  withPlacementChanges,
   withTransactions,
 } from './swarm.ts'
 import { CoordinatorFaults } from './transactions/coordinators.ts'
@@ -132,7 +135,9 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   const { seed, logs } = options
   const random = new Prng(seed)
   const drawn = drawSwarm(random, { chaosMs: options.chaosMs ?? null, only: options.only ?? null })
-  const swarm = isTransactionSeed(seed) ? withTransactions(drawn, random) : drawn
+  let swarm = drawn
+  if (isTransactionSeed(seed)) swarm = withTransactions(drawn, random)
+  if (isPlacementSeed(seed)) swarm = withPlacementChanges(drawn, random, options.only ?? null)
   const retained = options.faults
   const faults =
     retained === undefined ? swarm.faults : swarm.faults.filter(fault => retained.includes(fault.id))
@@ -273,6 +278,8 @@ async function run(
   }
   injector.onStranded = (machine, forMs) => workload?.readThrough(machine, forMs)
   injector.startOperation(faults)
+  const operator = isPlacementSeed(seed) ? new PlacementOperator(cluster, world.random.fork(), faults) : null
+  if (operator !== null) injector.expected = { replicationFactor: cluster.settings.replicationFactor }
   // The consequences of a violation are noise and may never end.
   const isBroken = () =>
     cluster.invariants!.violations.length + cluster.violations.length + workload!.violations.length > 0
@@ -292,6 +299,7 @@ async function run(
   }
   injector.end()
   coordinators?.end()
+  operator?.end()
   cluster.longRuns.end()
   const isHealthy = () => {
     const left = cluster.machines.filter(each => each.ended === 'left').length
@@ -319,6 +327,14 @@ async function run(
   // Events that were pending when the faults healed may still occur, so the cluster must stay settled.
   await settle('healing')
   if (isBroken()) return finish()
+  if (operator !== null && violations.length === 0) {
+    const wrong =
+      (await operator.check()) ?? ((await operator.undo()) ? null : 'the placement cannot be reset')
+    if (isBroken()) return finish()
+    if (wrong !== null) violations.push(wrong)
+    await settle('resetting the placement')
+    if (isBroken()) return finish()
+  }
   // A final scenario would hit damage that is still undetected, and so lose one more copy than a group can tolerate.
   const isWhole = !cluster.machines.some(machine => machine.isDamaged)
   if (swarm.isForked && isWhole && violations.length === 0) {

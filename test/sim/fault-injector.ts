@@ -6,7 +6,7 @@
 import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { metaGroup } from '../../src/metadata/metadata.ts'
+import { type ClusterSettings, metaGroup } from '../../src/metadata/metadata.ts'
 import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 import type { Node } from '../../src/node/node.ts'
 import type { Replica } from '../../src/shard/replica.ts'
@@ -214,6 +214,8 @@ export class FaultInjector {
 
   private older: SimMachine | null = null
 
+  /** The explicit settings of every process that starts. */
+  expected: Partial<ClusterSettings> | null = null
   /** Called when a process starts, so that it can be queried. */
   onStart: ((machine: SimMachine) => void) | null = null
   /** Called when a leader has been left with a minority for `forMs`. */
@@ -290,7 +292,7 @@ export class FaultInjector {
     // A process that hit a failing disk restarts after a power cycle.
     if (machine.ended !== null) machine.powerCycle()
     const seeds = this.cluster.machines.map(each => each.address)
-    const started = machine.start({ seeds })
+    const started = machine.start(this.expected === null ? { seeds } : { seeds, expected: this.expected })
     const { node } = machine
     this.onStart?.(machine)
     // A rejected process exits and the supervisor retries, unless the node was removed before it had finished joining.

@@ -821,7 +821,7 @@ export class SimCluster {
     const running = this.machines.filter(machine => machine.node !== null)
     const status = running[0]?.node?.status()
     if (status === undefined || status.shards.length === 0) return false
-    const voters = Math.min(this.settings.replicationFactor, members)
+    const voters = Math.min(status.replicationFactor!, members)
     const voterCount = voters - ((voters + 1) % 2)
     return (
       status.nodes.length === members &&

@@ -121,6 +121,9 @@ export const sometimes = {
   kafkaGroupStable: 'several members of a Kafka group completed a rebalance',
   kafkaMemberReplaced: 'a static Kafka member restarted without a rebalance',
   kafkaOffsetCommitted: 'a member of a Kafka group committed an offset',
+  factorRaised: 'the replication factor was raised under faults',
+  factorLowered: 'the replication factor was lowered under faults',
+  pinHeld: 'a replica or a leader ended on the node that it was pinned to',
   historyChecked: 'a history with unknown outcomes was found linearizable',
 } as const
 

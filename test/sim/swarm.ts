@@ -256,6 +256,20 @@ export function withTransactions(swarm: Swarm, random: Prng): Swarm {
   }
 }
 
+/** The seeds 13, 29, 45 and so on have an operator who changes the placement (placement-changes.ts). */
+export const isPlacementSeed = (seed: number) => seed % 16 === 13
+
+/** Adapts a run to changes of the placement, which need nodes without a replica, and faults that interrupt them. */
+export function withPlacementChanges(swarm: Swarm, random: Prng, only: SwarmOptions['only']): Swarm {
+  const added = only === null ? drawFaults(random, swarm.chaosMs, ['crash', 'partition', 'joint-faults']) : []
+  const before = swarm.faults.length
+  return {
+    ...swarm,
+    nodes: Math.max(swarm.nodes, random.next() < 0.7 ? 5 : 4),
+    faults: [...swarm.faults, ...added.map(fault => ({ ...fault, id: before + fault.id }))],
+  }
+}
+
 /** In half of the runs, some logs are stuck for a while, which must not affect a node. */
 function drawLogFaults(
   random: Prng,

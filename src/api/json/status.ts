@@ -2,6 +2,7 @@
 import type {
   Backup,
   NodeStatus,
+  Pin,
   RebalanceStatus,
   ReplicaLag,
   ShardStatus,
@@ -16,11 +17,13 @@ export function statusJson(status: StatusResponse): Record<string, unknown> {
     cluster_id: status.clusterId,
     epoch: Number(status.epoch),
     feature_level: status.featureLevel,
+    replication_factor: status.replicationFactor ?? null,
     nodes: status.nodes.map(nodeJson),
     shards: status.shards.map(shardJson),
     meta: status.meta === undefined ? null : shardJson(status.meta),
     lagging: status.lagging.map(lagJson),
     rebalance: status.rebalance === undefined ? null : rebalanceJson(status.rebalance),
+    pins: status.pins.map(pinJson),
     restoring: status.restoring,
     backups: status.backups.map(backupJson),
   }
@@ -63,6 +66,10 @@ export function shardJson(shard: ShardStatus): Record<string, unknown> {
       ? {}
       : { locked_keys: shard.lockedKeys, lock_primary_shard: shard.lockPrimaryShard }),
   }
+}
+
+export function pinJson(pin: Pin): Record<string, unknown> {
+  return snakeJson(pin)
 }
 
 export function lagJson(lag: ReplicaLag): Record<string, unknown> {

@@ -11,7 +11,8 @@ import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { isJson, printResult } from '../core/print.ts'
 import { detailOf, ProgressBar } from '../core/progress.ts'
-import { exitCodes, type Input, interrupted, type Shell, type Subcommand } from '../core/shell.ts'
+import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
+import { planOptions, showPlan } from './plan.ts'
 import { nodesTable, rebalanceText, verdictText } from './status-view.ts'
 import { nodeCountOf, pollMs } from './waiting.ts'
 
@@ -20,13 +21,13 @@ const settledMs = 4_000
 
 export const rebalanceSubcommand: Subcommand = {
   path: ['rebalance'],
-  summary: 'Show, watch, pause or resume rebalancing',
+  summary: 'Show, watch, plan, pause or resume rebalancing',
   positionals: [
     {
       name: 'action',
       kind: 'optional',
-      describe: 'show (default), pause or resume',
-      choices: ['show', 'pause', 'resume'],
+      describe: 'show (default), plan, pause or resume',
+      choices: ['show', 'plan', 'pause', 'resume'],
     },
   ],
   options: {
@@ -35,17 +36,25 @@ export const rebalanceSubcommand: Subcommand = {
       kind: 'text',
       describe: 'With --watch: wait until this many nodes are up, and end with a summary',
     },
+    ...planOptions,
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
     ['rebalance --watch --nodes 4', 'wait for a fourth node and follow the rebalancing'],
+    ['rebalance plan --add node4:zone-a', 'show what a new node would receive, without changing anything'],
     ['rebalance pause', 'finish the moves in progress and start no new ones'],
   ],
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const nodeCount = nodeCountOf(input, 'watch')
-      const action = (input.positionals[0] ?? 'show') as 'show' | 'pause' | 'resume'
+      const action = (input.positionals[0] ?? 'show') as 'show' | 'plan' | 'pause' | 'resume'
+      const foreign = (action === 'plan' ? ['watch'] : Object.keys(planOptions)).find(
+        option => option in input.options,
+      )
+      if (foreign !== undefined)
+        throw new UsageError([`--${foreign} does not apply to "rebalance ${action}"`])
+      if (action === 'plan') return await showPlan(nodes, input, shell)
       if (action !== 'show' || input.options.watch !== true) {
         const state = await rebalance(nodes, action)
         const text = rebalanceText(colorsFor(shell.stdout, shell.env), state)

@@ -1,5 +1,5 @@
-import { createInterface } from 'node:readline/promises'
 import { colorsFor } from '../core/colors.ts'
+import { confirmed } from '../core/confirm.ts'
 import { outputOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
 import { exitCodes, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
@@ -130,19 +130,6 @@ function whatHappens(group: SurvivingGroup): string {
       return `nothing: voters are left on ${group.nodes.join(', ')}; recover there, or use --this-node-wins`
     case 'unusable':
       return `nothing: not usable, ${group.reason}`
-  }
-}
-
-/** Typing a word is harder to do by accident than pressing a key. */
-async function confirmed(nodeId: string, shell: Shell): Promise<boolean> {
-  if (!process.stdin.isTTY || !shell.stdout.isTerminal)
-    throw new UsageError(['cannot ask for confirmation without a terminal; use --yes'])
-  const prompt = createInterface({ input: process.stdin, output: process.stdout })
-  try {
-    const response = await prompt.question(`Type ${nodeId} to continue: `, { signal: shell.signal })
-    return response.trim() === nodeId
-  } finally {
-    prompt.close()
   }
 }
 

@@ -5,6 +5,7 @@ import { type Verdict, verdictOf } from '../../api/health/verdict.ts'
 import type {
   Backup,
   NodeStatus,
+  Pin,
   RebalanceStatus,
   ReplicaLag,
   ShardStatus,
@@ -21,7 +22,7 @@ export function statusText(colors: Colors, status: StatusResponse, showShards: b
   const lines = [
     verdictText(colors, verdictOf(status)),
     '',
-    `cluster ${status.clusterId === '' ? '(none yet)' : status.clusterId}, epoch ${status.epoch}${levelText(colors, status)}`,
+    `cluster ${status.clusterId === '' ? '(none yet)' : status.clusterId}, epoch ${status.epoch}${levelText(colors, status)}${status.replicationFactor ? `, replication factor ${status.replicationFactor}` : ''}`,
     '',
     nodesTable(colors, status.nodes),
     '',
@@ -29,6 +30,7 @@ export function statusText(colors: Colors, status: StatusResponse, showShards: b
     `meta       ${status.meta === undefined ? colors.red('unknown') : metaText(colors, status.meta)}`,
     `rebalance  ${status.rebalance === undefined ? colors.red('unknown') : rebalanceText(colors, status.rebalance)}`,
   ]
+  for (const pins of pinsByShard(status.pins)) lines.push(`pinned     ${pinsText(colors, pins)}`)
   for (const lag of lagByNode(status.lagging)) lines.push(`lag        ${colors.yellow(lagText(lag))}`)
   const [latest] = status.backups
   const complete = status.backups.find(({ error }) => error === '')
@@ -56,6 +58,21 @@ export function verdictText(colors: Colors, { state, summary, findings }: Verdic
       lines.push(`    ${text}${command === undefined ? '' : ` roundhouse ${shellWords(command)}`}`)
   }
   return lines.join('\n')
+}
+
+function pinsByShard(pins: readonly Pin[]): Pin[][] {
+  const shards = new Map<number, Pin[]>()
+  for (const pin of pins) shards.set(pin.shardId, [...(shards.get(pin.shardId) ?? []), pin])
+  return [...shards.values()]
+}
+
+/** `shard 7: node2, node4 (pending), leader node2` */
+function pinsText(colors: Colors, pins: readonly Pin[]): string {
+  const texts = pins.map(
+    ({ nodeId, role, state }) =>
+      `${role === 'leader' ? 'leader ' : ''}${nodeId}${state === 'placed' ? '' : colors.yellow(` (${state})`)}`,
+  )
+  return `shard ${pins[0]!.shardId}: ${texts.join(', ')}`
 }
 
 /** Describes the certificate that expires first. Returns null without TLS. */

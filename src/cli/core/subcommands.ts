@@ -45,6 +45,11 @@ const loaders: Readonly<Record<string, Loader>> = {
   nodes: async () => [(await import('../cluster/nodes.ts')).nodesSubcommand],
   shards: async () => [(await import('../cluster/shards.ts')).shardsSubcommand],
   rebalance: async () => [(await import('../cluster/rebalance.ts')).rebalanceSubcommand],
+  move: async () => [(await import('../cluster/move.ts')).moveSubcommand],
+  unpin: async () => [(await import('../cluster/move.ts')).unpinSubcommand],
+  'replication-factor': async () => [
+    (await import('../cluster/replication-factor.ts')).replicationFactorSubcommand,
+  ],
   'can-stop': async () => [(await import('../cluster/can-stop.ts')).canStopSubcommand],
   leave: async () => [(await import('../cluster/leave.ts')).leaveSubcommand],
   replace: async () => [(await import('../cluster/replace.ts')).replaceSubcommand],

@@ -50,6 +50,8 @@ export class Membership {
   private lookups = 0
   /** A lower bound of the cluster's feature level, learned from rejected registrations. */
   private levelReached = 1
+  /** The cluster's replication factor when it was last compared with this node's setting. */
+  private factorReported = 0
 
   constructor(options: MembershipOptions) {
     this.parent = options
@@ -306,11 +308,33 @@ export class Membership {
    * Throws if a member was given settings that differ from the cluster's, as a join would. Otherwise the operator's
    * settings would be ignored silently, and after a rolling restart on every node.
    */
-  rejectOtherSettings(): void {
-    const { metadata } = this.controller
-    if (metadata === null) return
-    const differences = differencesOf(this.options.expected ?? {}, metadata.settings)
-    if (differences !== null) throw new RoundhouseError('SETTINGS_DIFFER', { differences })
+  async rejectOtherSettings(): Promise<void> {
+    const { expected = {}, clock, log } = this.options
+    for (let round = 0; !this.parent.isStopping(); round++) {
+      this.controller.refresh()
+      const isFresh = this.host.group(metaGroup)?.isFresh === true
+      const { metadata } = this.controller
+      const differences = metadata && differencesOf(expected, metadata)
+      if (metadata === null || differences === null) return
+      // The replication factor may have changed while this node was down, so only current metadata can rule it out.
+      const mayBeOutdated =
+        !isFresh && differencesOf(expected, { ...metadata, hasFactorChanged: true }) === null
+      if (!mayBeOutdated) throw new RoundhouseError('SETTINGS_DIFFER', { differences })
+      if (round % 20 === 0) log.info('waiting for the current cluster metadata', { differences })
+      await sleep(clock, joinPauseMs)
+    }
+  }
+
+  /** Warns, once per change, if the cluster's replication factor is no longer the one in this node's settings. */
+  reportOtherFactor(): void {
+    const here = this.options.expected?.replicationFactor
+    const cluster = this.controller.metadata?.settings.replicationFactor
+    if (here === undefined || cluster === undefined || cluster === this.factorReported) return
+    this.factorReported = cluster
+    if (here === cluster) return
+    const message =
+      "replication_factor differs from the cluster's and is ignored; update or remove the setting"
+    this.options.log.warn(message, { here, cluster })
   }
 
   private setCluster(clusterId: string): void {

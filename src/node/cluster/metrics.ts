@@ -115,7 +115,8 @@ export class MetricsSampler implements MetricsService {
       .map(({ nodeId }) => nodeId)
       .sort()
     const members = nodes.join('\0')
-    if (this.layout?.members === members) return this.layout
+    if (this.layout?.members === members && this.layout.replicationFactor === replicationFactor)
+      return this.layout
     const isDrawn = nodes.length > 0 && nodes.length <= ringNodesMax
     const ring = new Ring(
       nodes.map(nodeId => ({ nodeId, weight: 1 })),

@@ -1,5 +1,6 @@
 import type { OpenRequest } from '../../metadata/commands.ts'
 import { type ClusterMetadata, membersOf, metaGroup, type ShardRecord } from '../../metadata/metadata.ts'
+import { placementLevel } from '../../metadata/placement.ts'
 import { computePlacement, type Placement, type ShardPlacement, votersFor } from '../../ring/placement.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import { votersAcrossZones } from '../../ring/zones.ts'
@@ -45,8 +46,8 @@ export interface RebalancePlan {
 
 /** The maximum number of replicas that one node receives at a time. */
 const receivingMax = 12
-/** The maximum number of voters in the meta shard. */
-const metaVotersMax = 5
+/** The number of voters in the meta shard, unless the data shards have more. */
+const metaVotersUsual = 5
 /** The fewest voters that survive the loss of a zone. */
 const metaVotersMin = 3
 
@@ -83,7 +84,8 @@ export function targetPlacement(
     .filter(node => node.state === 'member' || node.state === 'leaving')
     .map(({ nodeId, zone }) => ({ nodeId, zone, weight: 1, isEligible: held.has(nodeId) }))
   const today = currentPlacement(metadata).map((shard, i) => ({ ...shard, leader: leaders[i] ?? null }))
-  return computePlacement({ members, shardCount, replicationFactor, today, hash64, vNodeCount })
+  const { pins = [] } = metadata
+  return computePlacement({ members, shardCount, replicationFactor, today, pins, hash64, vNodeCount })
 }
 
 export function planRebalance(input: RebalanceInput): RebalancePlan {
@@ -92,7 +94,16 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   const blockerOf = (node: string) =>
     isDown(node) ? 'which is down' : isFull(node) ? 'whose disk is full or nearly full' : null
   const held = holders(metadata, isLost)
-  const target = targetPlacement(metadata, isLost, hash64)
+  const hasLost = (shard: number) =>
+    hasLostReplica(metadata.shards.get(shard), node => isDown(node) && !held.has(node))
+  // Repair must not wait for a pinned node that cannot receive its replica.
+  const pins = (metadata.pins ?? []).filter(
+    ({ shard, nodeId }) =>
+      blockerOf(nodeId) === null ||
+      !hasLost(shard) ||
+      membersOf(metadata.shards.get(shard)!).some(({ node }) => node === nodeId),
+  )
+  const target = targetPlacement({ ...metadata, pins }, isLost, hash64)
   const operations: OpenRequest[] = []
   const meta = planMeta(metadata, held, isDown)
   if (meta !== null) operations.push(meta)
@@ -100,8 +111,6 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   let open = 0
   const moves: Move[] = []
   const blocked: string[] = []
-  const hasLost = (shard: number) =>
-    hasLostReplica(metadata.shards.get(shard), node => isDown(node) && !held.has(node))
   for (const [group, record] of metadata.shards) {
     if (group === metaGroup || record.operation === null) continue
     open++
@@ -233,7 +242,7 @@ function isSame(wanted: OpenRequest['voters'], now: readonly Member[]): boolean 
   return wanted.every(member => member.replica !== null && ids.has(member.replica))
 }
 
-/** Plans the meta shard. Every node has a replica of it, and at most five of them vote. */
+/** Plans the meta shard. Every node has a replica of it, and five of them vote, or seven at that replication factor. */
 function planMeta(
   metadata: ClusterMetadata,
   held: ReadonlySet<string>,
@@ -243,7 +252,9 @@ function planMeta(
   if (record === undefined) return null
   const nodes = metadata.nodes.filter(node => node.state !== 'left')
   const mayVote = nodes.filter(node => held.has(node.nodeId))
-  const voterCount = votersFor(metaVotersMax, mayVote.length)
+  // Earlier releases always choose five, and would undo the change whenever they lead.
+  const factor = metadata.level < placementLevel ? 1 : metadata.settings.replicationFactor
+  const voterCount = votersFor(Math.max(metaVotersUsual, factor), mayVote.length)
   const votes = new Set(record.voters.map(member => member.node))
   const ranked = [...mayVote].sort(
     (a, b) =>
@@ -254,7 +265,8 @@ function planMeta(
   const available = ranked.filter(({ nodeId }) => votes.has(nodeId) || !isDown(nodeId))
   const spread = (count: number) => votersAcrossZones(available, node => node.zone, count)
   // Three voters in three zones are safer than five of which one zone holds three.
-  const elected = spread(voterCount) ?? spread(metaVotersMin) ?? ranked.slice(0, voterCount)
+  const elected =
+    spread(voterCount) ?? spread(metaVotersUsual) ?? spread(metaVotersMin) ?? ranked.slice(0, voterCount)
   const chosen = new Set(elected.map(node => node.nodeId))
   const named = nodes.map(node => ({ node: node.nodeId, replica: node.metaReplica }))
   const voters = named.filter(member => chosen.has(member.node))

@@ -9,6 +9,7 @@ import type { Host } from '../../shard/host.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
+import { pinStatus } from './pins.ts'
 
 /** Releases before 0.5 gossip no version, and drop it from the records that they relay. */
 const releaseOfLevel: Readonly<Record<number, string>> = { 2: '0.2', 3: '0.3', 4: '0.4', 5: '0.5' }
@@ -140,6 +141,9 @@ export class ClusterView {
       meta,
       lagging: this.lagging(shard => (shard === metaGroup ? meta : shards[shard])),
       rebalance: this.rebalance(),
+      pins: (metadata?.pins ?? []).map(pin =>
+        pinStatus(pin, metadata!, this.controller.plan()!.target, shards[pin.shard]!.leader),
+      ),
       isRestoring: metadata?.restore?.holdsClients === true,
       backups: metadata?.backups ?? [],
     }

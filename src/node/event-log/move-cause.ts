@@ -34,6 +34,15 @@ export function causeOfMove(
     if (isDown(node) && !present.some(each => each.replica === replica)) return `${node} is down`
   }
   const added = wanted.filter(member => !present.some(({ replica }) => replica === member.replica))
+  const promoted = request.voters.filter(
+    each => !record.voters.some(({ replica }) => replica === each.replica),
+  )
+  const pin = metadata.pins?.find(
+    ({ shard, nodeId, role }) =>
+      shard === request.group &&
+      [...added, ...(role === 'leader' ? promoted : [])].some(({ node }) => node === nodeId),
+  )
+  if (pin !== undefined) return `an operator pinned its ${pin.role} to ${pin.nodeId}`
   if (added.length === 0 && removed.length === 0) return 'the voters follow the members and their zones'
   if (request.group === metaGroup) return 'every member has a replica of the meta shard'
   const { replicationFactor } = metadata.settings

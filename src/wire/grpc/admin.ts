@@ -119,9 +119,10 @@ export function adminHandlers(
   const unary = unaryOf(onUnexpected)
 
   return {
-    status: unary<StatusRequest>((_, service) =>
-      encodeMessage(StatusResponse, statusMessage(service.status())),
-    ),
+    status: unary<StatusRequest>(async ({ current }, service) => {
+      if (current === true) await service.placement.catchUp()
+      return encodeMessage(StatusResponse, statusMessage(service.status()))
+    }),
     map: unary<MapRequest>((_, service) => {
       const { clusterId, epoch, shardCount, nodes, shards, timeMs, lagging } = service.status()
       const leaders = Array.from({ length: shardCount }, () => '')
@@ -273,6 +274,7 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     meta: writeShard(status.meta),
     lagging: status.lagging.map(lagMessage),
     rebalance: writeRebalance(status.rebalance),
+    pins: (status.pins ?? []).map(({ shard, ...pin }) => ({ shardId: shard, ...pin })),
     restoring: status.isRestoring,
     timeMs: BigInt(status.timeMs),
     replicationFactor: status.replicationFactor,

@@ -16,6 +16,7 @@ import { ClusterNodeHandlers, clusterNodeMethods } from './cluster-node.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
 import { PeerCalls } from './peer-calls.ts'
+import { placementHandlers, placementMethods } from './placement.ts'
 import { PubSubHandlers, pubsubMethods } from './pubsub.ts'
 import { addReflection } from './reflection.ts'
 import { streamsHandlers, streamsMethods } from './streams.ts'
@@ -50,6 +51,7 @@ export class GrpcService implements RequestService {
     this.calls.add(clusterNode.commandMethod())
     this.calls.addService(clusterNodeMethods, clusterNode.handlers())
     this.calls.addService(adminMethods, admin)
+    this.calls.addService(placementMethods, placementHandlers(options))
     this.calls.addService(shardsMethods, { map: admin.map })
     this.calls.addService(logMethods, log.handlers())
     this.calls.addService(streamsMethods, streamsHandlers(options))

@@ -12,6 +12,7 @@ import { consumeRoute } from './consume.ts'
 import { kvRoutes } from './kv.ts'
 import { metricsRoute } from './metrics/metrics.ts'
 import { openapiRoute } from './openapi.ts'
+import { placementRoutes } from './placement.ts'
 import { produceRoute } from './produce.ts'
 import { proglogRoutes } from './proglog.ts'
 import { runner } from './run.ts'
@@ -44,6 +45,7 @@ export function httpRoutes(
     watchRoute(options),
     subscribeRoute(options),
     ...clusterRoutes(),
+    ...placementRoutes(),
     adminDataRoute(monitored),
     ...checkRoutes(options.node),
     metricsRoute(options, monitored, stats),

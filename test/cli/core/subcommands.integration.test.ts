@@ -436,6 +436,8 @@ describe('status', () => {
       cluster_id: 'c1',
       epoch: 5,
       feature_level: 1,
+      replication_factor: null,
+      pins: [],
       lagging: [],
       nodes: [
         {

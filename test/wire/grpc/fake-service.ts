@@ -105,6 +105,13 @@ function noCopy(id: string): never {
 export class FakeService implements Service {
   readonly nodeId = 'n1'
   readonly streams = new FakeStreams()
+  readonly placement: Service['placement'] = {
+    catchUp: async () => {},
+    preview: () => Promise.reject(new RoundhouseError('NOT_READY', { why: 'it is a fake' })),
+    setFactor: async ({ factor }) => void this.actions.push(`factor ${factor}`),
+    move: async ({ shard, to }) => void this.actions.push(`move ${shard} ${to}`),
+    unpin: async shard => void this.actions.push(`unpin ${shard}`),
+  }
   readonly watches = new FakeWatches()
   geoWatches: GeoWatchService = { open: () => Promise.reject(new Error('no things here')) }
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })

@@ -300,6 +300,8 @@ describe('access rules', () => {
       '/nodes',
       '/shards',
       '/rebalance',
+      '/rebalance/plan',
+      '/pins',
       '/admin-data',
       '/readyz?verbose',
     ]) {
@@ -312,8 +314,11 @@ describe('access rules', () => {
     assert.equal(await http('/login', null), 401)
     assert.equal(await isRejected('/login', 'rita'), false)
     assert.equal(await http('/page/events', 'rita'), 403)
-    assert.equal(await http('/rebalance/pause', 'rita', 'POST'), 403)
-    assert.equal(await isRejected('/rebalance/pause', 'ops', 'POST'), false)
+    for (const path of ['/rebalance/pause', '/replication-factor?factor=5', '/pins/0?to=n1']) {
+      assert.equal(await http(path, 'rita', 'POST'), 403, path)
+      assert.equal(await isRejected(path, 'ops', 'POST'), false, path)
+    }
+    assert.equal(await http('/pins', 'rita', 'DELETE'), 403)
   })
 
   it('list only the namespaces that the user may read', async () => {

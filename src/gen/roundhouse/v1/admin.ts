@@ -20,6 +20,8 @@ import {
 } from "@grpc/grpc-js";
 
 export interface StatusRequest {
+  /** Waits until the node knows every acknowledged change of the placement. This needs a leader of the meta shard. */
+  current?: boolean | undefined;
 }
 
 export interface StatusResponse {
@@ -44,6 +46,8 @@ export interface StatusResponse {
     | undefined;
   /** The replicas that are not in sync, as their leaders reported them a few seconds ago at most. */
   lagging: ReplicaLag[];
+  /** Ordered by shard. */
+  pins: Pin[];
 }
 
 /** A replica that does not respond, or takes over 3 s to apply what its leader has applied. */
@@ -246,6 +250,98 @@ export interface RebalanceResponse {
   rebalance: RebalanceStatus | undefined;
 }
 
+export interface PlanRebalanceRequest {
+  add: NewNode[];
+  /** Node IDs. */
+  remove: string[];
+  replicationFactor?: number | undefined;
+}
+
+export interface NewNode {
+  nodeId: string;
+  zone: string;
+}
+
+export interface PlanRebalanceResponse {
+  /** Includes the moves that are due without the change. */
+  moves: PlannedMove[];
+  nodes: PlannedNode[];
+  /** The total size of the replicas to copy. */
+  bytes: bigint;
+  /** The shards whose size no node reported. They count as empty. */
+  shardsUnmeasured: number;
+  /** The replicas of each shard afterward. */
+  replicas: number;
+  /** The estimate for a cluster without clients, and the rate at which it assumes that a node receives. */
+  seconds: number;
+  bytesPerSecond: number;
+  /** The same for a cluster whose clients slow the moves as far as they can. */
+  busySeconds: number;
+  busyBytesPerSecond: number;
+}
+
+export interface PlannedMove {
+  shardId: number;
+  /** Empty if the shard gains a replica. */
+  fromNodeId: string;
+  /** Empty if the shard loses a replica. */
+  toNodeId: string;
+  bytes: bigint;
+}
+
+export interface PlannedNode {
+  nodeId: string;
+  replicasBefore: number;
+  replicasAfter: number;
+  bytesBefore: bigint;
+  bytesAfter: bigint;
+}
+
+export interface SetReplicationFactorRequest {
+  /** 1 to 7. */
+  replicationFactor: number;
+  /** Confirms that shards may lose replicas, and so survive fewer failures. */
+  allowLowering: boolean;
+  /** Allows a rise above the number of nodes. */
+  allowUnderReplicated: boolean;
+}
+
+export interface SetReplicationFactorResponse {
+}
+
+export interface MoveShardRequest {
+  /** Required. */
+  shardId?:
+    | number
+    | undefined;
+  /** replica (the default) | leader */
+  role: string;
+  toNodeId: string;
+  /** The node that gives up its replica. All replicas of the shard are then pinned. If empty, the cluster chooses. */
+  fromNodeId: string;
+}
+
+export interface MoveShardResponse {
+}
+
+/** Set exactly one of the fields. */
+export interface UnpinShardRequest {
+  shardId?: number | undefined;
+  all: boolean;
+}
+
+export interface UnpinShardResponse {
+}
+
+export interface Pin {
+  shardId: number;
+  nodeId: string;
+  /** replica | leader */
+  role: string;
+  /** placed | pending | ignored (repair or the zone rule overrides the pin for now) */
+  state: string;
+}
+
 export interface CopyShardRequest {
   shardId: number;
   /** A position returned by Cut, to copy the shard as of that moment. If absent, the current state is copied. */
@@ -381,11 +477,14 @@ export interface Backup {
 }
 
 function createBaseStatusRequest(): StatusRequest {
-  return {};
+  return { current: undefined };
 }
 
 export const StatusRequest: MessageFns<StatusRequest> = {
-  encode(_: StatusRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: StatusRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.current !== undefined) {
+      writer.uint32(8).bool(message.current);
+    }
     return writer;
   },
 
@@ -402,6 +501,14 @@ export const StatusRequest: MessageFns<StatusRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.current = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -417,8 +524,9 @@ export const StatusRequest: MessageFns<StatusRequest> = {
   create(base?: DeepPartial<StatusRequest>): StatusRequest {
     return StatusRequest.fromPartial(base ?? {});
   },
-  fromPartial(_: DeepPartial<StatusRequest>): StatusRequest {
+  fromPartial(object: DeepPartial<StatusRequest>): StatusRequest {
     const message = createBaseStatusRequest();
+    message.current = object.current ?? undefined;
     return message;
   },
 };
@@ -437,6 +545,7 @@ function createBaseStatusResponse(): StatusResponse {
     timeMs: undefined,
     replicationFactor: undefined,
     lagging: [],
+    pins: [],
   };
 }
 
@@ -483,6 +592,9 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     for (const v of message.lagging) {
       ReplicaLag.encode(v!, writer.uint32(178).fork()).join();
+    }
+    for (const v of message.pins) {
+      Pin.encode(v!, writer.uint32(242).fork()).join();
     }
     return writer;
   },
@@ -596,6 +708,14 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.lagging.push(ReplicaLag.decode(reader, reader.uint32()));
             continue;
           }
+          case 30: {
+            if (tag !== 242) {
+              break;
+            }
+
+            message.pins.push(Pin.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -629,6 +749,7 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : undefined;
     message.replicationFactor = object.replicationFactor ?? undefined;
     message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
+    message.pins = object.pins?.map((e) => Pin.fromPartial(e)) || [];
     return message;
   },
 };
@@ -2577,6 +2698,980 @@ export const RebalanceResponse: MessageFns<RebalanceResponse> = {
   },
 };
 
+function createBasePlanRebalanceRequest(): PlanRebalanceRequest {
+  return { add: [], remove: [], replicationFactor: undefined };
+}
+
+export const PlanRebalanceRequest: MessageFns<PlanRebalanceRequest> = {
+  encode(message: PlanRebalanceRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.add) {
+      NewNode.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.remove) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.replicationFactor !== undefined) {
+      writer.uint32(24).uint32(message.replicationFactor);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlanRebalanceRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlanRebalanceRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.add.push(NewNode.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.remove.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.replicationFactor = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlanRebalanceRequest>): PlanRebalanceRequest {
+    return PlanRebalanceRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlanRebalanceRequest>): PlanRebalanceRequest {
+    const message = createBasePlanRebalanceRequest();
+    message.add = object.add?.map((e) => NewNode.fromPartial(e)) || [];
+    message.remove = object.remove?.map((e) => e) || [];
+    message.replicationFactor = object.replicationFactor ?? undefined;
+    return message;
+  },
+};
+
+function createBaseNewNode(): NewNode {
+  return { nodeId: "", zone: "" };
+}
+
+export const NewNode: MessageFns<NewNode> = {
+  encode(message: NewNode, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.zone !== "") {
+      writer.uint32(18).string(message.zone);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NewNode {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNewNode();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.zone = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<NewNode>): NewNode {
+    return NewNode.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<NewNode>): NewNode {
+    const message = createBaseNewNode();
+    message.nodeId = object.nodeId ?? "";
+    message.zone = object.zone ?? "";
+    return message;
+  },
+};
+
+function createBasePlanRebalanceResponse(): PlanRebalanceResponse {
+  return {
+    moves: [],
+    nodes: [],
+    bytes: 0n,
+    shardsUnmeasured: 0,
+    replicas: 0,
+    seconds: 0,
+    bytesPerSecond: 0,
+    busySeconds: 0,
+    busyBytesPerSecond: 0,
+  };
+}
+
+export const PlanRebalanceResponse: MessageFns<PlanRebalanceResponse> = {
+  encode(message: PlanRebalanceResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.moves) {
+      PlannedMove.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.nodes) {
+      PlannedNode.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.bytes !== 0n) {
+      if (BigInt.asUintN(64, message.bytes) !== message.bytes) {
+        throw new globalThis.Error("value provided for field message.bytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.bytes);
+    }
+    if (message.shardsUnmeasured !== 0) {
+      writer.uint32(32).uint32(message.shardsUnmeasured);
+    }
+    if (message.replicas !== 0) {
+      writer.uint32(40).uint32(message.replicas);
+    }
+    if (message.seconds !== 0) {
+      writer.uint32(49).double(message.seconds);
+    }
+    if (message.bytesPerSecond !== 0) {
+      writer.uint32(57).double(message.bytesPerSecond);
+    }
+    if (message.busySeconds !== 0) {
+      writer.uint32(65).double(message.busySeconds);
+    }
+    if (message.busyBytesPerSecond !== 0) {
+      writer.uint32(73).double(message.busyBytesPerSecond);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlanRebalanceResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlanRebalanceResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.moves.push(PlannedMove.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nodes.push(PlannedNode.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.bytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.shardsUnmeasured = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.replicas = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.seconds = reader.double();
+            continue;
+          }
+          case 7: {
+            if (tag !== 57) {
+              break;
+            }
+
+            message.bytesPerSecond = reader.double();
+            continue;
+          }
+          case 8: {
+            if (tag !== 65) {
+              break;
+            }
+
+            message.busySeconds = reader.double();
+            continue;
+          }
+          case 9: {
+            if (tag !== 73) {
+              break;
+            }
+
+            message.busyBytesPerSecond = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlanRebalanceResponse>): PlanRebalanceResponse {
+    return PlanRebalanceResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlanRebalanceResponse>): PlanRebalanceResponse {
+    const message = createBasePlanRebalanceResponse();
+    message.moves = object.moves?.map((e) => PlannedMove.fromPartial(e)) || [];
+    message.nodes = object.nodes?.map((e) => PlannedNode.fromPartial(e)) || [];
+    message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
+    message.shardsUnmeasured = object.shardsUnmeasured ?? 0;
+    message.replicas = object.replicas ?? 0;
+    message.seconds = object.seconds ?? 0;
+    message.bytesPerSecond = object.bytesPerSecond ?? 0;
+    message.busySeconds = object.busySeconds ?? 0;
+    message.busyBytesPerSecond = object.busyBytesPerSecond ?? 0;
+    return message;
+  },
+};
+
+function createBasePlannedMove(): PlannedMove {
+  return { shardId: 0, fromNodeId: "", toNodeId: "", bytes: 0n };
+}
+
+export const PlannedMove: MessageFns<PlannedMove> = {
+  encode(message: PlannedMove, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint32(message.shardId);
+    }
+    if (message.fromNodeId !== "") {
+      writer.uint32(18).string(message.fromNodeId);
+    }
+    if (message.toNodeId !== "") {
+      writer.uint32(26).string(message.toNodeId);
+    }
+    if (message.bytes !== 0n) {
+      if (BigInt.asUintN(64, message.bytes) !== message.bytes) {
+        throw new globalThis.Error("value provided for field message.bytes of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.bytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlannedMove {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlannedMove();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.fromNodeId = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.toNodeId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.bytes = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlannedMove>): PlannedMove {
+    return PlannedMove.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlannedMove>): PlannedMove {
+    const message = createBasePlannedMove();
+    message.shardId = object.shardId ?? 0;
+    message.fromNodeId = object.fromNodeId ?? "";
+    message.toNodeId = object.toNodeId ?? "";
+    message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
+    return message;
+  },
+};
+
+function createBasePlannedNode(): PlannedNode {
+  return { nodeId: "", replicasBefore: 0, replicasAfter: 0, bytesBefore: 0n, bytesAfter: 0n };
+}
+
+export const PlannedNode: MessageFns<PlannedNode> = {
+  encode(message: PlannedNode, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.replicasBefore !== 0) {
+      writer.uint32(16).uint32(message.replicasBefore);
+    }
+    if (message.replicasAfter !== 0) {
+      writer.uint32(24).uint32(message.replicasAfter);
+    }
+    if (message.bytesBefore !== 0n) {
+      if (BigInt.asUintN(64, message.bytesBefore) !== message.bytesBefore) {
+        throw new globalThis.Error("value provided for field message.bytesBefore of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.bytesBefore);
+    }
+    if (message.bytesAfter !== 0n) {
+      if (BigInt.asUintN(64, message.bytesAfter) !== message.bytesAfter) {
+        throw new globalThis.Error("value provided for field message.bytesAfter of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.bytesAfter);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlannedNode {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlannedNode();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.replicasBefore = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.replicasAfter = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.bytesBefore = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bytesAfter = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<PlannedNode>): PlannedNode {
+    return PlannedNode.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlannedNode>): PlannedNode {
+    const message = createBasePlannedNode();
+    message.nodeId = object.nodeId ?? "";
+    message.replicasBefore = object.replicasBefore ?? 0;
+    message.replicasAfter = object.replicasAfter ?? 0;
+    message.bytesBefore = (object.bytesBefore !== undefined && object.bytesBefore !== null)
+      ? BigInt(object.bytesBefore)
+      : 0n;
+    message.bytesAfter = (object.bytesAfter !== undefined && object.bytesAfter !== null)
+      ? BigInt(object.bytesAfter)
+      : 0n;
+    return message;
+  },
+};
+
+function createBaseSetReplicationFactorRequest(): SetReplicationFactorRequest {
+  return { replicationFactor: 0, allowLowering: false, allowUnderReplicated: false };
+}
+
+export const SetReplicationFactorRequest: MessageFns<SetReplicationFactorRequest> = {
+  encode(message: SetReplicationFactorRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.replicationFactor !== 0) {
+      writer.uint32(8).uint32(message.replicationFactor);
+    }
+    if (message.allowLowering !== false) {
+      writer.uint32(16).bool(message.allowLowering);
+    }
+    if (message.allowUnderReplicated !== false) {
+      writer.uint32(24).bool(message.allowUnderReplicated);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetReplicationFactorRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetReplicationFactorRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.replicationFactor = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.allowLowering = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.allowUnderReplicated = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetReplicationFactorRequest>): SetReplicationFactorRequest {
+    return SetReplicationFactorRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SetReplicationFactorRequest>): SetReplicationFactorRequest {
+    const message = createBaseSetReplicationFactorRequest();
+    message.replicationFactor = object.replicationFactor ?? 0;
+    message.allowLowering = object.allowLowering ?? false;
+    message.allowUnderReplicated = object.allowUnderReplicated ?? false;
+    return message;
+  },
+};
+
+function createBaseSetReplicationFactorResponse(): SetReplicationFactorResponse {
+  return {};
+}
+
+export const SetReplicationFactorResponse: MessageFns<SetReplicationFactorResponse> = {
+  encode(_: SetReplicationFactorResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SetReplicationFactorResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSetReplicationFactorResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SetReplicationFactorResponse>): SetReplicationFactorResponse {
+    return SetReplicationFactorResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<SetReplicationFactorResponse>): SetReplicationFactorResponse {
+    const message = createBaseSetReplicationFactorResponse();
+    return message;
+  },
+};
+
+function createBaseMoveShardRequest(): MoveShardRequest {
+  return { shardId: undefined, role: "", toNodeId: "", fromNodeId: "" };
+}
+
+export const MoveShardRequest: MessageFns<MoveShardRequest> = {
+  encode(message: MoveShardRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== undefined) {
+      writer.uint32(8).uint32(message.shardId);
+    }
+    if (message.role !== "") {
+      writer.uint32(18).string(message.role);
+    }
+    if (message.toNodeId !== "") {
+      writer.uint32(26).string(message.toNodeId);
+    }
+    if (message.fromNodeId !== "") {
+      writer.uint32(34).string(message.fromNodeId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveShardRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveShardRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.role = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.toNodeId = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.fromNodeId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveShardRequest>): MoveShardRequest {
+    return MoveShardRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MoveShardRequest>): MoveShardRequest {
+    const message = createBaseMoveShardRequest();
+    message.shardId = object.shardId ?? undefined;
+    message.role = object.role ?? "";
+    message.toNodeId = object.toNodeId ?? "";
+    message.fromNodeId = object.fromNodeId ?? "";
+    return message;
+  },
+};
+
+function createBaseMoveShardResponse(): MoveShardResponse {
+  return {};
+}
+
+export const MoveShardResponse: MessageFns<MoveShardResponse> = {
+  encode(_: MoveShardResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveShardResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveShardResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveShardResponse>): MoveShardResponse {
+    return MoveShardResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<MoveShardResponse>): MoveShardResponse {
+    const message = createBaseMoveShardResponse();
+    return message;
+  },
+};
+
+function createBaseUnpinShardRequest(): UnpinShardRequest {
+  return { shardId: undefined, all: false };
+}
+
+export const UnpinShardRequest: MessageFns<UnpinShardRequest> = {
+  encode(message: UnpinShardRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== undefined) {
+      writer.uint32(8).uint32(message.shardId);
+    }
+    if (message.all !== false) {
+      writer.uint32(16).bool(message.all);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnpinShardRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnpinShardRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.all = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UnpinShardRequest>): UnpinShardRequest {
+    return UnpinShardRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<UnpinShardRequest>): UnpinShardRequest {
+    const message = createBaseUnpinShardRequest();
+    message.shardId = object.shardId ?? undefined;
+    message.all = object.all ?? false;
+    return message;
+  },
+};
+
+function createBaseUnpinShardResponse(): UnpinShardResponse {
+  return {};
+}
+
+export const UnpinShardResponse: MessageFns<UnpinShardResponse> = {
+  encode(_: UnpinShardResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnpinShardResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnpinShardResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<UnpinShardResponse>): UnpinShardResponse {
+    return UnpinShardResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<UnpinShardResponse>): UnpinShardResponse {
+    const message = createBaseUnpinShardResponse();
+    return message;
+  },
+};
+
+function createBasePin(): Pin {
+  return { shardId: 0, nodeId: "", role: "", state: "" };
+}
+
+export const Pin: MessageFns<Pin> = {
+  encode(message: Pin, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.shardId !== 0) {
+      writer.uint32(8).uint32(message.shardId);
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(18).string(message.nodeId);
+    }
+    if (message.role !== "") {
+      writer.uint32(26).string(message.role);
+    }
+    if (message.state !== "") {
+      writer.uint32(34).string(message.state);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Pin {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePin();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.role = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.state = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Pin>): Pin {
+    return Pin.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Pin>): Pin {
+    const message = createBasePin();
+    message.shardId = object.shardId ?? 0;
+    message.nodeId = object.nodeId ?? "";
+    message.role = object.role ?? "";
+    message.state = object.state ?? "";
+    return message;
+  },
+};
+
 function createBaseCopyShardRequest(): CopyShardRequest {
   return { shardId: 0, cut: undefined };
 }
@@ -4136,6 +5231,52 @@ export const AdminService = {
     responseSerialize: (value: RebalanceResponse): Buffer => Buffer.from(RebalanceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RebalanceResponse => RebalanceResponse.decode(value),
   },
+  /** Returns what adding or removing nodes, or another replication factor, would move. It changes nothing. */
+  planRebalance: {
+    path: "/roundhouse.v1.Admin/PlanRebalance" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: PlanRebalanceRequest): Buffer => Buffer.from(PlanRebalanceRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): PlanRebalanceRequest => PlanRebalanceRequest.decode(value),
+    responseSerialize: (value: PlanRebalanceResponse): Buffer =>
+      Buffer.from(PlanRebalanceResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): PlanRebalanceResponse => PlanRebalanceResponse.decode(value),
+  },
+  /**
+   * This call and the next two return when the change is committed, and Status shows the progress. They can be repeated,
+   * and need feature level 6.
+   */
+  setReplicationFactor: {
+    path: "/roundhouse.v1.Admin/SetReplicationFactor" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SetReplicationFactorRequest): Buffer =>
+      Buffer.from(SetReplicationFactorRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SetReplicationFactorRequest => SetReplicationFactorRequest.decode(value),
+    responseSerialize: (value: SetReplicationFactorResponse): Buffer =>
+      Buffer.from(SetReplicationFactorResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SetReplicationFactorResponse => SetReplicationFactorResponse.decode(value),
+  },
+  /** Moves a replica or the leader of a shard to a node, and pins it there. */
+  moveShard: {
+    path: "/roundhouse.v1.Admin/MoveShard" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: MoveShardRequest): Buffer => Buffer.from(MoveShardRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): MoveShardRequest => MoveShardRequest.decode(value),
+    responseSerialize: (value: MoveShardResponse): Buffer => Buffer.from(MoveShardResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): MoveShardResponse => MoveShardResponse.decode(value),
+  },
+  /** Returns a shard to automatic balancing. */
+  unpinShard: {
+    path: "/roundhouse.v1.Admin/UnpinShard" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: UnpinShardRequest): Buffer => Buffer.from(UnpinShardRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): UnpinShardRequest => UnpinShardRequest.decode(value),
+    responseSerialize: (value: UnpinShardResponse): Buffer => Buffer.from(UnpinShardResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): UnpinShardResponse => UnpinShardResponse.decode(value),
+  },
   /**
    * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged
    * before the call. It stays on its node until it is dropped or has not been read for a minute. Any node serves reads
@@ -4253,6 +5394,17 @@ export interface AdminServer extends UntypedServiceImplementation {
    */
   verify: handleUnaryCall<VerifyRequest, VerifyResponse>;
   rebalance: handleUnaryCall<RebalanceRequest, RebalanceResponse>;
+  /** Returns what adding or removing nodes, or another replication factor, would move. It changes nothing. */
+  planRebalance: handleUnaryCall<PlanRebalanceRequest, PlanRebalanceResponse>;
+  /**
+   * This call and the next two return when the change is committed, and Status shows the progress. They can be repeated,
+   * and need feature level 6.
+   */
+  setReplicationFactor: handleUnaryCall<SetReplicationFactorRequest, SetReplicationFactorResponse>;
+  /** Moves a replica or the leader of a shard to a node, and pins it there. */
+  moveShard: handleUnaryCall<MoveShardRequest, MoveShardResponse>;
+  /** Returns a shard to automatic balancing. */
+  unpinShard: handleUnaryCall<UnpinShardRequest, UnpinShardResponse>;
   /**
    * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged
    * before the call. It stays on its node until it is dropped or has not been read for a minute. Any node serves reads
@@ -4411,6 +5563,73 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RebalanceResponse) => void,
+  ): ClientUnaryCall;
+  /** Returns what adding or removing nodes, or another replication factor, would move. It changes nothing. */
+  planRebalance(
+    request: PlanRebalanceRequest,
+    callback: (error: ServiceError | null, response: PlanRebalanceResponse) => void,
+  ): ClientUnaryCall;
+  planRebalance(
+    request: PlanRebalanceRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: PlanRebalanceResponse) => void,
+  ): ClientUnaryCall;
+  planRebalance(
+    request: PlanRebalanceRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: PlanRebalanceResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * This call and the next two return when the change is committed, and Status shows the progress. They can be repeated,
+   * and need feature level 6.
+   */
+  setReplicationFactor(
+    request: SetReplicationFactorRequest,
+    callback: (error: ServiceError | null, response: SetReplicationFactorResponse) => void,
+  ): ClientUnaryCall;
+  setReplicationFactor(
+    request: SetReplicationFactorRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: SetReplicationFactorResponse) => void,
+  ): ClientUnaryCall;
+  setReplicationFactor(
+    request: SetReplicationFactorRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: SetReplicationFactorResponse) => void,
+  ): ClientUnaryCall;
+  /** Moves a replica or the leader of a shard to a node, and pins it there. */
+  moveShard(
+    request: MoveShardRequest,
+    callback: (error: ServiceError | null, response: MoveShardResponse) => void,
+  ): ClientUnaryCall;
+  moveShard(
+    request: MoveShardRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: MoveShardResponse) => void,
+  ): ClientUnaryCall;
+  moveShard(
+    request: MoveShardRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: MoveShardResponse) => void,
+  ): ClientUnaryCall;
+  /** Returns a shard to automatic balancing. */
+  unpinShard(
+    request: UnpinShardRequest,
+    callback: (error: ServiceError | null, response: UnpinShardResponse) => void,
+  ): ClientUnaryCall;
+  unpinShard(
+    request: UnpinShardRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: UnpinShardResponse) => void,
+  ): ClientUnaryCall;
+  unpinShard(
+    request: UnpinShardRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: UnpinShardResponse) => void,
   ): ClientUnaryCall;
   /**
    * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged

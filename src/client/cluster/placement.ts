@@ -1,0 +1,179 @@
+/** `client.placement`: previews and changes where replicas and leaders are. Changes need admin rights. */
+import { type PinRole, type PinState, parseNewNode, replicationFactorMax } from '../../api/placement.ts'
+import { shardCountMax } from '../../api/slot.ts'
+import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
+import type { Engine } from '../core/engine.ts'
+import type { UnaryMethod } from '../core/node-connection.ts'
+import { flag, integer, type Kind, optionsOf, text } from '../core/options.ts'
+import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
+
+export interface PlanOptions {
+  /** The nodes to add, each as `ID` or `ID:ZONE`. */
+  readonly add?: readonly string[] | undefined
+  readonly remove?: readonly string[] | undefined
+  readonly replicationFactor?: number | undefined
+}
+
+export interface RebalancePlan {
+  /** Without `from`, the shard gains a replica. Without `to`, it loses one. */
+  readonly moves: readonly {
+    readonly shard: number
+    readonly from: string | null
+    readonly to: string | null
+    readonly bytes: number
+  }[]
+  readonly nodes: readonly {
+    readonly nodeId: string
+    readonly replicasBefore: number
+    readonly replicasAfter: number
+    readonly bytesBefore: number
+    readonly bytesAfter: number
+  }[]
+  /** The total size of the replicas to copy. */
+  readonly bytes: number
+  /** The shards whose size no node reported. They count as empty. */
+  readonly shardsUnmeasured: number
+  /** The replicas of each shard afterward. */
+  readonly replicas: number
+  /** The estimate for a cluster without clients, and the rate at which it assumes that a node receives. */
+  readonly seconds: number
+  readonly bytesPerSecond: number
+  /** The same for a cluster whose clients slow the moves as far as they can. */
+  readonly busySeconds: number
+  readonly busyBytesPerSecond: number
+}
+
+export interface FactorOptions {
+  /** Confirms that shards may lose replicas, and so survive fewer failures. */
+  readonly allowLowering?: boolean | undefined
+  /** Allows a rise above the number of nodes. */
+  readonly allowUnderReplicated?: boolean | undefined
+}
+
+export interface MoveOptions {
+  /** The node that gives up its replica. All replicas of the shard are then pinned. By default, the cluster chooses. */
+  readonly from?: string | undefined
+}
+
+export interface PlacementInfo {
+  readonly replicationFactor: number
+  readonly pins: readonly {
+    readonly shard: number
+    readonly nodeId: string
+    readonly role: PinRole
+    readonly state: PinState
+  }[]
+}
+
+const factors = integer(1, replicationFactorMax)
+const shards = integer(0, shardCountMax - 1)
+const names: Kind<string[]> = {
+  accepted: 'an array of strings',
+  read: value => (Array.isArray(value) && value.every(each => typeof each === 'string') ? value : undefined),
+}
+
+/** A change resolves when it is committed. Replicas then move in the background. */
+export class Placement {
+  private readonly engine: Engine
+  private readonly deadline: Deadline
+
+  constructor(engine: Engine, deadline: Deadline) {
+    this.engine = engine
+    this.deadline = deadline
+  }
+
+  async describe(): Promise<PlacementInfo> {
+    const { replicationFactor = 0, pins } = await this.call('PLACEMENT', 'read', each => each.status, {
+      current: true,
+    })
+    return {
+      replicationFactor,
+      pins: pins.map(({ shardId, nodeId, role, state }) => ({
+        shard: shardId,
+        nodeId,
+        role: role as PinRole,
+        state: state as PinState,
+      })),
+    }
+  }
+
+  /** Returns what the change would move, without making it. */
+  async plan(options?: PlanOptions): Promise<RebalancePlan> {
+    const name = 'REBALANCE PLAN'
+    const known = { add: names, remove: names, replicationFactor: factors }
+    const { add = [], remove = [], replicationFactor } = optionsOf(options, known, name)
+    const request = { add: add.map(parseNewNode), remove, replicationFactor }
+    const plan = await this.call(name, 'read', each => each.planRebalance, request)
+    return {
+      ...plan,
+      bytes: Number(plan.bytes),
+      moves: plan.moves.map(({ shardId, fromNodeId, toNodeId, bytes }) => ({
+        shard: shardId,
+        from: fromNodeId || null,
+        to: toNodeId || null,
+        bytes: Number(bytes),
+      })),
+      nodes: plan.nodes.map(node => ({
+        ...node,
+        bytesBefore: Number(node.bytesBefore),
+        bytesAfter: Number(node.bytesAfter),
+      })),
+    }
+  }
+
+  async setReplicationFactor(factor: number, options?: FactorOptions): Promise<void> {
+    const name = 'REPLICATION FACTOR'
+    const known = { allowLowering: flag, allowUnderReplicated: flag }
+    const { allowLowering = false, allowUnderReplicated = false } = optionsOf(options, known, name)
+    await this.call(name, 'write', each => each.setReplicationFactor, {
+      replicationFactor: argument(name, 'factor', factors, factor),
+      allowLowering,
+      allowUnderReplicated,
+    })
+  }
+
+  /** Gives the node a replica of the shard, and pins it there. */
+  async moveReplica(shard: number, to: string, options?: MoveOptions): Promise<void> {
+    await this.move(shard, 'replica', to, optionsOf(options, { from: text }, 'MOVE').from ?? '')
+  }
+
+  /** Makes the node lead the shard whenever it can. */
+  moveLeader(shard: number, to: string): Promise<void> {
+    return this.move(shard, 'leader', to, '')
+  }
+
+  /** Returns the shard, or all shards, to automatic balancing. */
+  async unpin(shard: number | 'all'): Promise<void> {
+    const shardId = shard === 'all' ? undefined : argument('UNPIN', 'shard', shards, shard)
+    await this.call('UNPIN', 'write', each => each.unpinShard, { shardId, all: shard === 'all' })
+  }
+
+  private async move(shard: number, role: PinRole, to: string, fromNodeId: string): Promise<void> {
+    await this.call('MOVE', 'write', each => each.moveShard, {
+      shardId: argument('MOVE', 'shard', shards, shard),
+      role,
+      toNodeId: argument('MOVE', 'to', text, to),
+      fromNodeId,
+    })
+  }
+
+  private call<Request, Response>(
+    name: string,
+    access: 'read' | 'write',
+    method: (admin: AdminClient) => UnaryMethod<Request, Response>,
+    request: Request,
+  ): Promise<Response> {
+    return sendRequest(this.engine, { name, access, ...this.deadline }, unary(AdminClient, method, request))
+  }
+}
+
+function argument<Value>(
+  where: string,
+  name: string,
+  { read, accepted }: Kind<Value>,
+  given: unknown,
+): Value {
+  const value = read(given)
+  if (value !== undefined) return value
+  throw new TypeError(`${where}: ${name}: expected ${accepted}, got ${JSON.stringify(given)}`)
+}

@@ -1,0 +1,131 @@
+/**
+ * Predicts what a change of the members or of the replication factor would move. It applies the change to a copy of the metadata
+ * and passes that to the controller's own planner, so the two cannot use different rules. The controller plans again after every
+ * move, and the order in which moves complete can change a few of its choices.
+ */
+import { RoundhouseError } from '../../errors.ts'
+import type { ClusterMetadata, NodeRecord } from '../../metadata/metadata.ts'
+import { checkFactor } from '../../metadata/placement.ts'
+import { membersMax } from '../../ring/placement.ts'
+import { gapMsMax, wholeChunkBytes } from '../../shard/pull-pace.ts'
+import type { ClusterChange, Preview, PreviewedMove } from './ports.ts'
+import { currentPlacement, planRebalance, type RebalanceInput } from './rebalancer.ts'
+
+export interface PreviewInput extends RebalanceInput {
+  /** The size of one replica of each shard, where it is known. */
+  readonly sizes: ReadonlyMap<number, number>
+  /** The configured limit of what a node receives. */
+  readonly bytesPerSecondMax: number
+}
+
+/** About what a node of two cores receives without clients (docs/reference/benchmarks.md). */
+const typicalBytesPerSecond = 32 * 1024 * 1024
+const pacedBytesPerSecond = (1_000 * wholeChunkBytes) / gapMsMax
+/** The time that even empty replicas take for their configuration changes. */
+const overheadSeconds = 2
+const namePattern = /^[A-Za-z0-9._-]{0,64}$/
+
+export function previewChange(input: PreviewInput, change: ClusterChange): Preview {
+  const metadata = withChange(input.metadata, change)
+  // Liveness is about present nodes, and a new one may reuse the ID of one that has left.
+  const isNew = (node: string) => change.add.some(({ nodeId }) => nodeId === node)
+  const ofPresent = (test: (node: string) => boolean) => (node: string) => !isNew(node) && test(node)
+  const { target } = planRebalance({
+    ...input,
+    metadata,
+    isDown: ofPresent(input.isDown),
+    isLost: ofPresent(input.isLost),
+    isFull: ofPresent(input.isFull),
+  })
+  const before = currentPlacement(input.metadata).map(({ replicas }) => replicas)
+  const after = target.shards.map(({ replicas }) => replicas)
+  const bytesOf = (shard: number) => input.sizes.get(shard) ?? 0
+  const moves = after.flatMap((nodes, shard) => movesOf(shard, before[shard]!, nodes, bytesOf(shard)))
+  const nodes = metadata.nodes
+    .filter(({ state }) => state !== 'left')
+    .map(({ nodeId }) => {
+      const [held, kept] = [shardsOn(before, nodeId), shardsOn(after, nodeId)]
+      return {
+        nodeId,
+        replicasBefore: held.length,
+        replicasAfter: kept.length,
+        bytesBefore: sum(held.map(bytesOf)),
+        bytesAfter: sum(kept.map(bytesOf)),
+      }
+    })
+  // Nodes receive in parallel, each at its own pace, so the one that receives the most decides.
+  const received = nodes.map(({ nodeId }) => sum(moves.filter(({ to }) => to === nodeId).map(m => m.bytes)))
+  const secondsAt = (rate: number) =>
+    moves.length === 0 ? 0 : overheadSeconds + Math.ceil(Math.max(...received) / rate)
+  const bytesPerSecond = Math.min(input.bytesPerSecondMax, typicalBytesPerSecond)
+  const busyBytesPerSecond = Math.round(Math.min(input.bytesPerSecondMax, pacedBytesPerSecond))
+  return {
+    moves,
+    nodes,
+    bytes: sum(received),
+    shardsUnmeasured: after.filter((_, shard) => !input.sizes.has(shard)).length,
+    replicas: after[0]!.length,
+    seconds: secondsAt(bytesPerSecond),
+    bytesPerSecond,
+    busySeconds: secondsAt(busyBytesPerSecond),
+    busyBytesPerSecond,
+  }
+}
+
+/** The metadata once the change has been requested and all joining nodes are admitted. */
+function withChange(metadata: ClusterMetadata, change: ClusterChange): ClusterMetadata {
+  const { add, remove } = change
+  const replicationFactor = change.replicationFactor ?? metadata.settings.replicationFactor
+  checkFactor(replicationFactor)
+  const present = metadata.nodes.filter(({ state }) => state !== 'left')
+  const known = present.map(({ nodeId }) => nodeId)
+  if (known.length + add.length > membersMax) throw invalid('nodes to add', `at most ${membersMax} members`)
+  for (const node of remove)
+    if (!known.includes(node)) throw new RoundhouseError('UNKNOWN_NODE', { node, known: known.join(' ') })
+  const nodes = present.map((node): NodeRecord => {
+    const isLeaving = node.state === 'leaving' || remove.includes(node.nodeId)
+    return { ...node, state: isLeaving ? 'leaving' : 'member' }
+  })
+  for (const { nodeId, zone } of add) {
+    if (nodeId === '' || !namePattern.test(nodeId) || !namePattern.test(zone))
+      throw invalid('node to add', 'an ID and an optional zone, as for --node-id and --zone')
+    if (nodes.some(node => node.nodeId === nodeId))
+      throw invalid(`node to add '${nodeId}'`, 'an ID that no other node has')
+    nodes.push({
+      nodeId,
+      zone,
+      state: 'member',
+      storeId: '',
+      peerAddress: '',
+      clientAddress: '',
+      metaReplica: 0,
+    })
+  }
+  if (!nodes.some(({ state }) => state === 'member'))
+    throw invalid('nodes to remove', 'at least one remaining member')
+  return { ...metadata, nodes, settings: { ...metadata.settings, replicationFactor } }
+}
+
+function movesOf(
+  shard: number,
+  before: readonly string[],
+  after: readonly string[],
+  bytes: number,
+): PreviewedMove[] {
+  const dropped = before.filter(node => !after.includes(node))
+  const added = after.filter(node => !before.includes(node))
+  return Array.from({ length: Math.max(dropped.length, added.length) }, (_, i) => ({
+    shard,
+    from: dropped[i] ?? null,
+    to: added[i] ?? null,
+    bytes,
+  }))
+}
+
+const shardsOn = (placement: readonly (readonly string[])[], node: string) =>
+  [...placement.keys()].filter(shard => placement[shard]!.includes(node))
+
+const sum = (numbers: readonly number[]) => numbers.reduce((total, each) => total + each, 0)
+
+const invalid = (what: string, accepted: string) =>
+  new RoundhouseError('INVALID_ARGUMENT', { what, accepted })

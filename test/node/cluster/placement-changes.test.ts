@@ -1,0 +1,143 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { silentLogger } from '../../../src/lib/logger.ts'
+import type { ClusterChange } from '../../../src/node/cluster/ports.ts'
+import { SimCluster, type SimMachine, type SimSettings } from '../../sim/sim-cluster.ts'
+
+class Scene {
+  readonly cluster: SimCluster
+  readonly warnings: string[] = []
+
+  constructor(settings: Partial<SimSettings>) {
+    this.cluster = new SimCluster(1, { shardCount: 2, ...settings }, node => ({
+      ...silentLogger,
+      warn: message => void this.warnings.push(`${node}: ${message}`),
+    }))
+  }
+
+  static async of(nodes: number, settings: Partial<SimSettings> = {}): Promise<Scene> {
+    const scene = new Scene(settings)
+    assert.ok(await scene.cluster.boot(nodes))
+    return scene
+  }
+
+  machine(nodeId: string): SimMachine {
+    return this.cluster.machines.find(each => each.nodeId === nodeId)!
+  }
+
+  /** Any running node. */
+  get node() {
+    return this.cluster.machines.find(({ node }) => node?.isServing())!.node!
+  }
+
+  async until(isDone: () => boolean): Promise<void> {
+    const { world } = this.cluster
+    assert.ok(await world.run(world.nowMs + 60_000, isDone), JSON.stringify(this.cluster.describe()))
+  }
+
+  /** Advances the simulated time until the promise settles. */
+  async finish<Result>(promise: Promise<Result>): Promise<Result> {
+    let isSettled = false
+    const settle = () => {
+      isSettled = true
+    }
+    promise.then(settle, settle)
+    await this.until(() => isSettled)
+    return promise
+  }
+
+  setFactor(factor: number): Promise<void> {
+    return this.finish(
+      this.node.placement.setFactor({ factor, allowLowering: true, allowUnderReplicated: true }),
+    )
+  }
+
+  settled(members: number): Promise<void> {
+    return this.until(() => this.cluster.isSettled(members))
+  }
+
+  /** As `shard node`. */
+  replicas(): string[] {
+    const { shards } = this.node.status()
+    return shards.flatMap(({ shardId, voters }) => voters.map(node => `${shardId} ${node}`)).sort()
+  }
+}
+
+describe('after a change of the replication factor', () => {
+  it('a node with the old one in its settings restarts or joins, with a warning', async () => {
+    const scene = await Scene.of(3)
+    const expected = { replicationFactor: 3 }
+    await scene.setFactor(5)
+    scene.machine('node3').crash()
+    await scene.finish(scene.machine('node3').start({ expected }))
+    await scene.finish(scene.cluster.add().start({ expected, seeds: [scene.machine('node1').address] }))
+    const warned = scene.warnings.filter(each => each.includes('replication_factor differs'))
+    assert.deepEqual(
+      warned.map(each => each.split(':')[0]),
+      ['node3', 'node4'],
+    )
+  })
+
+  it('a node that was down during it starts with the new one in its settings', async () => {
+    const scene = await Scene.of(3)
+    scene.machine('node3').crash()
+    await scene.setFactor(5)
+    await scene.finish(scene.machine('node3').start({ expected: { replicationFactor: 5 } }))
+    assert.ok(!scene.warnings.some(each => each.includes('replication_factor')))
+  })
+
+  it('lowering is rejected while a node is down', async () => {
+    const scene = await Scene.of(3)
+    scene.machine('node3').crash()
+    await scene.until(() => scene.node.status().nodes.some(({ state }) => state === 'dead'))
+    await assert.rejects(scene.setFactor(1), /node3 is down/)
+  })
+})
+
+describe('pins', () => {
+  it('survive a restart of all nodes, yield to repair, and hold again when their node returns', async () => {
+    const scene = await Scene.of(5, { nodeDownAfterMs: 8_000 })
+    const { machines } = scene.cluster
+    const shard = () => scene.node.status().shards[1]!
+    const states = () => scene.node.status().pins!.map(({ state }) => state)
+    const isPlaced = () => states().join() === 'placed,placed,placed,placed'
+    const [from, ...kept] = shard().voters
+    const to = machines.find(({ nodeId }) => !shard().voters.includes(nodeId))!.nodeId
+    await scene.finish(scene.node.placement.move({ shard: 1, role: 'replica', to, from: from! }))
+    await scene.finish(scene.node.placement.move({ shard: 1, role: 'leader', to, from: null }))
+    await scene.until(isPlaced)
+
+    for (const machine of machines) machine.crash()
+    await scene.finish(Promise.all(machines.map(machine => machine.start())))
+    await scene.until(() => scene.cluster.isSettled(5) && isPlaced())
+
+    scene.machine(to).crash()
+    await scene.until(() => shard().voters.length === 3 && !shard().voters.includes(to))
+    assert.equal(states().filter(state => state === 'ignored').length, 2)
+
+    await scene.finish(scene.machine(to).start())
+    await scene.until(() => scene.cluster.isSettled(5) && isPlaced())
+    assert.deepEqual([shard().leader, shard().voters.toSorted()], [to, [to, ...kept].sort()])
+  })
+})
+
+describe('a preview', () => {
+  it('names the moves of a join and a leave that then happen', async () => {
+    const scene = await Scene.of(3, { shardCount: 8 })
+    const check = async (change: Partial<ClusterChange>, act: () => Promise<unknown>, members: number) => {
+      const request = { add: [], remove: [], replicationFactor: null, ...change }
+      const { moves, shardsUnmeasured } = await scene.finish(scene.node.placement.preview(request))
+      const planned = new Set(scene.replicas())
+      for (const { shard, from, to } of moves) planned.add(`${shard} ${to}`).delete(`${shard} ${from}`)
+      const { movesDone } = scene.node.controller.metadata!
+      await scene.finish(act())
+      await scene.settled(members)
+      assert.deepEqual([moves.length, shardsUnmeasured], [6, 0])
+      assert.deepEqual(scene.replicas(), [...planned].sort())
+      assert.equal(scene.node.controller.metadata!.movesDone - movesDone, moves.length)
+    }
+    const seeds = [scene.machine('node1').address]
+    await check({ add: [{ nodeId: 'node4', zone: '' }] }, () => scene.cluster.add().start({ seeds }), 4)
+    await check({ remove: ['node2'] }, () => scene.node.leave('node2', false), 3)
+  })
+})

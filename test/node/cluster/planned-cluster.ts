@@ -1,0 +1,101 @@
+import assert from 'node:assert/strict'
+import { Prng } from '../../../src/lib/prng.ts'
+import { membersOf } from '../../../src/metadata/metadata.ts'
+import { type PinsResponse, pinsOf, placementLevel } from '../../../src/metadata/placement.ts'
+import { pinsAfterMove } from '../../../src/node/cluster/pins.ts'
+import type { MoveRequest } from '../../../src/node/cluster/ports.ts'
+import { planRebalance, type RebalanceInput } from '../../../src/node/cluster/rebalancer.ts'
+import { hash64, joinRequest, MetaShard, settings } from '../meta-shard.ts'
+
+/** The meta shard and the controller's planner, without Raft. A node named `a-1` is in zone `a`. */
+export class PlannedCluster {
+  readonly meta = new MetaShard()
+  readonly down = new Set<string>()
+  readonly lost = new Set<string>()
+  readonly full = new Set<string>()
+  /** Every replica that an operation has created, as `shard node`. */
+  created: string[] = []
+  private readonly random: Prng
+
+  constructor(nodes: string, { replicationFactor = 3, shardCount = 16, seed = 1 } = {}) {
+    const [first, ...others] = nodes.split(' ') as [string, ...string[]]
+    this.random = new Prng(seed)
+    this.meta.level = placementLevel
+    this.meta.found({
+      settings: { ...settings, shardCount, replicationFactor },
+      node: { ...joinRequest(first, { zone: zoneOf(first), level: placementLevel }), metaReplica: 1 },
+    })
+    for (const node of others) this.add(node).settle()
+  }
+
+  get input(): RebalanceInput {
+    return {
+      metadata: this.meta.metadata,
+      isDown: node => this.down.has(node) || this.lost.has(node),
+      isLost: node => this.lost.has(node),
+      isFull: node => this.full.has(node),
+      hash64,
+      movesMax: 6,
+    }
+  }
+
+  add(nodeId: string): this {
+    this.meta.join(nodeId, { zone: zoneOf(nodeId), level: placementLevel })
+    this.meta.run('META.STATE', { nodeId, state: 'member' })
+    return this
+  }
+
+  remove(nodeId: string): this {
+    this.meta.run('META.STATE', { nodeId, state: 'leaving' })
+    return this
+  }
+
+  setFactor(factor: number, { allowLowering = true, allowUnderReplicated = false } = {}): this {
+    this.meta.run('META.FACTOR', { factor, allowLowering, allowUnderReplicated })
+    return this
+  }
+
+  move(shard: number, to: string, more: Partial<MoveRequest> = {}): this {
+    const after = pinsAfterMove(this.input, { shard, to, role: 'replica', from: null, ...more })
+    const before = pinsOf(this.meta.metadata.pins ?? [], shard)
+    assert.ok(this.meta.run<PinsResponse>('META.PINS', { shard, before, after }).isApplied)
+    return this
+  }
+
+  /** Completes operations in random order, and plans again after each one, as the controller does. */
+  settle(): this {
+    for (let round = 0; round < 5_000; round++) {
+      for (const request of planRebalance(this.input).operations) {
+        this.meta.open(request)
+        for (const { node, replica } of [...request.voters, ...request.learners])
+          if (replica === null) this.created.push(`${request.group} ${node}`)
+      }
+      const open = [...this.meta.metadata.shards].filter(([, { operation }]) => operation !== null)
+      if (open.length === 0) return this
+      this.meta.close(open[this.random.below(open.length)]![0])
+    }
+    assert.fail('the plan does not converge')
+  }
+
+  nodesOf(group: number): string[] {
+    return membersOf(this.meta.metadata.shards.get(group)!)
+      .map(({ node }) => node)
+      .sort()
+  }
+
+  votersOf(group: number): string[] {
+    return this.meta.metadata.shards.get(group)!.voters.map(({ node }) => node)
+  }
+
+  /** The members that have no replica of the shard. */
+  outside(shard: number): string[] {
+    const members = this.meta.metadata.nodes.filter(({ state }) => state === 'member')
+    return members.map(({ nodeId }) => nodeId).filter(node => !this.nodesOf(shard).includes(node))
+  }
+
+  get shards(): number[] {
+    return [...Array(this.meta.metadata.settings.shardCount).keys()]
+  }
+}
+
+export const zoneOf = (node: string) => (node.includes('-') ? node.split('-')[0]! : '')
