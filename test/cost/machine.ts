@@ -3,17 +3,15 @@ import nodeCrypto from 'node:crypto'
 import dns from 'node:dns/promises'
 import os from 'node:os'
 import vm from 'node:vm'
-import { Prng } from '../../src/lib/prng.ts'
-import { elapse, nowMs } from './world.ts'
+import { elapse, nodesRandom, nowMs } from './world.ts'
 
 /** Call it before the nodes' code is loaded. */
 export function simulateMachine(): void {
-  const random = new Prng(1)
-  const randomBytes = (length: number) => Buffer.from(random.bytes(length))
-  Math.random = () => random.next()
+  const randomBytes = (length: number) => Buffer.from(nodesRandom.bytes(length))
+  Math.random = () => nodesRandom.next()
   Object.assign(crypto, {
     getRandomValues(bytes: Uint8Array) {
-      bytes.set(random.bytes(bytes.length))
+      bytes.set(nodesRandom.bytes(bytes.length))
       return bytes
     },
   })

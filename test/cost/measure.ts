@@ -9,7 +9,7 @@ import type { Client, Request } from './clients.ts'
 import { startCluster } from './cluster.ts'
 import { allocationsByFunction, type Profile } from './profiles.ts'
 import { workloads } from './workloads.ts'
-import { elapse, hold, nowMs, reseed } from './world.ts'
+import { elapse, hold, nowMs, postponeTimers, reseed } from './world.ts'
 
 export interface Job {
   readonly checkout: string
@@ -30,6 +30,8 @@ export interface Measurement {
 }
 
 const warmUpRounds = 3
+/** The messages that the last periodic timers have sent get their responses within this time. */
+const drainMs = 20
 const sampleBytes = 2_048
 
 const job = JSON.parse(process.argv[2]!) as Job
@@ -45,9 +47,18 @@ const [realMeasureMemory, realInterval, realClearInterval] = [vm.measureMemory, 
 const cluster = await startCluster(job.checkout, job.directory)
 const clients = await workload.setUp(cluster)
 
-/** Every round starts on a whole second, so that it contains the same ticks and heartbeats. */
+let resumeTimers = () => {}
+
+/**
+ * Batching is chaotic: one more heartbeat changes who shares a batch with whom for the rest of a round, and its counts by up to
+ * 15%. The phases of the periodic timers depend on all that a node has done since its start. A round under load therefore
+ * runs without those timers, from a silent cluster and fresh seeds.
+ */
 async function prepare(round: number): Promise<Request[][]> {
+  resumeTimers()
   await elapse(1_000 - (nowMs() % 1_000))
+  if (workload.hasPeriodicWork !== true) resumeTimers = postponeTimers()
+  await elapse(drainMs)
   reseed(round)
   return clients.map(({ next }) => Array.from({ length: workload.requests / clients.length }, next))
 }

@@ -1,6 +1,7 @@
 /** Replaces TCP in `node:net` with connections in memory, which have a latency in simulated time. */
 import net from 'node:net'
 import { Duplex } from 'node:stream'
+import { frameHeaderBytes, frameTypes } from '../../src/net/http2/frame.ts'
 import { after, nowMs, random } from './world.ts'
 
 const latencyMs = { min: 0.1, spread: 0.2 }
@@ -12,6 +13,9 @@ export const networkCounters = { socketWrites: 0 }
 const servers = new Map<number, net.Server>()
 let lastPort = 30_000
 
+const isWindowUpdate = (bytes: Buffer) =>
+  bytes.length === frameHeaderBytes + 4 && bytes.readUInt32BE(0) === (4 << 8) + frameTypes.windowUpdate
+
 /** One direction of a connection. Bytes that are sent while others are in transit arrive with them. */
 class Pipe {
   receive: (bytes: Buffer) => void = () => {}
@@ -20,7 +24,13 @@ class Pipe {
 
   /** The bytes must not change afterward. */
   send(bytes: Buffer): void {
-    if (this.chunks.push(bytes) > 1) return
+    // When HTTP/2 updates a window depends on all bytes since the connection opened, so an update must not shift any latency.
+    if (this.chunks.length === 0 && isWindowUpdate(bytes))
+      after(latencyMs.min, this.receive.bind(null, bytes))
+    else if (this.chunks.push(bytes) === 1) this.depart()
+  }
+
+  private depart(): void {
     const delayMs = latencyMs.min + latencyMs.spread * random.next()
     this.arrivalMs = nowMs() + delayMs
     after(delayMs, this.deliver)

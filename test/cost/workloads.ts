@@ -20,6 +20,8 @@ export interface Workload {
   readonly operationsPerRequest: number
   /** The measured requests of all clients together. Three times as many warm up the compiler. */
   readonly requests: number
+  /** Whether the nodes' ticks, heartbeats and polls continue during a round. */
+  readonly hasPeriodicWork?: boolean
   readonly setUp: (cluster: Cluster) => Promise<readonly Client[]>
 }
 
@@ -91,6 +93,7 @@ const idle: Workload = {
   operation: 'an idle second of all three nodes',
   operationsPerRequest: 1,
   requests: 10,
+  hasPeriodicWork: true,
   async setUp(cluster) {
     await cluster.checkpoint()
     const nothing = { bytes: Buffer.alloc(0), responses: 0 }

@@ -16,12 +16,15 @@ const quietTurnsMin = 3
 const nextTurn = setImmediate
 const realRequests = () => (process as unknown as { _getActiveRequests(): unknown[] })._getActiveRequests()
 
-/** The source of latencies and keys. The nodes have their own, so that a change in their code does not shift these. */
+/** The source of latencies and keys. */
 export let random = new Prng(0)
+/** The nodes have their own, so that a change in their code does not shift the latencies and keys. */
+export let nodesRandom = new Prng(1)
 
 /** Makes what follows independent of how many numbers were drawn before. */
 export function reseed(seed: number): void {
   random = new Prng(seed)
+  nodesRandom = random.fork()
 }
 
 const slots = new Map<number, (() => void)[]>()
@@ -31,12 +34,16 @@ let quietTurns = 0
 /** The turns that must still pass without a callback before time continues after real work. */
 let drainTurns = 0
 let isTurnScheduled = false
+let timersStarted = 0
+/** The first `timersStarted` timers wait in `due`. */
+let postponed: { readonly timersStarted: number; readonly due: (() => void)[] } | null = null
 
 export const nowMs = (): number => slot / slotsPerMs
 
 /** Runs `event` after `ms`, and at least one slot from now. */
 export function after(ms: number, event: () => void): void {
-  const due = slot + Math.max(1, Math.ceil(ms * slotsPerMs))
+  // A rounding error in a difference of times must not add a slot.
+  const due = slot + Math.max(1, Math.ceil(ms * slotsPerMs - 1e-6))
   const events = slots.get(due)
   if (events === undefined) slots.set(due, [event])
   else events.push(event)
@@ -51,6 +58,16 @@ export function hold(): () => void {
   return () => {
     holds--
     scheduleTurn()
+  }
+}
+
+/** Keeps the timers that are running now from firing until the result is called. Timers that start later are not affected. */
+export function postponeTimers(): () => void {
+  const due: (() => void)[] = []
+  postponed = { timersStarted, due }
+  return () => {
+    postponed = null
+    for (const fire of due) after(0, fire)
   }
 }
 
@@ -87,7 +104,8 @@ class Timer {
   private readonly run: () => void
   private readonly ms: number
   private readonly isRepeated: boolean
-  private generation = 0
+  /** The value of `timersStarted` at the latest start, or 0 if the timer is closed. */
+  private start = 0
 
   constructor(run: () => void, ms: number, isRepeated: boolean) {
     this.run = run
@@ -97,18 +115,25 @@ class Timer {
   }
 
   refresh(): this {
-    const generation = ++this.generation
+    const start = ++timersStarted
+    this.start = start
     // Timers fire on whole milliseconds, as those of Node.js do.
-    after(Math.floor(nowMs() + this.ms) - nowMs(), () => {
-      if (generation !== this.generation) return
-      if (this.isRepeated) this.refresh()
-      this.run()
-    })
+    after(Math.floor(nowMs() + this.ms) - nowMs(), () => this.fire(start))
     return this
   }
 
+  private fire(start: number): void {
+    if (start !== this.start) return
+    if (postponed !== null && start <= postponed.timersStarted)
+      postponed.due.push(this.fire.bind(this, start))
+    else {
+      if (this.isRepeated) this.refresh()
+      this.run()
+    }
+  }
+
   close(): void {
-    this.generation++
+    this.start = 0
   }
 
   ref(): this {
