@@ -90,8 +90,9 @@ export class Compactor {
 
   private neededAfter(replica: Replica): number {
     if (this.isDiskShort) return Number.POSITIVE_INFINITY
+    const { neededAfter, pinnedAfter } = this.catchUp.retentionOf(replica)
     const oldest = checkpointOf(replica) - this.limits.neededEntriesMax
-    return Math.min(Math.max(this.catchUp.retentionOf(replica).neededAfter, oldest), this.keptAfter(replica))
+    return Math.min(Math.max(neededAfter, oldest), pinnedAfter || Number.POSITIVE_INFINITY)
   }
 
   private keptAfter(replica: Replica): number {

@@ -71,10 +71,11 @@ export class FollowerLag {
       this.reviewsSinceTarget = Math.max(this.reviewsSinceTarget, inSyncWithinReviews + 1)
 
     const hasAdvanced = !before.isResponsive || now.match > before.match || appliedIndex > before.appliedIndex
-    if (isResponsive && (transfer?.isActive ?? hasAdvanced)) {
-      this.reviewsSinceProgress = 0
-      if (this.sync === 'behind') this.isCatchingUp = true
-    }
+    const isAdvancing = isResponsive && (transfer?.isActive ?? hasAdvanced)
+    if (isAdvancing) this.reviewsSinceProgress = 0
+    // Progress just before it fell behind counts too. Otherwise its entries could go before its next acknowledgment.
+    const wasAdvancing = follows && this.reviewsSinceProgress <= inSyncWithinReviews
+    if (this.sync === 'behind' && (isAdvancing || wasAdvancing)) this.isCatchingUp = true
     if (this.sync === 'in_sync' || this.reviewsSinceProgress > stalledAfterReviews) this.isCatchingUp = false
   }
 
