@@ -84,6 +84,8 @@ interface Written {
 const recentMax = 6
 /** The same for abandoned sessions, since a duplicate may arrive after the shard has forgotten the session. */
 const formerMax = 20
+/** Such a duplicate is soon abandoned, because its outcome stays unknown however often it is sent. */
+const lateMs = 500
 
 /** Numbers the writes of one program. Its calls may overlap, although each of its clients is sequential. */
 export class Session {
@@ -226,7 +228,7 @@ export class Client {
       const late = this.former[this.random.below(formerMax * 4)]
       // Whatever the response, the write was applied once and must not be applied again.
       if (late !== undefined && !numbers.isOf(late.session)) {
-        const again = await this.call(late.command, late.args, late.session, 'linearizable', true)
+        const again = await this.call(late.command, late.args, late.session, 'linearizable', true, lateMs)
         if (again.kind === 'unknown') coverage.see('sessionForgotten')
       }
     }
@@ -312,11 +314,12 @@ export class Client {
     session: Call['session'],
     read: Call['read'],
     isWrite = false,
+    forMs = timeoutMs,
   ): Promise<Outcome> {
     const { world, coverage } = this.cluster
     const bytes = args.map(each => (typeof each === 'string' ? fromUtf8(each) : each))
     const isOnce = this.requestsOnce && isWrite
-    const untilMs = world.nowMs + (isOnce ? attemptMsMax * this.random.next() : timeoutMs)
+    const untilMs = world.nowMs + (isOnce ? attemptMsMax * this.random.next() : forMs)
     let mayBeApplied = false
     while (world.nowMs < untilMs) {
       const attempt = this.try(command, bytes, session, read, Math.max(1, untilMs - world.nowMs))

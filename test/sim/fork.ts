@@ -65,7 +65,7 @@ export async function forkLogs(
   const old = machines.find(leads)
   const replica = old === undefined ? undefined : of(old)
   if (old === undefined || replica === undefined) return null
-  const { confState, members } = replica.configuration
+  const { confState } = replica.configuration
   if (confState.votersOutgoing.length > 0 || confState.voters.length < 3) return null
   const { term } = replica.raft
   network.isolate(old.address)
@@ -92,15 +92,22 @@ export async function forkLogs(
   old.clock.resume()
   if (wrong !== null) return wrong
   await world.run(world.nowMs + random.below(50))
-  const isLeft = (id: number) => members.find(member => member.replica === id)?.node !== next.nodeId
-  const left = confState.voters.filter(isLeft).length
+  // The replication factor may have changed since the fork began.
+  const isLeftWithMajority = hasMajorityWithout(of(next) ?? replica, next.nodeId)
   injector.crash(next, electMs + 1_000)
   network.healPartition([old.address])
   const hasLeader = () => machines.some(each => leads(each) && of(each)!.raft.term > term)
   const isDone = await world.run(world.nowMs + electMs, hasLeader)
   injector.letUp(next)
-  if (isDone || left * 2 <= confState.voters.length) return null
+  if (isDone || !isLeftWithMajority) return null
   return `no leader of group ${group} ${electMs} ms after ${next.nodeId} crashed, though a majority runs`
+}
+
+function hasMajorityWithout(replica: Replica, node: string): boolean {
+  const { voters, votersOutgoing } = replica.configuration.confState
+  return [voters, votersOutgoing].every(
+    ids => ids.length === 0 || 2 * ids.filter(id => replica.nodeOf(id) !== node).length > ids.length,
+  )
 }
 
 /** A read through the unaware old leader must not miss what the new leader has acknowledged. */
