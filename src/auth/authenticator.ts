@@ -11,7 +11,9 @@ import type { Socket } from 'node:net'
 import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
+import type { Service } from '../node/ports.ts'
 import type { AccessControl, AccessFiles, Identity, Origin } from './access.ts'
+import { attributedService } from './attributed-service.ts'
 import type { Caller } from './caller.ts'
 import { checkCertificate } from './certificate.ts'
 import {
@@ -54,15 +56,20 @@ export function authenticator(options: AuthenticatorOptions): Authenticate {
   const { clock, checksCertificates, access } = options
   // A certificate is checked once: a connection outlives the expiry or replacement of its certificate.
   const certificateOf = (socket: Socket) => checkCertificate(socket, clock.wall())
+  const services = new LRUCache<string, Service>({ max: principalsMax })
+  /** Returns the node for a caller whom the event log names as `actor`. */
+  const portsOf = (actor: string): NodePorts => {
+    if (!services.has(actor)) services.set(actor, attributedService(options.service, actor))
+    return { service: services.get(actor)!, peerService: options.peerService }
+  }
   if (access === null) {
-    if (!checksCertificates) {
-      const open = fixedCredentials(trustedPrincipal(options))
-      return () => open
-    }
+    if (!checksCertificates)
+      return ({ remoteAddress = 'an unknown address' }) =>
+        fixedCredentials(trustedPrincipal(portsOf(`a client at ${remoteAddress.replace(/^::ffff:/, '')}`)))
     return socket => {
       const { caller, error } = certificateOf(socket)
       return error === null
-        ? fixedCredentials(trustedPrincipal(options, caller))
+        ? fixedCredentials(trustedPrincipal(portsOf(caller.user || caller.name), caller))
         : fixedCredentials(rejectedPrincipal(options, error), error)
     }
   }
@@ -71,7 +78,12 @@ export function authenticator(options: AuthenticatorOptions): Authenticate {
     let principal = principals.get(identity.key)
     if (principal === undefined) {
       const user = identity.by === 'nothing' ? null : identity.user
-      principal = guardedPrincipal(options.service, access.guardOf(identity), user, identity.key)
+      principal = guardedPrincipal(
+        portsOf(identity.user).service,
+        access.guardOf(identity),
+        user,
+        identity.key,
+      )
       principals.set(identity.key, principal)
     }
     return principal

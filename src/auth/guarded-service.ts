@@ -31,6 +31,7 @@ import type {
 } from '../node/watch/ports.ts'
 import { flushPermitted, usedDatabasesOf } from './databases.ts'
 import type { Guard } from './guard.ts'
+import { guardedEventLog } from './guarded-event-log.ts'
 import { guardedPartitionWatch } from './guarded-partition-watch.ts'
 import { guardedTracking } from './guarded-tracking.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
@@ -53,6 +54,10 @@ export function guardedService(service: Service, guard: Guard): Service {
   const auditObject = guard.auditStream === null ? null : objectOf('stream', guard.auditStream)
   const authorize = (action: Action, object: string) => {
     if (!guard.rights().may(action, object)) deny(action, object)
+  }
+  /** An administrator may see the cluster's state without `read`, as principal.ts allows for the status. */
+  const authorizeStatus = () => {
+    if (!guard.rights().may('admin', 'cluster')) authorize('read', 'cluster')
   }
   /** Only nodes may append to the audit stream, whatever rights a caller has. */
   const authorizeAppend = (action: Action, object: string) => {
@@ -178,16 +183,16 @@ export function guardedService(service: Service, guard: Guard): Service {
     async rebalance(action) {
       if (action !== 'show')
         return administer(`rebalance ${action}`, 'cluster', () => service.rebalance(action))
-      authorize('read', 'cluster')
+      authorizeStatus()
       return service.rebalance(action)
     },
     placement: {
       async catchUp() {
-        authorize('read', 'cluster')
+        authorizeStatus()
         return service.placement.catchUp()
       },
       async preview(change) {
-        authorize('read', 'cluster')
+        authorizeStatus()
         return service.placement.preview(change)
       },
       setFactor: request =>
@@ -204,13 +209,14 @@ export function guardedService(service: Service, guard: Guard): Service {
           service.placement.unpin(shard),
         ),
     },
+    eventLog: guardedEventLog(service.eventLog, { authorize, authorizeStatus }, guard),
     metrics: {
       async of(...args) {
-        authorize('read', 'cluster')
+        authorizeStatus()
         return service.metrics.of(...args)
       },
       ring() {
-        authorize('read', 'cluster')
+        authorizeStatus()
         return service.metrics.ring()
       },
       async report(job) {

@@ -5,6 +5,7 @@
 
 import { keysAmong, type ResultKind } from '../api/command-facts.ts'
 import { databaseCount } from '../api/databases.ts'
+import { type ClusterEventOptions, type ClusterEventPage, readClusterEvents } from './cluster/events.ts'
 import { Placement } from './cluster/placement.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
@@ -366,6 +367,12 @@ class Base<Data> extends PubSubMethods<Data> {
           decode: this.settings.decode,
         }),
     )
+  }
+
+  /** Reads the cluster's event log. */
+  events(options?: ClusterEventOptions): Promise<ClusterEventPage> {
+    const { timeoutMs, signal } = this.settings
+    return readClusterEvents(this.engine, { timeoutMs, signal }, options)
   }
 
   /** Plans rebalancing, changes the replication factor, and moves replicas and leaders. */

@@ -23,6 +23,7 @@ import type {
   SnapshotManifest,
 } from '../shard/ports.ts'
 import type { PinStatus, PlacementService } from './cluster/ports.ts'
+import type { EventLogService } from './event-log/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
@@ -146,6 +147,7 @@ export interface Service {
   verify(shard: number): Promise<VerifyResult>
   rebalance(action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus>
   readonly placement: PlacementService
+  readonly eventLog: EventLogService
   readonly metrics: MetricsService
   /** Shard copies for backups (backup/shard-copies.ts). */
   readonly copies: CopyService

@@ -4,6 +4,7 @@ import { type Live, useLive } from './live.ts'
 import { ErrorMessage } from './parts.tsx'
 import { type Choice, chooseTheme, chosenTheme } from './theme.ts'
 import { ClusterView } from './views/cluster.tsx'
+import { EventsView } from './views/events.tsx'
 import { GeoView } from './views/geo.tsx'
 import { KeysView } from './views/keys.tsx'
 import { NodeView } from './views/node.tsx'
@@ -13,6 +14,7 @@ import { StreamsView } from './views/streams.tsx'
 
 const tabs = [
   ['cluster', 'Cluster'],
+  ['events', 'Events'],
   ['streams', 'Streams'],
   ['keys', 'Keys'],
   ['geo', 'Geo'],
@@ -86,6 +88,13 @@ function viewOf(view: string, name: string, more: string, live: Live) {
     return name === '' ? <StreamsView live={live} /> : <StreamView key={name} name={name} live={live} />
   if (view === 'keys')
     return <KeysView selected={name === 'base64' && more !== '' ? { base64: more } : name} />
+  if (view === 'events')
+    return (
+      <EventsView
+        key={`${name}/${more}`}
+        filters={name === 'node' || name === 'shard' ? { [name]: more } : {}}
+      />
+    )
   if (view === 'geo' || view === 'places') return <GeoView namespace={name} />
   if (overview === null) {
     if (problem?.status !== 403)

@@ -13,6 +13,7 @@ import { until } from '../wire/grpc/harness.ts'
 
 const rules = `
 p, anonymous, cluster, read
+p, ops, cluster, admin
 p, ops, stream:*, admin
 p, ops, stream:*, produce
 p, alice, stream:orders, consume

@@ -10,6 +10,7 @@ import { leaveBehind } from './behind.ts'
 import { runCatchUp } from './catch-up.ts'
 import type { CallCounters } from './client.ts'
 import { checkEffects } from './effects/races.ts'
+import { wrongEventLog } from './event-log.ts'
 import { duplicationOf, FaultInjector } from './fault-injector.ts'
 import { forkLogs, stallFollower } from './fork.ts'
 import { runImages } from './images.ts'
@@ -380,5 +381,7 @@ async function run(
   // Followers learn the last commit index from a heartbeat.
   await world.run(world.nowMs + 1_000)
   cluster.compareReplicas()
+  const wrongEvents = await wrongEventLog(cluster)
+  if (wrongEvents !== null) violations.push(wrongEvents)
   return finish()
 }

@@ -75,12 +75,20 @@ describe('the web UI in a browser', { skip }, () => {
       const page = await open(address)
       await page.getByRole('heading', { name: 'Healthy' }).waitFor()
       await page.getByText('3 of 3 nodes up, 32 of 32 shards available').waitFor()
-      await page.getByText('No scheduled backup has been taken.').waitFor()
+      await page.getByText('No backup has been taken.').waitFor()
       const ring = (await page.getByRole('slider').boundingBox())!
       assert.ok(ring.y + ring.height <= 800 && ring.x + ring.width <= 1280, JSON.stringify(ring))
       await page
         .locator('.summary .facts')
         .filter({ hasText: /^Keys1Data[1-9]/ })
+        .waitFor()
+      await page.getByRole('link', { name: 'Events' }).click()
+      await page.getByRole('textbox', { name: 'Node' }).fill('node2')
+      await page.getByRole('button', { name: 'Filter' }).click()
+      await page
+        .getByRole('listitem')
+        .filter({ hasText: 'node_joined' })
+        .filter({ hasText: 'node2' })
         .waitFor()
       await page.getByRole('link', { name: 'Keys' }).click()
       await page.getByRole('link', { name: hostileKey }).click()

@@ -48,8 +48,8 @@ export interface ClusterPart {
   readonly lagging: readonly NodeLag[]
   /** Consumer group lags, largest first. */
   readonly lags: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
-  /** Scheduled backups: when the latest complete one finished, and the error of the latest one. Null if none has run. */
-  readonly backup: { readonly completeMs: number | null; readonly error: string } | null
+  /** When the latest complete backup finished, or null if there has been none. */
+  readonly backupMs: number | null
   /** The backups and restores in progress. */
   readonly jobs: readonly Job[]
 }

@@ -40,6 +40,7 @@ import {
 } from '../core/shell.ts'
 import { BulkConnections } from './bulk-connection.ts'
 import { ByteBar } from './byte-bar.ts'
+import { recordBackup } from './record-backup.ts'
 
 /** Opens a temporary state store in the given directory. */
 export type OpenCopies = (directory: string) => Promise<StateStore>
@@ -134,10 +135,14 @@ export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
       }).finally(source.close)
       progress.stop()
       await archive?.finish()
+      await recordBackup(input, shell, manifest)
       report(isPiped ? shell.stderr : shell.stdout, isJson, manifest, 'backed up')
       return exitCodes.done
     } catch (error) {
-      throw shell.signal.aborted ? interrupted(shell.signal) : shellError(error, shell.signal)
+      if (shell.signal.aborted) throw interrupted(shell.signal)
+      // A cluster that has never responded is not tried again.
+      if (nodes.address !== null) await recordBackup(input, shell, error as Error)
+      throw shellError(error, shell.signal)
     } finally {
       progress.stop()
       nodes.close()

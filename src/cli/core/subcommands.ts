@@ -44,6 +44,7 @@ const loaders: Readonly<Record<string, Loader>> = {
   status: async () => [(await import('../cluster/status.ts')).statusSubcommand],
   nodes: async () => [(await import('../cluster/nodes.ts')).nodesSubcommand],
   shards: async () => [(await import('../cluster/shards.ts')).shardsSubcommand],
+  events: async () => [(await import('../cluster/events.ts')).eventsSubcommand],
   rebalance: async () => [(await import('../cluster/rebalance.ts')).rebalanceSubcommand],
   move: async () => [(await import('../cluster/move.ts')).moveSubcommand],
   unpin: async () => [(await import('../cluster/move.ts')).unpinSubcommand],

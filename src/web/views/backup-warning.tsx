@@ -1,15 +1,15 @@
 import type { Overview } from '../../api/json/cluster-view.ts'
 
-/**
- * Warns until a scheduled backup has run; the verdict reports one that fails. This is not part of the verdict, because the
- * cluster does not learn of the backups that `roundhouse backup` completes.
- */
+/** The cluster records manual backups from this feature level on. */
+const eventLogLevel = 6
+
+/** Warns until a backup has succeeded. The verdict reports a scheduled one that fails. */
 export function BackupWarning({ overview: { cluster } }: { readonly overview: Overview }) {
-  if (cluster.backup !== null) return null
+  if (cluster.backupMs !== null) return null
   return (
     <p class="notice" role="note">
-      <b>No scheduled backup has been taken.</b> Start the nodes with <code>--backup-dir</code>, unless you
-      run <code>roundhouse backup</code> yourself.
+      <b>No {cluster.level < eventLogLevel && 'scheduled '}backup has been taken.</b> Run{' '}
+      <code>roundhouse backup</code>, or start the nodes with <code>--backup-dir</code>.
     </p>
   )
 }

@@ -181,14 +181,10 @@ function Gauges({ overview: { cluster } }: { readonly overview: Overview }) {
           {clock === undefined ? '–' : `Within ${durationOrMs(Math.abs(clock.clockAheadMs))} of cluster time`}
         </dd>
       </div>
-      {cluster.backup !== null && (
+      {cluster.backupMs !== null && (
         <div>
           <dt>Latest complete backup</dt>
-          <dd>
-            {cluster.backup.completeMs === null
-              ? 'None yet'
-              : `${durationText(Math.max(0, cluster.timeMs - cluster.backup.completeMs))} ago`}
-          </dd>
+          <dd>{durationText(Math.max(0, cluster.timeMs - cluster.backupMs))} ago</dd>
         </div>
       )}
     </dl>

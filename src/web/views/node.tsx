@@ -95,6 +95,9 @@ export function NodeView({ name, overview }: { readonly name: string; readonly o
         })}
       </ul>
       <p class="caption">Filled: leader. Outlined: follower. Dashed: learner.</p>
+      <p>
+        <a href={`#/events/node/${encodeURIComponent(name)}`}>Events of {name}</a>
+      </p>
       {!node.isDown && (
         <>
           <h2>Remove this node</h2>

@@ -94,6 +94,9 @@ export function ShardView({ shard, overview }: { readonly shard: number; readonl
           ? 'This shard has no traffic right now.'
           : `Busiest: ${hottest.map(({ slot, rate }) => `slot ${slot} with ${countText(rate)}/s`).join(', ')}.`}
       </p>
+      <p>
+        <a href={`#/events/shard/${shard}`}>Events of shard {shard}</a>
+      </p>
       <h2>Verify the replicas</h2>
       <p>
         <Command words={['verify', String(shard)]} />

@@ -26,6 +26,7 @@ const needOfMethod: ReadonlyMap<string, Need> = new Map([
   ['/roundhouse.v1.Admin/Stats', 'status'],
   ['/roundhouse.v1.Admin/CheckStop', 'status'],
   ['/roundhouse.v1.Admin/PlanRebalance', 'status'],
+  ['/roundhouse.v1.Admin/ListEvents', 'status'],
 ])
 
 /** The need of `/package.Service/Method`; undefined if the service is not listed, in which case it cannot be served. */

@@ -13,6 +13,7 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import { adminHandlers, adminMethods, shardsMethods } from './admin.ts'
 import { GrpcCalls } from './calls.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from './cluster-node.ts'
+import { eventLogHandlers, eventLogMethods } from './event-log.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
 import { PeerCalls } from './peer-calls.ts'
@@ -52,6 +53,7 @@ export class GrpcService implements RequestService {
     this.calls.addService(clusterNodeMethods, clusterNode.handlers())
     this.calls.addService(adminMethods, admin)
     this.calls.addService(placementMethods, placementHandlers(options))
+    this.calls.addService(eventLogMethods, eventLogHandlers(options))
     this.calls.addService(shardsMethods, { map: admin.map })
     this.calls.addService(logMethods, log.handlers())
     this.calls.addService(streamsMethods, streamsHandlers(options))

@@ -9,6 +9,7 @@ import { checkRoutes } from './checks.ts'
 import { clusterRoutes } from './cluster.ts'
 import { commandRoute } from './command.ts'
 import { consumeRoute } from './consume.ts'
+import { eventLogRoute } from './event-log.ts'
 import { kvRoutes } from './kv.ts'
 import { metricsRoute } from './metrics/metrics.ts'
 import { openapiRoute } from './openapi.ts'
@@ -46,6 +47,7 @@ export function httpRoutes(
     subscribeRoute(options),
     ...clusterRoutes(),
     ...placementRoutes(),
+    eventLogRoute(options.clock),
     adminDataRoute(monitored),
     ...checkRoutes(options.node),
     metricsRoute(options, monitored, stats),

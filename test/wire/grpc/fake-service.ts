@@ -112,6 +112,11 @@ export class FakeService implements Service {
     move: async ({ shard, to }) => void this.actions.push(`move ${shard} ${to}`),
     unpin: async shard => void this.actions.push(`unpin ${shard}`),
   }
+  readonly eventLog: Service['eventLog'] = {
+    list: async () => ({ events: [], cursor: 0, omitted: 0, isCurrent: true }),
+    record: async () => {},
+    backupMs: () => null,
+  }
   readonly watches = new FakeWatches()
   geoWatches: GeoWatchService = { open: () => Promise.reject(new Error('no things here')) }
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })

@@ -302,6 +302,7 @@ describe('access rules', () => {
       '/rebalance',
       '/rebalance/plan',
       '/pins',
+      '/events',
       '/admin-data',
       '/readyz?verbose',
     ]) {

@@ -342,6 +342,68 @@ export interface Pin {
   state: string;
 }
 
+/** An absent or empty filter matches every event. */
+export interface ListEventsRequest {
+  /** Both are inclusive, in ms since 1970. */
+  sinceMs?: bigint | undefined;
+  untilMs?:
+    | bigint
+    | undefined;
+  /** A word such as "node" stands for all kinds that start with "node_". */
+  kinds: string[];
+  nodeId: string;
+  shardId?:
+    | number
+    | undefined;
+  /** The cursor of an earlier response, to get the events that were recorded since. Without it, the latest are returned. */
+  after?:
+    | bigint
+    | undefined;
+  /** At most 10,000. 0 means 100. */
+  limit: number;
+}
+
+export interface ListEventsResponse {
+  /** Oldest first. */
+  events: ClusterEvent[];
+  cursor: bigint;
+  /** The number of matching events beyond the limit. */
+  omitted: number;
+  /** False if the node has no quorum, and may lack events. */
+  current: boolean;
+}
+
+export interface ClusterEvent {
+  /** Absent while only the responding node has the event. A later response returns it again. */
+  id?: bigint | undefined;
+  timeMs: bigint;
+  kind: string;
+  /** info | warning | error */
+  severity: string;
+  message: string;
+  cause: string;
+  nodeIds: string[];
+  shardId?:
+    | number
+    | undefined;
+  /** Who requested an administrative change. */
+  actor: string;
+}
+
+export interface RecordBackupRequest {
+  /** Unique for each backup, so that a retry is recorded once. */
+  backupId: string;
+  directory: string;
+  keys: bigint;
+  records: bigint;
+  bytes: bigint;
+  /** Empty if the backup is complete. */
+  error: string;
+}
+
+export interface RecordBackupResponse {
+}
+
 export interface CopyShardRequest {
   shardId: number;
   /** A position returned by Cut, to copy the shard as of that moment. If absent, the current state is copied. */
@@ -3672,6 +3734,578 @@ export const Pin: MessageFns<Pin> = {
   },
 };
 
+function createBaseListEventsRequest(): ListEventsRequest {
+  return {
+    sinceMs: undefined,
+    untilMs: undefined,
+    kinds: [],
+    nodeId: "",
+    shardId: undefined,
+    after: undefined,
+    limit: 0,
+  };
+}
+
+export const ListEventsRequest: MessageFns<ListEventsRequest> = {
+  encode(message: ListEventsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.sinceMs !== undefined) {
+      if (BigInt.asUintN(64, message.sinceMs) !== message.sinceMs) {
+        throw new globalThis.Error("value provided for field message.sinceMs of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.sinceMs);
+    }
+    if (message.untilMs !== undefined) {
+      if (BigInt.asUintN(64, message.untilMs) !== message.untilMs) {
+        throw new globalThis.Error("value provided for field message.untilMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.untilMs);
+    }
+    for (const v of message.kinds) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.nodeId !== "") {
+      writer.uint32(34).string(message.nodeId);
+    }
+    if (message.shardId !== undefined) {
+      writer.uint32(40).uint32(message.shardId);
+    }
+    if (message.after !== undefined) {
+      if (BigInt.asUintN(64, message.after) !== message.after) {
+        throw new globalThis.Error("value provided for field message.after of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.after);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(56).uint32(message.limit);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListEventsRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListEventsRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.sinceMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.untilMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.kinds.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.after = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListEventsRequest>): ListEventsRequest {
+    return ListEventsRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListEventsRequest>): ListEventsRequest {
+    const message = createBaseListEventsRequest();
+    message.sinceMs = (object.sinceMs !== undefined && object.sinceMs !== null) ? BigInt(object.sinceMs) : undefined;
+    message.untilMs = (object.untilMs !== undefined && object.untilMs !== null) ? BigInt(object.untilMs) : undefined;
+    message.kinds = object.kinds?.map((e) => e) || [];
+    message.nodeId = object.nodeId ?? "";
+    message.shardId = object.shardId ?? undefined;
+    message.after = (object.after !== undefined && object.after !== null) ? BigInt(object.after) : undefined;
+    message.limit = object.limit ?? 0;
+    return message;
+  },
+};
+
+function createBaseListEventsResponse(): ListEventsResponse {
+  return { events: [], cursor: 0n, omitted: 0, current: false };
+}
+
+export const ListEventsResponse: MessageFns<ListEventsResponse> = {
+  encode(message: ListEventsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.events) {
+      ClusterEvent.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.cursor !== 0n) {
+      if (BigInt.asUintN(64, message.cursor) !== message.cursor) {
+        throw new globalThis.Error("value provided for field message.cursor of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.cursor);
+    }
+    if (message.omitted !== 0) {
+      writer.uint32(24).uint32(message.omitted);
+    }
+    if (message.current !== false) {
+      writer.uint32(32).bool(message.current);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ListEventsResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseListEventsResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.events.push(ClusterEvent.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.cursor = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.omitted = reader.uint32();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.current = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ListEventsResponse>): ListEventsResponse {
+    return ListEventsResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ListEventsResponse>): ListEventsResponse {
+    const message = createBaseListEventsResponse();
+    message.events = object.events?.map((e) => ClusterEvent.fromPartial(e)) || [];
+    message.cursor = (object.cursor !== undefined && object.cursor !== null) ? BigInt(object.cursor) : 0n;
+    message.omitted = object.omitted ?? 0;
+    message.current = object.current ?? false;
+    return message;
+  },
+};
+
+function createBaseClusterEvent(): ClusterEvent {
+  return {
+    id: undefined,
+    timeMs: 0n,
+    kind: "",
+    severity: "",
+    message: "",
+    cause: "",
+    nodeIds: [],
+    shardId: undefined,
+    actor: "",
+  };
+}
+
+export const ClusterEvent: MessageFns<ClusterEvent> = {
+  encode(message: ClusterEvent, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== undefined) {
+      if (BigInt.asUintN(64, message.id) !== message.id) {
+        throw new globalThis.Error("value provided for field message.id of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.id);
+    }
+    if (message.timeMs !== 0n) {
+      if (BigInt.asUintN(64, message.timeMs) !== message.timeMs) {
+        throw new globalThis.Error("value provided for field message.timeMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.timeMs);
+    }
+    if (message.kind !== "") {
+      writer.uint32(26).string(message.kind);
+    }
+    if (message.severity !== "") {
+      writer.uint32(34).string(message.severity);
+    }
+    if (message.message !== "") {
+      writer.uint32(42).string(message.message);
+    }
+    if (message.cause !== "") {
+      writer.uint32(50).string(message.cause);
+    }
+    for (const v of message.nodeIds) {
+      writer.uint32(58).string(v!);
+    }
+    if (message.shardId !== undefined) {
+      writer.uint32(64).uint32(message.shardId);
+    }
+    if (message.actor !== "") {
+      writer.uint32(74).string(message.actor);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ClusterEvent {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseClusterEvent();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.id = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.timeMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.kind = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.severity = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.message = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.nodeIds.push(reader.string());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.shardId = reader.uint32();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.actor = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<ClusterEvent>): ClusterEvent {
+    return ClusterEvent.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ClusterEvent>): ClusterEvent {
+    const message = createBaseClusterEvent();
+    message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : undefined;
+    message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : 0n;
+    message.kind = object.kind ?? "";
+    message.severity = object.severity ?? "";
+    message.message = object.message ?? "";
+    message.cause = object.cause ?? "";
+    message.nodeIds = object.nodeIds?.map((e) => e) || [];
+    message.shardId = object.shardId ?? undefined;
+    message.actor = object.actor ?? "";
+    return message;
+  },
+};
+
+function createBaseRecordBackupRequest(): RecordBackupRequest {
+  return { backupId: "", directory: "", keys: 0n, records: 0n, bytes: 0n, error: "" };
+}
+
+export const RecordBackupRequest: MessageFns<RecordBackupRequest> = {
+  encode(message: RecordBackupRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.backupId !== "") {
+      writer.uint32(10).string(message.backupId);
+    }
+    if (message.directory !== "") {
+      writer.uint32(18).string(message.directory);
+    }
+    if (message.keys !== 0n) {
+      if (BigInt.asUintN(64, message.keys) !== message.keys) {
+        throw new globalThis.Error("value provided for field message.keys of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.keys);
+    }
+    if (message.records !== 0n) {
+      if (BigInt.asUintN(64, message.records) !== message.records) {
+        throw new globalThis.Error("value provided for field message.records of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.records);
+    }
+    if (message.bytes !== 0n) {
+      if (BigInt.asUintN(64, message.bytes) !== message.bytes) {
+        throw new globalThis.Error("value provided for field message.bytes of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.bytes);
+    }
+    if (message.error !== "") {
+      writer.uint32(50).string(message.error);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordBackupRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordBackupRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.backupId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.directory = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keys = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.records = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.bytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.error = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordBackupRequest>): RecordBackupRequest {
+    return RecordBackupRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordBackupRequest>): RecordBackupRequest {
+    const message = createBaseRecordBackupRequest();
+    message.backupId = object.backupId ?? "";
+    message.directory = object.directory ?? "";
+    message.keys = (object.keys !== undefined && object.keys !== null) ? BigInt(object.keys) : 0n;
+    message.records = (object.records !== undefined && object.records !== null) ? BigInt(object.records) : 0n;
+    message.bytes = (object.bytes !== undefined && object.bytes !== null) ? BigInt(object.bytes) : 0n;
+    message.error = object.error ?? "";
+    return message;
+  },
+};
+
+function createBaseRecordBackupResponse(): RecordBackupResponse {
+  return {};
+}
+
+export const RecordBackupResponse: MessageFns<RecordBackupResponse> = {
+  encode(_: RecordBackupResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordBackupResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordBackupResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<RecordBackupResponse>): RecordBackupResponse {
+    return RecordBackupResponse.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<RecordBackupResponse>): RecordBackupResponse {
+    const message = createBaseRecordBackupResponse();
+    return message;
+  },
+};
+
 function createBaseCopyShardRequest(): CopyShardRequest {
   return { shardId: 0, cut: undefined };
 }
@@ -5277,6 +5911,27 @@ export const AdminService = {
     responseSerialize: (value: UnpinShardResponse): Buffer => Buffer.from(UnpinShardResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): UnpinShardResponse => UnpinShardResponse.decode(value),
   },
+  /** Reads the responding node's copy of the event log, so it needs no quorum. */
+  listEvents: {
+    path: "/roundhouse.v1.Admin/ListEvents" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ListEventsRequest): Buffer => Buffer.from(ListEventsRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ListEventsRequest => ListEventsRequest.decode(value),
+    responseSerialize: (value: ListEventsResponse): Buffer => Buffer.from(ListEventsResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ListEventsResponse => ListEventsResponse.decode(value),
+  },
+  /** Adds the outcome of `roundhouse backup` to the event log. */
+  recordBackup: {
+    path: "/roundhouse.v1.Admin/RecordBackup" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RecordBackupRequest): Buffer => Buffer.from(RecordBackupRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RecordBackupRequest => RecordBackupRequest.decode(value),
+    responseSerialize: (value: RecordBackupResponse): Buffer =>
+      Buffer.from(RecordBackupResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RecordBackupResponse => RecordBackupResponse.decode(value),
+  },
   /**
    * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged
    * before the call. It stays on its node until it is dropped or has not been read for a minute. Any node serves reads
@@ -5405,6 +6060,10 @@ export interface AdminServer extends UntypedServiceImplementation {
   moveShard: handleUnaryCall<MoveShardRequest, MoveShardResponse>;
   /** Returns a shard to automatic balancing. */
   unpinShard: handleUnaryCall<UnpinShardRequest, UnpinShardResponse>;
+  /** Reads the responding node's copy of the event log, so it needs no quorum. */
+  listEvents: handleUnaryCall<ListEventsRequest, ListEventsResponse>;
+  /** Adds the outcome of `roundhouse backup` to the event log. */
+  recordBackup: handleUnaryCall<RecordBackupRequest, RecordBackupResponse>;
   /**
    * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged
    * before the call. It stays on its node until it is dropped or has not been read for a minute. Any node serves reads
@@ -5630,6 +6289,38 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: UnpinShardResponse) => void,
+  ): ClientUnaryCall;
+  /** Reads the responding node's copy of the event log, so it needs no quorum. */
+  listEvents(
+    request: ListEventsRequest,
+    callback: (error: ServiceError | null, response: ListEventsResponse) => void,
+  ): ClientUnaryCall;
+  listEvents(
+    request: ListEventsRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ListEventsResponse) => void,
+  ): ClientUnaryCall;
+  listEvents(
+    request: ListEventsRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ListEventsResponse) => void,
+  ): ClientUnaryCall;
+  /** Adds the outcome of `roundhouse backup` to the event log. */
+  recordBackup(
+    request: RecordBackupRequest,
+    callback: (error: ServiceError | null, response: RecordBackupResponse) => void,
+  ): ClientUnaryCall;
+  recordBackup(
+    request: RecordBackupRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: RecordBackupResponse) => void,
+  ): ClientUnaryCall;
+  recordBackup(
+    request: RecordBackupRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: RecordBackupResponse) => void,
   ): ClientUnaryCall;
   /**
    * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged

@@ -219,7 +219,7 @@ export class Feed {
   private cluster(status: ClusterStatus, message: StatusResponse, nowMs: number): ClusterPart {
     const down = downNodes(message)
     const { clusterId, timeMs, level, nodes, meta, rebalance, backups } = status
-    const completeMs = backups.find(({ error }) => error === '')?.finishedMs ?? null
+    const scheduledMs = backups.find(({ error }) => error === '')?.finishedMs ?? null
     const { state, movesDone, movesTotal, bytesDone, bytesTotal, bytesPerSecond, etaSeconds, blockedBy } =
       rebalance
     return {
@@ -242,7 +242,7 @@ export class Feed {
       lagging: lagByNode(message.lagging),
       lags: this.lags.read().slice(0, lagsMax),
       verdict: verdictOf(message),
-      backup: backups[0] === undefined ? null : { completeMs, error: backups[0].error },
+      backupMs: this.service.eventLog.backupMs() ?? scheduledMs,
       jobs: this.jobs(nowMs),
     }
   }
