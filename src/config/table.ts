@@ -308,6 +308,13 @@ export const table = {
     'Maximum number of shards whose replicas move at the same time.',
     { isSafeByDefault: true },
   ),
+  balanceBySize: setting(
+    'balance_by_size',
+    boolean,
+    true,
+    'Balances replicas by their bytes and by disk space, in addition to their number. Give all nodes the same value.',
+    { isSafeByDefault: true },
+  ),
   nodeDownAfterMs: setting(
     'node_down_after',
     duration('1m', '168h', 'never'),

@@ -19,6 +19,7 @@ export interface Load {
   /** The number of replicas on the node. `leaders` counts those that lead. */
   readonly replicas: number
   readonly leaders: number
+  /** The size of those replicas. Releases before 0.6 report that of their state file. */
   readonly storedBytes: number
   readonly freeBytes: number
   readonly operationsPerSecond: number

@@ -9,7 +9,7 @@ import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './ev
 import { eventLogLevel } from './event-log/rows.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
 import { fenceCommands } from './fences.ts'
-import type { FenceCatalog, PinRecord } from './metadata.ts'
+import type { FenceCatalog, PinRecord, SizesRecord, TargetRecord } from './metadata.ts'
 import {
   type ClusterMetadata,
   type ClusterSettings,
@@ -41,10 +41,13 @@ import {
   pinsKey,
   type Shape,
   shardKey,
+  sizesKey,
   store,
   storeCluster,
+  targetKey,
   text,
 } from './rows.ts'
+import { sizeCommands } from './sizes.ts'
 import { StreamCatalogReader } from './stream-catalog.ts'
 import { nextStreamOf, streamCommands } from './streams.ts'
 
@@ -428,6 +431,7 @@ export const metaCommands: CommandTable = new Map(
     ...[bootstrap, join, setState, open, close, report, unfit, replace, pause, raiseLevel],
     ...[...streamCommands, ...fenceCommands, ...backupCommands, newProducerId, reportEvents, read],
     ...placementCommands,
+    ...sizeCommands,
   ].map(command => [command.name, command]),
 )
 
@@ -451,6 +455,8 @@ export class MetadataReader {
     }
     const fenceRow = get(fencesKey)
     const pinRow = get(pinsKey)
+    const sizesRow = get(sizesKey)
+    const targetRow = get(targetKey)
     const level = cluster.level ?? 1
     this.last = {
       ...cluster,
@@ -460,6 +466,8 @@ export class MetadataReader {
       shards,
       streams: this.catalog.read(get),
       ...(pinRow && { pins: this.cached<PinRecord[]>('pins', pinRow) }),
+      ...(sizesRow && { sizes: this.cached<SizesRecord>('sizes', sizesRow) }),
+      ...(targetRow && { target: this.cached<TargetRecord>('target', targetRow) }),
       ...(fenceRow && { fences: this.cached<FenceCatalog>('fences', fenceRow) }),
     }
     return this.last

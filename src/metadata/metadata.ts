@@ -114,6 +114,9 @@ export interface ClusterMetadata {
   readonly hasFactorChanged?: true
   /** Ordered by shard. Absent if nothing was ever pinned. */
   readonly pins?: readonly PinRecord[]
+  /** Absent while replicas are balanced by count alone. */
+  readonly sizes?: SizesRecord
+  readonly target?: TargetRecord
   /** Increases with every change. */
   readonly epoch: number
   readonly isPaused: boolean
@@ -143,6 +146,29 @@ export interface PinRecord {
   readonly shard: number
   readonly nodeId: string
   readonly role: PinRole
+}
+
+/** Coarse measurements, which the meta leader renews only when they matter (node/cluster/next-sizes.ts). */
+export interface SizesRecord {
+  /** The size of one replica of each shard. */
+  readonly shardBytes: readonly number[]
+  /** The space that each node has for replicas, used or not. */
+  readonly capacities: readonly { readonly nodeId: string; readonly bytes: number }[]
+}
+
+/** The latest result of balancing by size (node/cluster/sized-target.ts). It stays after its moves are complete. */
+export interface TargetRecord {
+  /** A hash of the members, replication factor, pins and sizes for which it holds. */
+  readonly basis: string
+  readonly moves: readonly TargetMove[]
+}
+
+export interface TargetMove {
+  readonly shard: number
+  /** All nodes that will hold the shard. */
+  readonly nodes: readonly string[]
+  /** The node whose bytes caused the move, and what it held relative to its share. */
+  readonly relieves?: { readonly nodeId: string; readonly percent: number }
 }
 
 /** An entry in the stream catalog (streams.ts). */

@@ -8,8 +8,8 @@ import type { BackupRecord, ClusterSettings, NodeRecord, RestoreRecord } from '.
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
- * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `producer`, `shard:<group>` and those of
- * stream-catalog.ts.
+ * The rows are `cluster` (ID, settings and counters), `nodes`, `fences`, `pins`, `sizes`, `target`, `producer`,
+ * `shard:<group>` and those of stream-catalog.ts.
  */
 
 export interface ClusterRow {
@@ -35,6 +35,8 @@ export const clusterKey = fromUtf8('cluster')
 export const nodesKey = fromUtf8('nodes')
 export const fencesKey = fromUtf8('fences')
 export const pinsKey = fromUtf8('pins')
+export const sizesKey = fromUtf8('sizes')
+export const targetKey = fromUtf8('target')
 export const shardKey = (group: number) => fromUtf8(`shard:${group}`)
 
 export function load<Row>(keyspace: Keyspace, key: Bytes): Row | undefined {

@@ -55,6 +55,8 @@ export interface NodeOptions {
   /** Interval between consistency checks of a shard's replicas. With 0, they run only on request. */
   readonly verifyIntervalMs: number
   readonly rebalanceBytesPerSecond: number
+  /** Replicas are also balanced by size once a node holds this much. Absent: by count alone. */
+  readonly sizedBytesMin?: number
   /** The node does not let the cluster's feature level rise above this. Absent: no limit. */
   readonly featureLevelMax?: number
   /** Defaults to this release. Simulations mix releases. */
@@ -80,8 +82,8 @@ export interface NodeOptions {
   readonly clockMemory?: ClockMemory
   /** If absent, a restart loses the events that are not in the event log yet. */
   readonly eventBacklog?: BacklogStore
-  /** Approximate disk usage of all replicas' state. */
-  readonly storedBytes: () => number
+  /** The space into which replicas can grow. If absent, the node counts as having a disk of the median size. */
+  readonly spareBytes?: () => number
   /** Process metrics for the Stats RPC, such as CPU seconds. */
   readonly processStats: () => Readonly<Record<string, number>>
 }

@@ -23,6 +23,7 @@ import { NodeTable } from './cluster/node-table.ts'
 import { PlacementChanges } from './cluster/placement-changes.ts'
 import { ProcessGuard } from './cluster/process-guard.ts'
 import { Replication } from './cluster/replication.ts'
+import { SizeSurvey } from './cluster/size-survey.ts'
 import { ClusterView } from './cluster/status.ts'
 import { StopCheck } from './cluster/stop-check.ts'
 import { Termination } from './cluster/termination.ts'
@@ -124,6 +125,7 @@ export class Node implements Service, PeerService {
   private readonly administration: Administration
   private readonly peerCommands: PeerCommands
   private readonly peerRequests: PeerRequests
+  private readonly sizes: SizeSurvey
   private readonly verifier: Verifier
   private readonly sessionPressure: SessionPressure
   private readonly clusterClock: ClusterClock
@@ -266,6 +268,14 @@ export class Node implements Service, PeerService {
       timeMs: () => this.clusterClock.timeMs,
       timeoutMsMax: options.messageTimeoutMs,
     }
+    this.sizes = new SizeSurvey({
+      ...context,
+      bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
+      isLost: node => nodes.isLost(node),
+      spareBytes: () => options.spareBytes?.() ?? null,
+      fullestBytes: () => Math.max(...this.detector.view.records().map(({ load }) => load.storedBytes)),
+      record: request => this.controller.execute('META.SIZES', request),
+    })
     this.controller = new Controller({
       ...context,
       isLost: node => nodes.isLost(node),
@@ -275,6 +285,7 @@ export class Node implements Service, PeerService {
       movesMax: options.rebalanceMovesMax,
       quarantine: options.quarantine,
       members: () => nodes.known,
+      measureForJoin: () => (this.sizes.isNeeded ? this.sizes.update(true) : null),
       onMetadata: metadata => this.onMetadata(metadata),
       onEvent: event => this.eventLog.note(event),
     })
@@ -319,6 +330,7 @@ export class Node implements Service, PeerService {
       clusterClock: this.clusterClock,
       view: this.view,
       operations: () => this.router.counters.calls + this.streams.counters.reads,
+      storedBytes: () => this.sizes.storedBytes(),
       overdueLocks: () => this.router.transactions.resolver.overdueLocks(),
     })
     this.administration = new Administration(options, this.controller, nodes, this.verifier)
@@ -400,6 +412,7 @@ export class Node implements Service, PeerService {
       movesMax: options.rebalanceMovesMax,
       bytesPerSecondMax: options.rebalanceBytesPerSecond,
       metrics: this.metrics,
+      survey: () => this.sizes.collect(),
     })
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
     this.scanCursors = new ScanCursors({
@@ -417,6 +430,7 @@ export class Node implements Service, PeerService {
       membership: this.membership,
       verifier: this.verifier,
       metrics: this.metrics,
+      sizes: this.sizes,
       replication: this.replication,
       resolver: this.router.transactions.resolver,
       scanCursors: this.scanCursors,
@@ -457,6 +471,7 @@ export class Node implements Service, PeerService {
     intervals.every(Transactions.reviewMs, () => this.router.transactions.review())
     intervals.every(options.cleanupIntervalMs, () => this.host.sweep())
     intervals.every(dueCheckMs, () => this.verifier.verifyDue())
+    intervals.every(SizeSurvey.intervalMs, () => this.sizes.tick())
     intervals.every(ClusterClock.tickMs, () => this.clusterClock.tick())
     intervals.every(SessionPressure.checkMs, () => this.sessionPressure.check())
     intervals.every(Streams.retainMs, () => this.streams.retain())

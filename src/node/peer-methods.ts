@@ -112,6 +112,13 @@ export interface SyncReport {
   readonly isStopping: boolean
 }
 
+/** A node's contribution to balancing by size (cluster/size-survey.ts). */
+export interface SizeReport {
+  readonly shards: readonly (readonly [shard: number, bytes: number])[]
+  /** The size of its replicas plus the space into which they can grow. Null if unknown. */
+  readonly capacityBytes: number | null
+}
+
 type Check = (value: unknown) => boolean
 type Empty = Record<never, never>
 
@@ -181,6 +188,7 @@ const peerMethods = {
     request: checkedByHandler,
   }),
   figures: method<{ after: number }, NodeMetrics>({ after: Number.isFinite }),
+  sizes: method<Empty, SizeReport>({}),
   termination: method<Empty, { readonly isPending: boolean }>({}),
 
   // Replicas

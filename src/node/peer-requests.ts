@@ -10,6 +10,7 @@ import type { Membership } from './cluster/membership.ts'
 import type { MetricsSampler } from './cluster/metrics.ts'
 import type { ProcessGuard } from './cluster/process-guard.ts'
 import type { Replication } from './cluster/replication.ts'
+import type { SizeSurvey } from './cluster/size-survey.ts'
 import type { StopCheck } from './cluster/stop-check.ts'
 import type { Termination } from './cluster/termination.ts'
 import type { Verifier } from './cluster/verifier.ts'
@@ -51,6 +52,7 @@ interface PeerRequestsOptions {
   readonly stopCheck: StopCheck
   readonly verifier: Verifier
   readonly metrics: MetricsSampler
+  readonly sizes: SizeSurvey
   readonly replication: Replication
   readonly resolver: Resolver
   readonly scriptKill: ScriptKill
@@ -83,6 +85,7 @@ export class PeerRequests {
         return controller.execute(command, request, 1)
       },
       figures: ({ after }) => options.metrics.own(after),
+      sizes: () => options.sizes.report(),
       termination: () => ({ isPending: options.termination.isPending }),
 
       transfer: ({ group, to }) => controller.balanceLeader(group, to),

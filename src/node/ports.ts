@@ -324,6 +324,8 @@ export interface NodeStatus {
   readonly zone: string
   readonly replicas: number
   readonly leaders: number
+  /** The size of its replicas, and the free space of its disk. Absent if unknown. */
+  readonly bytes?: { readonly data: number; readonly free: number }
   /** Absent if the disk is healthy. */
   readonly disk?: DiskState
   /** Time since the responding node last received anything from it. Absent if unknown. */

@@ -25,7 +25,7 @@ export const fills = {
 /** Up to this use, the size of a disk does not matter. */
 const ampleUse = 0.1
 /** Balancing never takes a node beyond this part of its capacity. */
-const useMax = 0.9
+export const useMax = 0.9
 
 interface ByteLoadsInput {
   readonly sizes: PlacementSizes

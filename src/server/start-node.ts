@@ -29,6 +29,7 @@ import { CertificateWatch } from '../net/tls/certificate-watch.ts'
 import { namesHost } from '../net/tls/certificates.ts'
 import { firstExpiryMs, loadNodeCertificates, pathsOf } from '../net/tls/node-certificates.ts'
 import { tlsProblem } from '../net/tls/problem.ts'
+import { sizedBytesMin } from '../node/cluster/next-sizes.ts'
 import { Node } from '../node/node.ts'
 import { ClusterName } from '../peer/cluster-name.ts'
 import { type NodeCredentials, nodeCredentials } from '../peer/tls.ts'
@@ -322,7 +323,8 @@ async function bind(
     quarantine,
     eventBacklog,
     clockMemory: new ClockFile(path),
-    storedBytes,
+    spareBytes: () => space.freeBytes + reusableBytes(),
+    ...(settings.balanceBySize && { sizedBytesMin }),
     processStats: () => ({
       ...processStats(),
       ...(memory.privateBytes === undefined ? {} : { private_bytes: memory.privateBytes() }),

@@ -7,6 +7,7 @@ import type { Logger } from '../../src/lib/logger.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
+import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { ClusterClock } from '../../src/node/cluster/cluster-clock.ts'
 import type { EventBacklog } from '../../src/node/event-log/ports.ts'
 import { Node } from '../../src/node/node.ts'
@@ -59,6 +60,8 @@ export interface SimSettings {
   readonly snapshotPartBytes: number
   readonly streamSegmentBytes: number
   readonly rebalanceBytesPerSecond: number
+  /** Null balances by count alone. */
+  readonly sizedBytesMin: number | null
   /** The mean time to load data that is not in memory, and the number of pages that are. Null means that all data is. */
   readonly coldStore: { readonly loadMs: number; readonly pages: number } | null
   /** Whether the invariants are checked after each event. */
@@ -82,6 +85,7 @@ export const defaultSimSettings: SimSettings = {
   snapshotPartBytes: 64 * 1024 * 1024,
   streamSegmentBytes: 4096,
   rebalanceBytesPerSecond: 64 * 1024 * 1024,
+  sizedBytesMin: null,
   isWatched: false,
 }
 
@@ -148,6 +152,9 @@ export class SimMachine {
   readonly diskDelay = { minMs: 0.1, meanMs: 0.5 }
   /** How fast it verifies and installs snapshots. */
   diskBytesPerSecond = Number.POSITIVE_INFINITY
+
+  /** The space that it reports for replicas, or null for none. Exceeding it has no effect. */
+  capacityBytes: number | null = null
 
   /** The row keys of the diverged replicas that its processes have saved. */
   readonly savedReplicas: { readonly group: number; readonly keys: readonly string[] }[] = []
@@ -238,6 +245,7 @@ export class SimMachine {
           ? sleep(clock, (1_000 * bytes) / this.diskBytesPerSecond)
           : null,
       cache,
+      measuresRows: settings.sizedBytesMin !== null,
       snapshotPartBytes: settings.snapshotPartBytes,
       // In every other process, the key indexes soon run out of memory.
       keyIndexBytesMax: this.startCount % 2 === 0 ? 1024 * 1024 : 600,
@@ -316,6 +324,8 @@ export class SimMachine {
       nodeDownAfterMs: settings.nodeDownAfterMs,
       verifyIntervalMs: settings.verifyIntervalMs,
       rebalanceBytesPerSecond: settings.rebalanceBytesPerSecond,
+      ...(settings.sizedBytesMin !== null && { sizedBytesMin: settings.sizedBytesMin }),
+      ...(this.capacityBytes !== null && { spareBytes: () => this.capacityBytes! - this.checkpointedBytes }),
       release: this.release,
       featureLevelMax: this.featureLevelMax,
       journal,
@@ -354,7 +364,6 @@ export class SimMachine {
           this.eventBacklog = structuredClone(current())
         },
       },
-      storedBytes: () => 0,
       processStats: () => ({}),
     })
     this.node = node
@@ -393,6 +402,12 @@ export class SimMachine {
     this.cluster.invariants?.journal.crashed(this.nodeId)
     this.stopProcess()
     this.powerCycle()
+  }
+
+  /** The size of its data shards as of their last checkpoints. */
+  private get checkpointedBytes(): number {
+    const replicas = [...this.node!.host.all()].filter(({ group }) => group !== metaGroup)
+    return replicas.reduce((sum, { state }) => sum + state.storedBytes - state.memtableBytes, 0)
   }
 
   get address(): string {

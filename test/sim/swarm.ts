@@ -267,6 +267,7 @@ export function withPlacementChanges(swarm: Swarm, random: Prng, only: SwarmOpti
     ...swarm,
     nodes: Math.max(swarm.nodes, random.next() < 0.7 ? 5 : 4),
     faults: [...swarm.faults, ...added.map(fault => ({ ...fault, id: before + fault.id }))],
+    settings: { ...swarm.settings, sizedBytesMin: random.next() < 0.5 ? 100 : null },
   }
 }
 

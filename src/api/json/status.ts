@@ -43,9 +43,11 @@ function backupJson(backup: Backup): Record<string, unknown> {
 }
 
 export function nodeJson(node: NodeStatus): Record<string, unknown> {
-  const { certificateExpiresMs: expiresMs, ...plain } = node
+  const { certificateExpiresMs: expiresMs, dataBytes, freeBytes, ...plain } = node
   return {
     ...snakeJson(plain),
+    data_bytes: dataBytes === undefined ? null : Number(dataBytes),
+    free_bytes: freeBytes === undefined ? null : Number(freeBytes),
     rules: node.rules || null,
     version: node.version ?? null,
     release_feature_level: node.releaseFeatureLevel ?? node.featureLevel,

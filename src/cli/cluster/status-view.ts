@@ -93,9 +93,16 @@ function backupText(colors: Colors, { nodeId, directory, finishedMs, bytes, erro
 export function nodesTable(colors: Colors, nodes: readonly NodeStatus[]): string {
   return table(
     colors,
-    [...nodeHeads, 'VERSION'],
-    sortedByName(nodes).map(node => [...nodeCells(colors, node), node.version ?? '-']),
+    [...nodeHeads, 'DATA', 'FULL', 'VERSION'],
+    sortedByName(nodes).map(node => [...nodeCells(colors, node), ...sizeCells(node), node.version ?? '-']),
   )
+}
+
+/** The size of the node's replicas, and their part of the space that they can use. */
+function sizeCells({ dataBytes, freeBytes }: NodeStatus): string[] {
+  if (dataBytes === undefined || freeBytes === undefined) return ['-', '-']
+  const full = Number(dataBytes) / Math.max(1, Number(dataBytes + freeBytes))
+  return [bytesText(Number(dataBytes)), `${Math.round(100 * full)}%`]
 }
 
 /** Sorts node10 after node9. */

@@ -25,7 +25,7 @@ import { isLargeWrite } from './large-writes.ts'
  * | 3 | the remaining Redis commands, larger limits, partition slots in the stream catalog |
  * | 4 | the level recorded in each entry, and whatever depends on level 4 in one of the ways above |
  * | 5 | the level recorded in each piece of a transaction, a limit rejects a whole MULTI or script, sweeps that skip locked keys, GROUP.START, GROUP.KAFKA.*, partitioners, record extensions, STREAM.PRODUCE, stream group counters, COUNT of scans, long keys in scripts, effects entries, long commands, redis.REDIS_VERSION 7.4.0, larger commands, transactions and replies, adopted receipts count toward a session's limit |
- * | 6 | a flag for the level in each entry, stalls extend the timeouts of Kafka groups, the paged stream catalog, Kafka configs, added partitions, GROUP.EXTEND, GROUP.KAFKA.UNCOMMIT, larger groups, eviction of empty groups and idle producers, compressed batches in partitions, STREAM.COMPRESSED, STREAM.COPY.COMPRESSED, VERIFY and TXN.RESOLVE keep the chunks of effects, stalled shards reject steps, flushes in one entry, image entries, changes of the replication factor, pins, the event log |
+ * | 6 | a flag for the level in each entry, stalls extend the timeouts of Kafka groups, the paged stream catalog, Kafka configs, added partitions, GROUP.EXTEND, GROUP.KAFKA.UNCOMMIT, larger groups, eviction of empty groups and idle producers, compressed batches in partitions, STREAM.COMPRESSED, STREAM.COPY.COMPRESSED, VERIFY and TXN.RESOLVE keep the chunks of effects, stalled shards reject steps, flushes in one entry, image entries, changes of the replication factor, pins, recorded sizes and targets, the event log |
  */
 export const supportedLevel = 6
 

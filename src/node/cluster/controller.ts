@@ -51,6 +51,8 @@ export interface ControllerOptions extends NodeContext {
   readonly isStopping: (node: string) => boolean
   /** The nodes whose addresses are known. */
   readonly members: () => readonly string[]
+  /** Records current sizes, or returns null if sizes do not count. */
+  readonly measureForJoin: () => Promise<void> | null
   /** Called when the cluster metadata has changed. */
   readonly onMetadata: (metadata: ClusterMetadata) => void
   readonly onEvent: (event: NewEvent) => void
@@ -358,6 +360,8 @@ export class Controller {
     const follows = (id: number) => replica?.isCaughtUp(id, lagEntriesMax) === true
     for (const { nodeId, state, metaReplica } of metadata.nodes) {
       if (state === 'joining' && follows(metaReplica)) {
+        const measuring = this.options.measureForJoin()
+        if (measuring !== null) await measuring
         await this.execute('META.STATE', { nodeId, state: 'member' })
         this.options.log.info('member joined', { member: nodeId })
       }
@@ -396,6 +400,8 @@ export class Controller {
   private async openOperations(metadata: ClusterMetadata): Promise<void> {
     const plan = this.plan()
     if (plan === null || this.known !== metadata) return
+    // The next round finds the record, and opens the operations.
+    if (plan.target.unrecorded !== undefined) return this.execute('META.TARGET', plan.target.unrecorded)
     await Promise.all(
       plan.operations.map(request => {
         const cause = clipped(request.cause ?? causeOfMove(metadata, request, this.options))

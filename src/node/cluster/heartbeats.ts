@@ -34,6 +34,7 @@ interface HeartbeatsOptions {
   readonly view: ClusterView
   /** The calls and reads of records that this node has served since it started. */
   readonly operations: () => number
+  readonly storedBytes: () => number
   readonly overdueLocks: () => readonly OverdueLocks[]
 }
 
@@ -217,7 +218,7 @@ export class Heartbeats {
     return {
       replicas: replicas.length,
       leaders: replicas.filter(replica => replica.isLeader).length,
-      storedBytes: node.storedBytes(),
+      storedBytes: this.options.storedBytes(),
       freeBytes: node.disk?.freeBytes ?? 0,
       operationsPerSecond: Math.round((1_000 * (this.operations - before)) / node.heartbeatIntervalMs),
     }

@@ -16,6 +16,7 @@ import {
 import type { MetricsService } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { Survey } from './next-sizes.ts'
 import { checkShard, pinsAfterMove } from './pins.ts'
 import type { ClusterChange, MoveRequest, PlacementService, Preview } from './ports.ts'
 import { previewChange } from './preview.ts'
@@ -25,6 +26,7 @@ export interface PlacementChangesOptions
   extends Pick<NodeContext, 'clock' | 'log' | 'metadata' | 'meta'>,
     Omit<RebalanceInput, 'metadata'> {
   readonly metrics: Pick<MetricsService, 'of'>
+  readonly survey: () => Promise<Survey>
   readonly bytesPerSecondMax: number
 }
 
@@ -41,8 +43,11 @@ export class PlacementChanges implements PlacementService {
 
   /** Uses the local metadata, so it also works while the meta shard has no leader. */
   async preview(change: ClusterChange): Promise<Preview> {
-    const sizes = await this.sizes()
-    return previewChange({ ...this.options, metadata: requireJoined(this.options.metadata()), sizes }, change)
+    const [sizes, survey] = await Promise.all([this.sizes(), this.options.survey()])
+    return previewChange(
+      { ...this.options, metadata: requireJoined(this.options.metadata()), sizes, survey },
+      change,
+    )
   }
 
   /** The size of each shard's largest replica. Those that are still being filled are smaller. */

@@ -8,12 +8,14 @@ import type { ClusterMetadata, NodeRecord } from '../../metadata/metadata.ts'
 import { checkFactor } from '../../metadata/placement.ts'
 import { membersMax } from '../../ring/placement.ts'
 import { gapMsMax, wholeChunkBytes } from '../../shard/pull-pace.ts'
+import { nextSizes, type Survey } from './next-sizes.ts'
 import type { ClusterChange, Preview, PreviewedMove } from './ports.ts'
 import { currentPlacement, planRebalance, type RebalanceInput } from './rebalancer.ts'
 
 export interface PreviewInput extends RebalanceInput {
   /** The size of one replica of each shard, where it is known. */
   readonly sizes: ReadonlyMap<number, number>
+  readonly survey: Survey
   /** The configured limit of what a node receives. */
   readonly bytesPerSecondMax: number
 }
@@ -26,7 +28,9 @@ const overheadSeconds = 2
 const namePattern = /^[A-Za-z0-9._-]{0,64}$/
 
 export function previewChange(input: PreviewInput, change: ClusterChange): Preview {
-  const metadata = withChange(input.metadata, change)
+  const { sizes: _, ...unsized } = input.metadata
+  const sizes = nextSizes(input, input.survey, change.add.length > 0)
+  const metadata = withChange({ ...unsized, ...(sizes && { sizes }) }, change)
   // Liveness is about present nodes, and a new one may reuse the ID of one that has left.
   const isNew = (node: string) => change.add.some(({ nodeId }) => nodeId === node)
   const ofPresent = (test: (node: string) => boolean) => (node: string) => !isNew(node) && test(node)

@@ -1,10 +1,16 @@
 import type { OpenRequest } from '../../metadata/commands.ts'
 import { type ClusterMetadata, membersOf, metaGroup, type ShardRecord } from '../../metadata/metadata.ts'
 import { placementLevel } from '../../metadata/placement.ts'
-import { computePlacement, type Placement, type ShardPlacement, votersFor } from '../../ring/placement.ts'
+import {
+  computePlacement,
+  type PlacementMember,
+  type ShardPlacement,
+  votersFor,
+} from '../../ring/placement.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import { votersAcrossZones } from '../../ring/zones.ts'
 import type { Member } from '../../shard/configuration.ts'
+import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
 
 /**
  * The input of the rebalancing plan. The plan is a pure function of this input, so it does not matter which node leads
@@ -32,7 +38,7 @@ export interface Move {
 }
 
 export interface RebalancePlan {
-  readonly target: Placement
+  readonly target: Target
   readonly operations: readonly OpenRequest[]
   /** Includes those in progress. */
   readonly moves: readonly Move[]
@@ -72,20 +78,28 @@ export function currentPlacement(metadata: ClusterMetadata): ShardPlacement[] {
   })
 }
 
+export function placementMembers(
+  metadata: ClusterMetadata,
+  isLost: (node: string) => boolean,
+): PlacementMember[] {
+  const held = holders(metadata, isLost)
+  return metadata.nodes
+    .filter(node => node.state === 'member' || node.state === 'leaving')
+    .map(({ nodeId, zone }) => ({ nodeId, zone, weight: 1, isEligible: held.has(nodeId) }))
+}
+
 export function targetPlacement(
   metadata: ClusterMetadata,
   isLost: (node: string) => boolean,
   hash64: Hash64,
   leaders: readonly (string | null)[] = [],
-): Placement {
+): Target {
   const { shardCount, replicationFactor, vNodeCount } = metadata.settings
-  const held = holders(metadata, isLost)
-  const members = metadata.nodes
-    .filter(node => node.state === 'member' || node.state === 'leaving')
-    .map(({ nodeId, zone }) => ({ nodeId, zone, weight: 1, isEligible: held.has(nodeId) }))
+  const members = placementMembers(metadata, isLost)
   const today = currentPlacement(metadata).map((shard, i) => ({ ...shard, leader: leaders[i] ?? null }))
-  const { pins = [] } = metadata
-  return computePlacement({ members, shardCount, replicationFactor, today, pins, hash64, vNodeCount })
+  const { pins = [], sizes } = metadata
+  const input = { members, shardCount, replicationFactor, today, pins, hash64, vNodeCount }
+  return sizes === undefined ? computePlacement(input) : sizedTarget(metadata, sizes, input)
 }
 
 export function planRebalance(input: RebalanceInput): RebalancePlan {
@@ -126,8 +140,14 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   const { replicationFactor } = metadata.settings
   const voterCount = votersFor(replicationFactor, held.size)
   const zones = new Map(metadata.nodes.map(({ nodeId, zone }) => [nodeId, zone]))
-  // Shards that have lost a replica get the free slots first.
-  const shards = [...target.shards.keys()].sort((a, b) => Number(hasLost(b)) - Number(hasLost(a)))
+  const space = new SpaceLeft(metadata)
+  const today = currentPlacement(metadata)
+  // Shards that have lost a replica get the free slots first, and those that must wait for space last.
+  const ranks = target.shards.map(({ replicas }, shard) => {
+    const added = replicas.filter(node => !today[shard]!.replicas.includes(node))
+    return hasLost(shard) ? 0 : space.fits(shard, added) ? 1 : 2
+  })
+  const shards = [...ranks.keys()].sort((a, b) => ranks[a]! - ranks[b]!)
   for (const shard of shards) {
     const record = metadata.shards.get(shard)
     const wanted = target.shards[shard]
@@ -162,6 +182,10 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     // Replacing an operation does not increase the number of open ones.
     if (metadata.isPaused || (current === null && open >= movesMax)) continue
     if (added.some(member => (receiving.get(member.node) ?? 0) >= receivingMax)) continue
+    const receivers = added.map(({ node }) => node)
+    // Other moves may free the space. If none is left, waiting gains nothing, and `isFull` protects the disk.
+    if (current === null && open > 0 && !hasLost(shard) && !space.fits(shard, receivers)) continue
+    space.take(shard, receivers)
     for (const member of added) receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
     if (current === null) open++
     operations.push(request)

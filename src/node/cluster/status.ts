@@ -3,7 +3,14 @@ import type { Detector } from '../../gossip/detector.ts'
 import type { MemberRecord, MemberState, MoveProgress, ReplicaLag } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
-import { type ClusterMetadata, membersOf, metaGroup, storeExpected } from '../../metadata/metadata.ts'
+import {
+  type ClusterMetadata,
+  membersOf,
+  metaGroup,
+  type NodeRecord,
+  storeExpected,
+} from '../../metadata/metadata.ts'
+import { placementLevel } from '../../metadata/placement.ts'
 import { type Configuration, nodesOf } from '../../shard/configuration.ts'
 import type { Host } from '../../shard/host.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../ports.ts'
@@ -257,6 +264,7 @@ export class ClusterView {
         clockAheadMs: this.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
         ...(version ? { version } : {}),
+        ...(member && bytesOf(member, node)),
         ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
         ...(member?.divergedReplicas ? { divergedReplicas: member.divergedReplicas } : {}),
         ...((member?.releaseLevel ?? 0) > levelOfNode(node) ? { releaseLevel: member!.releaseLevel! } : {}),
@@ -327,4 +335,11 @@ const idle: RebalanceStatus = {
   bytesPerSecond: 0,
   etaSeconds: null,
   blockedBy: null,
+}
+
+/** A member that has not been heard from has an empty load, and earlier releases leave out the records of streams. */
+function bytesOf({ load, releaseLevel }: MemberRecord, node: NodeRecord): Pick<NodeStatus, 'bytes'> {
+  const isKnown =
+    load.storedBytes + load.freeBytes > 0 && (releaseLevel ?? levelOfNode(node)) >= placementLevel
+  return isKnown ? { bytes: { data: load.storedBytes, free: load.freeBytes } } : {}
 }

@@ -48,5 +48,8 @@ export function causeOfMove(
   const { replicationFactor } = metadata.settings
   if (wanted.length !== present.length)
     return `the replication factor is ${replicationFactor}, and the shard had ${present.length} replica${present.length === 1 ? '' : 's'}`
+  const relieved = metadata.target?.moves.find(({ shard }) => shard === request.group)?.relieves
+  if (relieved !== undefined)
+    return `balancing by size: ${relieved.nodeId} held ${relieved.percent} % of its share of the bytes`
   return `balancing: ${added.map(({ node }) => node).join(', ')} had less than an even share of the replicas`
 }

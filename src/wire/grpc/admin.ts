@@ -310,9 +310,11 @@ function hex8(value: number): string {
 }
 
 function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): ProtoNode {
-  const { isUnreachable, clockAheadMs, certificateExpiresMs, releaseLevel, ...plain } = node
+  const { isUnreachable, clockAheadMs, certificateExpiresMs, releaseLevel, bytes, ...plain } = node
   return {
     ...plain,
+    dataBytes: bytes && BigInt(bytes.data),
+    freeBytes: bytes && BigInt(bytes.free),
     disk,
     rules,
     featureLevel: level,

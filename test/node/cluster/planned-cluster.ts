@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { Prng } from '../../../src/lib/prng.ts'
 import { membersOf } from '../../../src/metadata/metadata.ts'
 import { type PinsResponse, pinsOf, placementLevel } from '../../../src/metadata/placement.ts'
+import { nextSizes, type Survey } from '../../../src/node/cluster/next-sizes.ts'
 import { pinsAfterMove } from '../../../src/node/cluster/pins.ts'
 import type { MoveRequest } from '../../../src/node/cluster/ports.ts'
 import { planRebalance, type RebalanceInput } from '../../../src/node/cluster/rebalancer.ts'
@@ -15,6 +16,12 @@ export class PlannedCluster {
   readonly full = new Set<string>()
   /** Every replica that an operation has created, as `shard node`. */
   created: string[] = []
+  /** The true sizes, which `measure` records. */
+  shardBytes: readonly number[] = []
+  readonly capacityBytes = new Map<string, number>()
+  bytesMin = 1_000
+  /** Called whenever operations have been opened. */
+  onOpened = () => {}
   private readonly random: Prng
 
   constructor(nodes: string, { replicationFactor = 3, shardCount = 16, seed = 1 } = {}) {
@@ -39,8 +46,30 @@ export class PlannedCluster {
     }
   }
 
+  get survey(): Survey {
+    const nodes = this.meta.metadata.nodes.filter(({ nodeId }) => !this.input.isDown(nodeId))
+    const reportOf = (node: string) => ({
+      shards: [...this.shardBytes.entries()].filter(([shard]) => this.nodesOf(shard).includes(node)),
+      capacityBytes: this.capacityBytes.get(node) ?? null,
+    })
+    return {
+      reports: new Map(nodes.map(({ nodeId }) => [nodeId, reportOf(nodeId)])),
+      bytesMin: this.bytesMin,
+    }
+  }
+
+  /** Returns whether the record has changed. */
+  measure(isJoin = false): boolean {
+    const { input } = this
+    const sizes = nextSizes(input, this.survey, isJoin)
+    if (sizes === input.metadata.sizes) return false
+    this.meta.run('META.SIZES', { sizes: sizes ?? null })
+    return true
+  }
+
   add(nodeId: string): this {
     this.meta.join(nodeId, { zone: zoneOf(nodeId), level: placementLevel })
+    this.measure(true)
     this.meta.run('META.STATE', { nodeId, state: 'member' })
     return this
   }
@@ -65,11 +94,17 @@ export class PlannedCluster {
   /** Completes operations in random order, and plans again after each one, as the controller does. */
   settle(): this {
     for (let round = 0; round < 5_000; round++) {
-      for (const request of planRebalance(this.input).operations) {
+      const { target, operations } = planRebalance(this.input)
+      if (target.unrecorded !== undefined) {
+        this.meta.run('META.TARGET', target.unrecorded)
+        continue
+      }
+      for (const request of operations) {
         this.meta.open(request)
         for (const { node, replica } of [...request.voters, ...request.learners])
           if (replica === null) this.created.push(`${request.group} ${node}`)
       }
+      this.onOpened()
       const open = [...this.meta.metadata.shards].filter(([, { operation }]) => operation !== null)
       if (open.length === 0) return this
       this.meta.close(open[this.random.below(open.length)]![0])

@@ -8,7 +8,7 @@ const mebibyte = 1024 * 1024
 
 function preview(cluster: PlannedCluster, change: Partial<ClusterChange>, bytesPerSecondMax = 2 ** 30) {
   const sizes = new Map(cluster.shards.map(shard => [shard, 64 * mebibyte]))
-  const input = { ...cluster.input, sizes, bytesPerSecondMax }
+  const input = { ...cluster.input, sizes, survey: cluster.survey, bytesPerSecondMax }
   return previewChange(input, { add: [], remove: [], replicationFactor: null, ...change })
 }
 

@@ -87,12 +87,16 @@ export interface MemoryStateOptions {
   readonly cache?: BaseCache | undefined
   /** Called before a transaction becomes durable. False means that the disk is full. By default it never is. */
   readonly hasCapacity?: () => boolean
+  /** Whether checkpointed rows count toward `storedBytes`. */
+  readonly measuresRows?: boolean
 }
 
 interface Step {
   readonly apply: () => void
   readonly done: Deferred<void>
 }
+
+const tableBytes = new WeakMap<Table, number>()
 
 class MemoryBase implements StateBase {
   failure: Error | null = null
@@ -104,6 +108,7 @@ class MemoryBase implements StateBase {
   private readonly random: Random
   private readonly partBytes: number
   private readonly hasCapacity: () => boolean
+  private readonly measuresRows: boolean
   /** The steps that have started and are not yet durable, oldest first. */
   private readonly steps: Step[] = []
 
@@ -116,6 +121,17 @@ class MemoryBase implements StateBase {
     this.partBytes = options.snapshotPartBytes ?? partBytesDefault
     this.recordContext = options.recordContext ?? null
     this.hasCapacity = options.hasCapacity ?? (() => true)
+    this.measuresRows = options.measuresRows ?? false
+  }
+
+  bytesOf(replica: number): number {
+    const table = this.stateDisk.tables.get(replica)
+    if (table === undefined || !this.measuresRows) return 0
+    const bytes =
+      tableBytes.get(table) ??
+      table.rows.toArray().reduce((sum, [key, value]) => sum + key.length + value.length, 0)
+    tableBytes.set(table, bytes)
+    return bytes
   }
 
   replicas(): readonly number[] {

@@ -128,7 +128,12 @@ export interface NodeStatus {
     | number
     | undefined;
   /** The version of the node's program, such as 0.5.0, or only 0.4 if it follows from the feature level. Absent if unknown. */
-  version?: string | undefined;
+  version?:
+    | string
+    | undefined;
+  /** The size of the node's replicas, and the free space of its disk, as last reported. Absent before release 0.6. */
+  dataBytes?: bigint | undefined;
+  freeBytes?: bigint | undefined;
 }
 
 export interface ShardStatus {
@@ -1154,6 +1159,8 @@ function createBaseNodeStatus(): NodeStatus {
     duplicateAddress: undefined,
     divergedReplicas: undefined,
     version: undefined,
+    dataBytes: undefined,
+    freeBytes: undefined,
   };
 }
 
@@ -1212,6 +1219,18 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.version !== undefined) {
       writer.uint32(338).string(message.version);
+    }
+    if (message.dataBytes !== undefined) {
+      if (BigInt.asUintN(64, message.dataBytes) !== message.dataBytes) {
+        throw new globalThis.Error("value provided for field message.dataBytes of type uint64 too large");
+      }
+      writer.uint32(400).uint64(message.dataBytes);
+    }
+    if (message.freeBytes !== undefined) {
+      if (BigInt.asUintN(64, message.freeBytes) !== message.freeBytes) {
+        throw new globalThis.Error("value provided for field message.freeBytes of type uint64 too large");
+      }
+      writer.uint32(408).uint64(message.freeBytes);
     }
     return writer;
   },
@@ -1365,6 +1384,22 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.version = reader.string();
             continue;
           }
+          case 50: {
+            if (tag !== 400) {
+              break;
+            }
+
+            message.dataBytes = reader.uint64() as bigint;
+            continue;
+          }
+          case 51: {
+            if (tag !== 408) {
+              break;
+            }
+
+            message.freeBytes = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1401,6 +1436,12 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.duplicateAddress = object.duplicateAddress ?? undefined;
     message.divergedReplicas = object.divergedReplicas ?? undefined;
     message.version = object.version ?? undefined;
+    message.dataBytes = (object.dataBytes !== undefined && object.dataBytes !== null)
+      ? BigInt(object.dataBytes)
+      : undefined;
+    message.freeBytes = (object.freeBytes !== undefined && object.freeBytes !== null)
+      ? BigInt(object.freeBytes)
+      : undefined;
     return message;
   },
 };
