@@ -50,10 +50,9 @@ export function attributedService(service: Service, actor: string): Service {
           : admin(`${dead} was declared lost and is replaced by ${replacement}`, dead, replacement)
       return recorded(change, service.replace(dead, replacement))
     },
-    async rebalance(action) {
-      const before = await service.rebalance('show')
-      if (action === 'show') return before
-      const isChange = (before.state === 'paused') !== (action === 'pause')
+    rebalance(action) {
+      const isChange =
+        action !== 'show' && (service.status().rebalance.state === 'paused') !== (action === 'pause')
       return recorded(isChange ? admin(`rebalancing was ${action}d`) : null, service.rebalance(action))
     },
     placement: attributedPlacement(service.placement, recorded),
@@ -153,8 +152,11 @@ function overriding<Target extends object>(target: Target, overrides: Partial<Ta
   const get = (_: object, name: string | symbol) => {
     const member: unknown = Reflect.get(target, name)
     if (typeof member !== 'function') return member
+    const value = (...args: unknown[]) =>
+      Reflect.apply(Reflect.get(target, name) as () => unknown, target, args)
     // Later calls find the method on the object itself.
-    return Reflect.get(Object.defineProperty(overrides, name, { value: member.bind(target) }), name)
+    Object.defineProperty(overrides, name, { value })
+    return value
   }
   return Object.setPrototypeOf(overrides, new Proxy({}, { get }))
 }

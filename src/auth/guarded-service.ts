@@ -33,6 +33,7 @@ import { flushPermitted, usedDatabasesOf } from './databases.ts'
 import type { Guard } from './guard.ts'
 import { guardedEventLog } from './guarded-event-log.ts'
 import { guardedPartitionWatch } from './guarded-partition-watch.ts'
+import { visibleSlowCalls } from './guarded-slow-calls.ts'
 import { guardedTracking } from './guarded-tracking.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
 import { type Action, keyObject, objectOf, type Rights } from './rules/rights.ts'
@@ -168,6 +169,10 @@ export function guardedService(service: Service, guard: Guard): Service {
     stats() {
       guard.rights()
       return service.stats()
+    },
+    async slowCalls(query) {
+      authorizeStatus()
+      return visibleSlowCalls(await service.slowCalls(query), guard.rights())
     },
     async checkStop(node) {
       guard.rights()

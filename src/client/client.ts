@@ -7,6 +7,7 @@ import { keysAmong, type ResultKind } from '../api/command-facts.ts'
 import { databaseCount } from '../api/databases.ts'
 import { type ClusterEventOptions, type ClusterEventPage, readClusterEvents } from './cluster/events.ts'
 import { Placement } from './cluster/placement.ts'
+import { readSlowLog, type SlowLog, type SlowLogOptions } from './cluster/slow-log.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
@@ -379,6 +380,12 @@ class Base<Data> extends PubSubMethods<Data> {
   get placement(): Placement {
     const { timeoutMs, signal } = this.settings
     return new Placement(this.engine, { timeoutMs, signal })
+  }
+
+  /** Returns the latest slow calls of all nodes and protocols, and where their time went. */
+  slowLog(options?: SlowLogOptions): Promise<SlowLog> {
+    const { timeoutMs, signal } = this.settings
+    return readSlowLog(this.engine, { timeoutMs, signal }, options)
   }
 
   /** Creates, lists, describes, changes, truncates and deletes streams. */

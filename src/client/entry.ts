@@ -22,6 +22,7 @@ export type {
   PlanOptions,
   RebalancePlan,
 } from './cluster/placement.ts'
+export type { SlowCall, SlowLog, SlowLogOptions } from './cluster/slow-log.ts'
 export type { Limit } from './commands/arguments.ts'
 export type { AtomicAppend, AtomicCommand, AtomicResult } from './commands/atomic.ts'
 export type { CompareAndSetOptions } from './commands/compare-and-set.ts'

@@ -241,7 +241,7 @@ export const table = {
     'slowlog_threshold',
     duration('1ms', '1h', 'no slow log'),
     100,
-    'A Redis command that takes this long is recorded for SLOWLOG. 0 disables the slow log.',
+    'A call of any protocol that takes this long is recorded in the slow log. 0 disables the slow log.',
     { isSafeByDefault: true },
   ),
   cleanupIntervalMs: setting(

@@ -9,11 +9,14 @@ export interface Clock {
   wall(): number
   /** Calls `run` once after `ms` and returns a cancel function. The timer does not keep the process alive. */
   after(ms: number, run: () => void): () => void
+  /** How long the event loop has waited for events so far. Absent if computing takes no time, as in a simulation. */
+  idleMs?(): number
 }
 
 export const systemClock: Clock = {
   now: () => performance.now(),
   wall: () => Date.now(),
+  idleMs: () => performance.nodeTiming.idleTime,
   after(ms, run) {
     const timer = setTimeout(run, ms)
     timer.unref()

@@ -48,6 +48,8 @@ export interface NodeOptions {
   readonly gossipPeerCount: number
   readonly cleanupIntervalMs: number
   readonly messageTimeoutMs: number
+  /** 0 disables the slow log. */
+  readonly slowlogThresholdMs?: number
   /** The most replica moves in progress at once. */
   readonly rebalanceMovesMax: number
   /** A node that is dead for longer counts as lost, and its replicas are moved. 0 disables this. */

@@ -63,6 +63,10 @@ import { ScanCursors } from './routing/scan-cursors.ts'
 import { ScriptKill } from './scripts/kill.ts'
 import { Scripts } from './scripts/scripts.ts'
 import { SessionPressure } from './session-pressure.ts'
+import { readSlowCalls } from './slow-log/cluster-log.ts'
+import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
+import { SlowLog } from './slow-log/slow-log.ts'
+import { Trace } from './slow-log/trace.ts'
 import { Streams } from './streams/streams.ts'
 import { Ticker } from './ticker.ts'
 import { Tracking } from './tracking/tracking.ts'
@@ -112,6 +116,8 @@ export class Node implements Service, PeerService {
   readonly scanCursors: ScanCursors
   readonly eventLog: EventLog
   private readonly observer: Observer
+  readonly slowLog: SlowLog
+  readonly slowCalls: (query: SlowCallsQuery) => Promise<SlowCalls>
   /** They run from `start` until the node stops. */
   readonly intervals: Intervals
   /** Resolves when the node has left the cluster or failed. */
@@ -334,8 +340,19 @@ export class Node implements Service, PeerService {
       overdueLocks: () => this.router.transactions.resolver.overdueLocks(),
     })
     this.administration = new Administration(options, this.controller, nodes, this.verifier)
+    const slowLog = new SlowLog({
+      nodeId,
+      clock,
+      delays: host.delays,
+      thresholdMs: options.slowlogThresholdMs,
+      level: () => this.controller.metadata?.level ?? 1,
+      notePause: () => this.ticker.notePause(),
+    })
+    this.slowLog = slowLog
+    this.slowCalls = query => readSlowCalls(context, slowLog, query)
     this.router = new Router({
       ...context,
+      slowLog,
       callBytesMax: memory?.callsBytes,
       recentWritesBytesMax: memory?.recentWritesBytes,
       leaderTerm: shard => this.view.leaderOf(shard)?.term ?? 0,
@@ -344,7 +361,7 @@ export class Node implements Service, PeerService {
     })
     this.copies = new ShardCopies(context, this.router.transactions.coordinator.admission)
     this.images = new ImageInstalls(context)
-    this.streams = new Streams({ ...context, router: this.router })
+    this.streams = new Streams({ ...context, router: this.router, slowLog })
     this.fences = new Fences({
       ...context,
       execute: call => this.router.execute(call),
@@ -368,6 +385,7 @@ export class Node implements Service, PeerService {
     const scriptKill = new ScriptKill({ threads: options.scriptThreads, peers, others })
     this.scripts = new Scripts({
       ...context,
+      slowLog,
       kill: () => scriptKill.killEverywhere(),
       channels: this.channels,
       execute: (call, run) => this.router.execute(call, run),
@@ -424,6 +442,7 @@ export class Node implements Service, PeerService {
     this.peerCommands = peerCommands(this.router, this.channels)
     this.peerRequests = new PeerRequests({
       scriptKill,
+      slowLog,
       processGuard,
       host,
       controller: this.controller,
@@ -595,11 +614,12 @@ export class Node implements Service, PeerService {
     try {
       // Forwarded calls were admitted by another node.
       if (call.hops === 0) rejectWhileRestoring(this.controller.metadata, call.command)
+      else call.trace = new Trace()
     } catch (error) {
       return Promise.reject(error)
     }
     const serve = call.hops > 0 ? this.peerCommands.get(call.command) : undefined
-    if (serve !== undefined) return serve(call)
+    if (serve !== undefined) return this.slowLog.follow(call, () => serve(call))
     const fitted = this.withoutLongKeys(call)
     return executeOnNode(this, fitted) ?? this.scripts.execute(fitted) ?? this.router.execute(fitted)
   }
@@ -608,6 +628,7 @@ export class Node implements Service, PeerService {
     if (this.isStopping) return false
     this.ticker.resume()
     if (call.hops === 0) rejectWhileRestoring(this.controller.metadata, call.command)
+    else call.trace = new Trace()
     return this.router.submit(this.withoutLongKeys(call), receiver)
   }
 

@@ -13,6 +13,7 @@ import type { Lag } from '../shard/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import type { InstallOutcome, NodeMetrics, Peers, ShardBarrier, ShardCopy, VerifyResult } from './ports.ts'
 import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
+import type { SlowCall } from './slow-log/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
 export interface ClusterResponse {
@@ -189,6 +190,7 @@ const peerMethods = {
   }),
   figures: method<{ after: number }, NodeMetrics>({ after: Number.isFinite }),
   sizes: method<Empty, SizeReport>({}),
+  'slow-log': method<{ limit: number }, readonly SlowCall[]>({ limit: isCount }),
   termination: method<Empty, { readonly isPending: boolean }>({}),
 
   // Replicas

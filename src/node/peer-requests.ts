@@ -29,6 +29,7 @@ import type { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { requireJoined } from './require.ts'
 import type { ScanCursors } from './routing/scan-cursors.ts'
 import type { ScriptKill } from './scripts/kill.ts'
+import type { SlowLog } from './slow-log/slow-log.ts'
 import type { Streams } from './streams/streams.ts'
 import type { Resolver } from './transactions/resolver.ts'
 import type { Watches } from './watch/watches.ts'
@@ -53,6 +54,7 @@ interface PeerRequestsOptions {
   readonly verifier: Verifier
   readonly metrics: MetricsSampler
   readonly sizes: SizeSurvey
+  readonly slowLog: SlowLog
   readonly replication: Replication
   readonly resolver: Resolver
   readonly scriptKill: ScriptKill
@@ -86,6 +88,7 @@ export class PeerRequests {
       },
       figures: ({ after }) => options.metrics.own(after),
       sizes: () => options.sizes.report(),
+      'slow-log': ({ limit }) => options.slowLog.list(limit),
       termination: () => ({ isPending: options.termination.isPending }),
 
       transfer: ({ group, to }) => controller.balanceLeader(group, to),

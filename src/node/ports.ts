@@ -27,6 +27,8 @@ import type { EventLogService } from './event-log/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
+import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
+import type { Trace } from './slow-log/trace.ts'
 import type { TrackingService } from './tracking/ports.ts'
 import type { GeoWatchService, WatchService } from './watch/ports.ts'
 
@@ -62,6 +64,8 @@ export interface Call {
   readonly signal?: AbortSignal
   /** The access rules for the commands that a script calls. Absent if the caller may do everything. */
   readonly access?: ScriptAccess
+  /** Absent: the call is not for the slow log. A node sets it when it receives a forwarded call. */
+  trace?: Trace | undefined
 }
 
 /** A protocol may define `signal` as a getter, which spreading alone does not copy. */
@@ -83,6 +87,7 @@ export function plainCall(
   args: readonly Bytes[],
   timeoutMs: number,
   session: Session | null = null,
+  trace?: Trace,
 ): Call {
   return {
     command,
@@ -93,6 +98,7 @@ export function plainCall(
     hops: 0,
     shard: null,
     timeoutMs,
+    trace,
   }
 }
 
@@ -138,6 +144,8 @@ export interface Service {
   readChunk(transfer: Transfer): Promise<Bytes>
   status(): ClusterStatus
   stats(): Readonly<Record<string, number>>
+  /** Throws UNKNOWN_NODE. */
+  slowCalls(query: SlowCallsQuery): Promise<SlowCalls>
   /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */
   checkStop(node: string): Promise<readonly StopBlocker[]>
   /** Starts draining the node. The status shows the progress. */
@@ -427,10 +435,11 @@ export interface Batch {
   readonly isCanceled?: () => boolean
   /** Batches that share this object keep their order. */
   readonly order?: CallOrder
+  readonly trace?: Trace | undefined
 }
 
 /** A batch that a protocol has already validated and encoded (keyspace/streams/record.ts). */
-export interface EncodedBatch extends Pick<Batch, 'stream' | 'timeoutMs' | 'signal' | 'order'> {
+export interface EncodedBatch extends Pick<Batch, 'stream' | 'timeoutMs' | 'signal' | 'order' | 'trace'> {
   /** Unless it is 0, the append fails with STREAM_REMADE if the stream has another ID. */
   readonly streamId: number
   readonly partition: number
@@ -461,6 +470,7 @@ export interface ReadOptions {
   readonly isLinearizable: boolean
   /** If true, an item of the result may be a compressed batch, which can start before the requested offset. */
   readonly keepsBatches?: boolean
+  readonly trace?: Trace | undefined
   readonly timeoutMs: number
   readonly signal?: AbortSignal
 }

@@ -5,6 +5,7 @@
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Intervals } from '../lib/intervals.ts'
+import { spanOf } from '../shard/delays.ts'
 import type { Host } from '../shard/host.ts'
 import type { TickSource } from '../shard/host-options.ts'
 
@@ -15,7 +16,7 @@ export interface TickerOptions {
   readonly intervals: Intervals
   /** The longest time from one tick that wakes the node to the next. */
   readonly restMsMax: number
-  readonly host: () => Pick<Host, 'tick' | 'skipTicks'>
+  readonly host: () => Pick<Host, 'tick' | 'skipTicks' | 'delays'>
   /** Whether something other than the host needs its periodic tasks on time. */
   readonly hasWork: () => boolean
 }
@@ -35,12 +36,22 @@ export class Ticker implements TickSource {
     const { clock, tickMs, intervals, host } = this.options
     this.tickedMs = clock.now()
     intervals.every(tickMs, () => {
+      this.notePause()
       this.catchUp()
       this.ticksToSkip = 0
       const nowMs = clock.now()
       host().tick(Math.floor((nowMs - this.tickedMs) / tickMs) - 1)
       this.tickedMs = nowMs
     })
+  }
+
+  /** A tick that is overdue shows that the process has not run its timers since, because it was busy or stopped. */
+  notePause(): void {
+    const { clock, tickMs, host } = this.options
+    const { delays } = host()
+    const dueMs = this.tickedMs + (this.ticksToSkip + 1) * tickMs
+    const nowMs = clock.now()
+    if (nowMs - dueMs > delays.floorMs) delays.share(spanOf('busy_node', null, dueMs, nowMs))
   }
 
   rest(quietTicks: number): void {

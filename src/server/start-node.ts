@@ -307,6 +307,7 @@ async function bind(
       heartbeatTicks: settings.raftHeartbeatTicks,
     },
     tickMs: settings.raftTickMs,
+    slowlogThresholdMs: settings.slowlogThresholdMs,
     memory: plan,
     journal,
     recovered,
@@ -380,7 +381,7 @@ async function bind(
     isKeyed: name =>
       ['first', 'all', 'alternate', 'pair'].includes(commands.get(name.toUpperCase())?.keys ?? ''),
     messageTimeoutMs: settings.messageTimeoutMs,
-    slowlogThresholdMs: settings.slowlogThresholdMs,
+    slowLog: node.slowLog,
     clock: systemClock,
     openFilesMax: openFiles,
     limits: { connectionBytesMax: plan.connectionBytes, allBytesMax: plan.allConnectionsBytes },

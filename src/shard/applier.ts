@@ -37,8 +37,8 @@ export class Applier {
   private readonly budget: BackgroundBudget
   /** Replicas whose next entry is background work, in the order in which they reached it. */
   private readonly deferred = new Set<Replica>()
-  /** Replicas whose committed entries wait until a checkpoint has freed memory. */
-  private readonly held = new Set<Replica>()
+  /** Replicas whose committed entries wait until a checkpoint has freed memory, each with the end of its span. */
+  private readonly held = new Map<Replica, () => void>()
   /** Replicas that ran out of time, the next one first. */
   private readonly backlog = new Set<Replica>()
   private backlogEndedMs = 0
@@ -71,9 +71,9 @@ export class Applier {
     this.seenMs = nowMs
     if (this.backlog.size === 0) this.backlogEndedMs = nowMs
     if (!isShortOfMemory) this.heldSinceMs = nowMs
-    else if (nowMs - this.heldSinceMs < heldMsMax) for (const replica of this.held) replica.noteBusy()
-    const released = isShortOfMemory || this.held.size === 0 ? [] : [...this.held]
-    for (const replica of released) this.held.delete(replica)
+    else if (nowMs - this.heldSinceMs < heldMsMax) for (const replica of this.held.keys()) replica.noteBusy()
+    const released = isShortOfMemory || this.held.size === 0 ? [] : [...this.held.keys()]
+    for (const replica of released) this.unhold(replica)
     // Released replicas run in this turn. By the next one, another checkpoint could hold them again.
     for (const replica of released.length === 0 ? dirty : new Set([...released, ...dirty])) {
       if (!mayApply(replica)) continue
@@ -89,8 +89,14 @@ export class Applier {
   private advance(replica: Replica, untilMs: number, isShortOfMemory: boolean): void {
     const isHeld = isShortOfMemory && replica.hasCommitted && this.mustWaitForMemory(replica)
     // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
-    if (isHeld) this.held.add(replica)
+    if (isHeld && !this.held.has(replica))
+      this.held.set(replica, this.loop.delays.start('checkpoint', replica.group))
     this.finish(replica, isHeld || this.apply(replica, untilMs, null))
+  }
+
+  private unhold(replica: Replica): void {
+    this.held.get(replica)?.()
+    this.held.delete(replica)
   }
 
   /** A shard that holds and adds next to nothing does not wait, because the checkpoint of a large write takes seconds. */
@@ -124,7 +130,7 @@ export class Applier {
 
   forget(replica: Replica): void {
     this.deferred.delete(replica)
-    this.held.delete(replica)
+    this.unhold(replica)
     this.backlog.delete(replica)
   }
 

@@ -1,14 +1,24 @@
 /** The writes of a replica that wait for their rows to be loaded (prefetcher.ts). */
+import type { Clock } from '../lib/clock.ts'
 import { Fifo } from '../lib/fifo.ts'
 import type { Entry } from '../raft/types.ts'
+import { type Delays, spanOf } from './delays.ts'
 import { type Prefetcher, slowDiskError } from './prefetcher.ts'
 import { reject, type Write } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
 
 export interface ColdWritesOptions {
   readonly prefetcher: Prefetcher
+  readonly delays: Delays
+  readonly clock: Clock
   /** Schedules a turn for the replica. */
   readonly touch: () => void
+}
+
+interface Held {
+  readonly write: Write
+  readonly sinceMs: number
+  isLoaded: boolean
 }
 
 /**
@@ -19,7 +29,7 @@ export class LoadingWrites {
   private readonly replica: ReplicaView
   private readonly options: ColdWritesOptions
   private readonly release: (write: Write) => void
-  private readonly waiting = new Fifo<{ readonly write: Write; isLoaded: boolean }>()
+  private readonly waiting = new Fifo<Held>()
   private readonly rehearsed = new WeakSet<Write>()
 
   constructor(replica: ReplicaView, options: ColdWritesOptions, release: (write: Write) => void) {
@@ -44,7 +54,7 @@ export class LoadingWrites {
     const { replica, waiting } = this
     const { prefetcher } = this.options
     this.rehearsed.add(write)
-    const held = { write, isLoaded: false }
+    const held = { write, sinceMs: this.options.clock.now(), isLoaded: false }
     held.isLoaded = !prefetcher.write(replica, write, () => {
       held.isLoaded = true
       this.releaseLoaded()
@@ -60,13 +70,18 @@ export class LoadingWrites {
 
   private releaseLoaded(): void {
     if (this.waiting.first?.isLoaded !== true) return
-    while (this.waiting.first?.isLoaded === true) this.release(this.waiting.shift()!.write)
+    while (this.waiting.first?.isLoaded === true) this.release(this.leave(this.waiting.shift()!))
     this.options.touch()
+  }
+
+  private leave({ write, sinceMs }: Held): Write {
+    this.options.delays.end(write.trace, 'cold_read', this.replica.group, sinceMs)
+    return write
   }
 
   /** The caller must reject them. */
   takeAll(): Write[] {
-    const writes = [...this.waiting].map(({ write }) => write)
+    const writes = [...this.waiting].map(held => this.leave(held))
     this.waiting.clear()
     return writes
   }
@@ -75,7 +90,7 @@ export class LoadingWrites {
   expire(nowMs: number): void {
     if (this.waiting.length === 0) return
     const all = [...this.waiting]
-    const late = all.map(({ write }) => write).filter(({ deadline }) => deadline <= nowMs)
+    const late = all.filter(({ write }) => write.deadline <= nowMs).map(held => this.leave(held))
     if (late.length === 0) return
     this.waiting.clear()
     for (const held of all) if (held.write.deadline > nowMs) this.waiting.push(held)
@@ -102,6 +117,8 @@ export class LoadingEntries {
   private rehearsedIndex = 0
   /** The number of unfinished loads, by index. */
   private readonly loads = new Map<number, number>()
+  /** Since when the next entry has waited, or null. */
+  private heldSinceMs: number | null = null
 
   constructor(replica: ReplicaView, options: ColdWritesOptions, queue: ApplyQueue) {
     this.replica = replica
@@ -117,7 +134,17 @@ export class LoadingEntries {
   holds(index: number): boolean {
     const isNew = index > this.rehearsedIndex && this.options.prefetcher.isCold(this.replica, 'write')
     if (isNew || (this.isLoading && this.loads.has(index))) this.rehearseFrom(index)
-    return this.isLoading && this.loads.has(index)
+    const isHeld = this.isLoading && this.loads.has(index)
+    if (isHeld || this.heldSinceMs !== null) this.noteHeld(isHeld)
+    return isHeld
+  }
+
+  private noteHeld(isHeld: boolean): void {
+    const { clock, delays } = this.options
+    const nowMs = clock.now()
+    if (this.heldSinceMs !== null)
+      delays.share(spanOf('cold_read', this.replica.group, this.heldSinceMs, nowMs))
+    this.heldSinceMs = isHeld ? nowMs : null
   }
 
   private rehearseFrom(next: number): void {

@@ -2,6 +2,7 @@ import type { CommandTable } from '../commands/command.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
+import type { Delays } from './delays.ts'
 import type { DirtyReplicas } from './dirty-replicas.ts'
 import type { LongRunner } from './long-runner.ts'
 import type { OnNotice } from './notices.ts'
@@ -111,6 +112,7 @@ export interface Loop {
   complete(work: () => void): void
   /** Replicas that the next turn processes. */
   readonly dirty: DirtyReplicas
+  readonly delays: Delays
   /** Follows an acknowledgment of entries. Most of them commit nothing, and then leave the replica without work. */
   acknowledged(replica: Replica): void
   /** Adds the replica to `dirty` and schedules a turn. */

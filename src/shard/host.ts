@@ -8,6 +8,7 @@ import { CatchUp } from './catch-up.ts'
 import { Checkpointer } from './checkpointer.ts'
 import { Compactor } from './compactor.ts'
 import type { Member } from './configuration.ts'
+import { Delays } from './delays.ts'
 import { DirtyReplicas } from './dirty-replicas.ts'
 import { Elections } from './elections.ts'
 import { storesData } from './full-disk.ts'
@@ -55,6 +56,7 @@ export class Host implements Loop {
   readonly prefetcher: Prefetcher
   readonly background: BackgroundBudget
   readonly dirty = new DirtyReplicas()
+  readonly delays: Delays
   isStopped = false
   private readonly options: HostOptions
   private readonly limits: HostLimits
@@ -94,6 +96,7 @@ export class Host implements Loop {
   constructor(options: HostOptions) {
     this.options = options
     this.limits = { ...hostLimits, ...options.limits }
+    this.delays = new Delays(options.clock)
     const complete = (work: () => void) => this.complete(work)
     const touch = (replica: Replica) => this.touch(replica)
     const durations = this.snapshotDurations
@@ -296,6 +299,7 @@ export class Host implements Loop {
 
   acknowledged(replica: Replica): void {
     const { raft } = replica
+    replica.writes.acknowledged()
     if (raft.hasReady() || replica.isRoleNew) this.dirty.add(replica)
     if (!raft.raft.hasUnannouncedCommit || this.isAnnouncementDue) return
     this.isAnnouncementDue = true
@@ -314,7 +318,12 @@ export class Host implements Loop {
   /** Holds new requests to user shards in order, until `release` or for at most `ms`. Requests in progress continue. */
   hold(ms: number): void {
     this.release()
-    this.endHold = this.options.clock.after(ms, () => this.release())
+    const cancel = this.options.clock.after(ms, () => this.release())
+    const endSpan = this.delays.start('backup', null)
+    this.endHold = () => {
+      cancel()
+      endSpan()
+    }
   }
 
   release(): void {
@@ -397,6 +406,7 @@ export class Host implements Loop {
     this.counters.turns++
     // The ticks of a rest came before this turn's messages.
     ticker?.catchUp()
+    this.delays.startTurn()
     this.background.startTurn()
     this.stepInbox()
     this.rounds.stepInbox()
@@ -505,7 +515,7 @@ export class Host implements Loop {
     this.inbox = shortList()
     this.counters.messagesIn += inbox.length
     const isFull = freeSpace?.isFull() === true
-    const nowMs = this.options.clock.now()
+    const nowMs = this.delays.turnMs
     for (const { from, message } of inbox) {
       const replica = this.replicas.get(message.to)
       // Drop messages for unknown or halted replicas. A message never creates a replica.

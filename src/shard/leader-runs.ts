@@ -22,6 +22,7 @@ import {
   rejectForSpace,
 } from './batch-runner.ts'
 import { ComputedBatch } from './computed-batch.ts'
+import { type Delays, spanOf } from './delays.ts'
 import type { LongRunner } from './long-runner.ts'
 import { batchPhaseOf, hasBatch, type Run } from './phases.ts'
 import { reject, type Settled, settledOf, type UncommittedBudget, type Write } from './proposal.ts'
@@ -39,6 +40,7 @@ export const leaderRunLimits = {
 
 export interface LeaderRunsOptions extends BatchRunnerOptions {
   readonly longRunner: LongRunner
+  readonly delays: Delays
   /** Schedules a turn for the replica. */
   readonly touch: () => void
 }
@@ -117,17 +119,28 @@ export class LeaderRuns {
 
   private startLong({ write, job: short }: LongWrite): void {
     const { replica } = this
-    const { longRunner, clock } = this.options
+    const { longRunner, clock, delays } = this.options
     // Readers see the revisions of the chunks and of the entries that pass first, so the write must have a higher one.
     const job = { ...short, revision: short.revision + chunksMax + passedMax }
     const { appliedIndex, group, id, state: rows } = replica
     const run: Run = { write, cancel: () => {} }
     replica.advance({ kind: 'runStarted', run })
-    this.longSinceMs = clock.now()
-    run.cancel = longRunner.start({ group, replica: id, rows, job }, outcome => {
+    const sinceMs = clock.now()
+    this.longSinceMs = sinceMs
+    const endSpan = delays.start('long_write', group)
+    const ended = () => {
+      endSpan()
+      delays.end(write.trace, 'execution', group, sinceMs)
+    }
+    const cancel = longRunner.start({ group, replica: id, rows, job }, outcome => {
+      ended()
       const { phase } = replica
       if (phase.kind === 'running' && phase.run === run) this.endLong(write, job, appliedIndex, outcome)
     })
+    run.cancel = () => {
+      ended()
+      cancel()
+    }
   }
 
   private endLong(write: Write, job: Job, index: number, outcome: Effects | RoundhouseError): void {
@@ -206,7 +219,9 @@ export class LeaderRuns {
         this.queue.onProposed(raft.lastIndex, transfer.batch)
       } else {
         transfer.next = transfer.entries.next()
-        transfer.sinceMs = this.options.clock.now()
+        const nowMs = this.options.clock.now()
+        this.options.delays.share(spanOf('replicas', this.replica.group, transfer.sinceMs, nowMs))
+        transfer.sinceMs = nowMs
         this.replica.noteBusy()
       }
     }

@@ -5,6 +5,8 @@
 import type { ReadJob } from '../commands/effects/job.ts'
 import { decodeResult } from '../commands/shared/entry-result.ts'
 import { isError, RoundhouseError } from '../errors.ts'
+import type { Clock } from '../lib/clock.ts'
+import type { Delays } from './delays.ts'
 import type { LongRunner } from './long-runner.ts'
 import { type Read, settledOf } from './proposal.ts'
 import type { ReplicaView } from './replica-view.ts'
@@ -14,6 +16,8 @@ export const longReadsMax = 256
 
 interface LongReadsOptions {
   readonly longRunner: LongRunner
+  readonly clock: Clock
+  readonly delays: Delays
   /** The read must be served again once the rows are whole, and its time is in the log if `needsClock` is true. */
   readonly serveAgain: (read: Read, needsClock: boolean) => void
 }
@@ -43,7 +47,7 @@ export class LongReads {
   start(read: Read, wallNowMs: number): void {
     const { replica, running } = this
     const { group, id, state: rows } = replica
-    const { longRunner, serveAgain } = this.options
+    const { longRunner, serveAgain, clock, delays } = this.options
     // An earlier read of this turn may have halted the replica.
     if (replica.halted !== null || running.size >= longReadsMax) {
       const facts = { what: `long reads in shard ${group}`, max: longReadsMax }
@@ -56,8 +60,10 @@ export class LongReads {
     const why = `its replica of shard ${group} is applying a large write`
     const checkRows = () => (replica.rules.read === 'go' ? null : new RoundhouseError('NOT_READY', { why }))
     this.times.set(read, wallNowMs)
+    const sinceMs = clock.now()
     const cancel = longRunner.start({ group, replica: id, rows, job, checkRows }, outcome => {
       running.delete(read)
+      delays.end(read.trace, 'execution', group, sinceMs)
       if (isError(outcome, 'NOT_READY')) serveAgain(read, false)
       else if (outcome instanceof Error) {
         if (isError(outcome, 'CORRUPT')) replica.halt(outcome.message)

@@ -4,6 +4,7 @@ import type { EntryResult } from '../commands/shared/entry-result.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { SessionUse } from '../keyspace/sessions.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import type { SpanSink } from './delays.ts'
 
 /** A write request to a replica. Every request is settled exactly once, and `settle` must not throw. */
 
@@ -22,6 +23,7 @@ export interface Write {
   readonly isWithdrawn?: (() => boolean) | undefined
   /** On the node's monotonic clock. */
   readonly deadline: number
+  readonly trace?: SpanSink | undefined
   settle(result: Settled): void
 }
 
@@ -45,6 +47,7 @@ export interface Read {
   /** A follower may serve the read. If it cannot, it rejects the read with NOT_LEADER. */
   readonly mayFollow?: boolean
   readonly deadline: number
+  readonly trace?: SpanSink | undefined
   settle(result: Settled): void
 }
 

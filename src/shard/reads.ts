@@ -6,6 +6,7 @@ import { ChurnMap } from '../lib/churn-map.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { appended } from '../lib/short-list.ts'
+import { type Delays, spanOf } from './delays.ts'
 import { LongReads } from './long-reads.ts'
 import type { LongRunner } from './long-runner.ts'
 import { type Prefetcher, slowDiskError } from './prefetcher.ts'
@@ -30,6 +31,7 @@ export interface ReadsOptions {
   readonly log: Logger
   readonly longRunner: LongRunner
   readonly prefetcher: Prefetcher
+  readonly delays: Delays
   /** Schedules a turn for the replica. */
   readonly touch: () => void
   /** Proposes an entry that advances the log clock, and returns its index. Returns null if Raft rejects it. */
@@ -47,6 +49,8 @@ interface Batch {
   leaderMs: number | null
   /** Its reads have waited for their rows, and do not wait again. */
   readonly isLoaded: boolean
+  /** When it was closed, on the monotonic clock. */
+  readonly closedMs: number
 }
 
 /**
@@ -68,8 +72,8 @@ export class Reads {
   private readonly long: LongReads
   /** The long reads whose run has met such a key. */
   private readonly clockWanted = new WeakSet<Read>()
-  /** Confirmed reads that wait for the disk. */
-  private readonly loading = new ChurnMap<Read, true>()
+  /** Confirmed reads that wait for the disk, and since when. */
+  private readonly loading = new ChurnMap<Read, number>()
   /** The reads that need more of the disk than one rehearsal covers. */
   private readonly longOnDisk = new WeakSet<Read>()
   /** The number of the latest batch. */
@@ -84,6 +88,8 @@ export class Reads {
     this.options = options
     this.long = new LongReads(replica, {
       longRunner: options.longRunner,
+      clock: options.clock,
+      delays: options.delays,
       serveAgain: (read, needsClock) => this.serveAgain(read, needsClock),
     })
   }
@@ -135,6 +141,7 @@ export class Reads {
       index: 0,
       leaderMs: null,
       isLoaded: false,
+      closedMs: this.options.delays.turnMs,
     }
     this.requested = appended(this.requested, batch)
     this.queued = []
@@ -162,7 +169,29 @@ export class Reads {
       const batch = this.requested.shift()!
       batch.index = index
       batch.leaderMs = leaderMs
+      this.explain(batch)
       this.confirmed = appended(this.confirmed, batch)
+    }
+  }
+
+  /** Whether the batch lacks its confirmation or, at a follower, the leader's entries. */
+  private awaitsReplicas({ index, leaderMs }: Batch): boolean {
+    return index === 0 || (leaderMs !== null && index > this.replica.appliedIndex)
+  }
+
+  /** If the batch has been slow, tells its reads that it has waited for other replicas until this turn. */
+  private explain({ reads, closedMs }: Batch): void {
+    const { delays } = this.options
+    if (delays.turnMs - closedMs < delays.floorMs) return
+    const { group } = this.replica
+    const arrivedMs = Math.max(closedMs, delays.arrivedMs)
+    for (const span of [
+      spanOf('replicas', group, closedMs, arrivedMs),
+      spanOf('busy_node', group, arrivedMs, delays.turnMs),
+    ]) {
+      if (span.toMs === span.fromMs) continue
+      for (const { trace } of reads) trace?.add(span)
+      delays.share(span)
     }
   }
 
@@ -198,15 +227,20 @@ export class Reads {
     const isLoading = this.options.prefetcher.read(this.replica, read, isLong => {
       // It may have been settled meanwhile.
       if (!this.loading.has(read)) return
-      this.loading.delete(read)
+      this.stopLoading(read)
       if (isLong) this.longOnDisk.add(read)
       // Its index is applied, so it goes in front of those that wait for theirs.
       const position = this.confirmed.findLastIndex(each => each.isLoaded) + 1
       this.confirmed.splice(position, 0, { ...batch, reads: [read], ticks: 0, isLoaded: true })
       this.options.touch()
     })
-    if (isLoading) this.loading.set(read, true)
+    if (isLoading) this.loading.set(read, this.options.clock.now())
     return isLoading
+  }
+
+  private stopLoading(read: Read): void {
+    this.options.delays.end(read.trace, 'cold_read', this.replica.group, this.loading.get(read)!)
+    this.loading.delete(read)
   }
 
   /** Called after each read. A halted replica never pauses, because it gets no further turn. */
@@ -296,8 +330,14 @@ export class Reads {
   private run(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
     const { command, args, database } = read
     const { machine, level } = this.options
-    if (command.mayBeLarge !== true || level() < effectsLevel)
-      return machine.read(command, args, { wallNowMs, database })
+    if (command.mayBeLarge === true && level() >= effectsLevel) return this.runSupervised(read, wallNowMs)
+    return machine.read(command, args, { wallNowMs, database })
+  }
+
+  /** Separate from `run`, where the closure would cost every read an allocation. */
+  private runSupervised(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
+    const { command, args, database } = read
+    const { machine } = this.options
     if (this.longOnDisk.has(read)) return { kind: 'outlasted' }
     const outcome = runShort(this.options, this.replica.group, supervisor =>
       machine.read(command, args, { wallNowMs, database, supervisor }),
@@ -309,6 +349,7 @@ export class Reads {
   /** Rejects all pending reads with NOT_LEADER, so that their callers try the leader. */
   failAll(): void {
     const batches = [...this.confirmed, ...this.requested]
+    for (const batch of batches) if (this.awaitsReplicas(batch)) this.explain(batch)
     const reads = [
       ...this.long.abort(),
       ...this.awaitingClock,
@@ -343,6 +384,8 @@ export class Reads {
       return false
     }
     for (const batch of [...this.confirmed, ...this.requested]) {
+      if (this.awaitsReplicas(batch) && batch.reads.some(({ deadline }) => deadline <= nowMs))
+        this.explain(batch)
       batch.reads = batch.reads.filter(read => isInTime(read, this.replica.rules.read === 'wait'))
       batch.ticks++
     }
@@ -350,7 +393,7 @@ export class Reads {
     this.confirmed = this.confirmed.filter(batch => batch.reads.length > 0)
     this.awaitingClock = this.awaitingClock.filter(read => isInTime(read, true))
     for (const read of this.loading.keys().filter(({ deadline }) => deadline <= nowMs)) {
-      this.loading.delete(read)
+      this.stopLoading(read)
       read.settle({ ok: false, error: slowDiskError(this.replica.group), isDefinite: true })
     }
     const isLate = this.replica.raft.isLeader

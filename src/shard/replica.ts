@@ -34,6 +34,7 @@ import {
   nextConfiguration,
   nodesOf,
 } from './configuration.ts'
+import type { Delays } from './delays.ts'
 import type { LongRunner } from './long-runner.ts'
 import { Marks } from './marks.ts'
 import { type Event, hasBatch, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
@@ -64,6 +65,7 @@ export interface ReplicaOptions {
   readonly log: Logger
   readonly longRunner: LongRunner
   readonly prefetcher: Prefetcher
+  readonly delays: Delays
   /** Schedules a turn for the replica. */
   readonly touch: (replica: Replica) => void
   readonly raft: RaftSettings
@@ -195,34 +197,19 @@ export class Replica {
     this.appliedTerm = options.applied.term
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
-    const { table, random, isNearlyFull, clock, log, longRunner, prefetcher } = options
-    this.writes = new Writes(this, {
-      table,
-      random,
-      isNearlyFull,
-      clock,
-      log,
-      longRunner,
-      prefetcher,
-      machine: this.machine,
-      stampMs: () => this.stampMs(),
-      touch: () => options.touch(this),
-    })
+    const { table, random, isNearlyFull, clock, log, longRunner, prefetcher, delays } = options
+    const touch = () => options.touch(this)
+    const common = { machine: this.machine, clock, log, longRunner, prefetcher, delays, touch }
+    this.writes = new Writes(this, { ...common, table, random, isNearlyFull, stampMs: () => this.stampMs() })
     this.reads = new Reads(this, {
-      machine: this.machine,
-      clock: options.clock,
-      log,
-      longRunner,
-      prefetcher,
+      ...common,
       level: options.level,
-      touch: () => options.touch(this),
       proposeClock: stampMs => this.proposeClock(stampMs),
     })
-    this.loadingEntries = new LoadingEntries(
-      this,
-      { prefetcher, touch: () => options.touch(this) },
-      { entries: () => this.queuedEntries(), isRehearsed: index => this.writes.isRehearsed(index) },
-    )
+    this.loadingEntries = new LoadingEntries(this, common, {
+      entries: () => this.queuedEntries(),
+      isRehearsed: index => this.writes.isRehearsed(index),
+    })
     this.sweeps = new Sweeps(this, this.machine, this.writes, options.level)
     const storage = new RaftStorage(
       options.journal,

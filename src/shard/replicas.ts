@@ -128,6 +128,7 @@ export class Replicas {
       log,
       longRunner: host.longRunner ?? localLongRunner(tableOf(configuration.group), host.schedule),
       prefetcher: this.options.prefetcher,
+      delays: loop.delays,
       touch: each => loop.touch(each),
       raft,
       hardState,

@@ -19,6 +19,8 @@ import { shortList } from '../lib/short-list.ts'
 import type { Entry } from '../raft/types.ts'
 import { type ColdWritesOptions, LoadingWrites } from './cold-writes.ts'
 import { mayShareBatch, runsAtLeader } from './computed-batch.ts'
+import { spanOf } from './delays.ts'
+import { EntryTimes } from './entry-times.ts'
 import { EntryWriter } from './entry-writer.ts'
 import { LeaderRuns, type LeaderRunsOptions } from './leader-runs.ts'
 import { batchPhaseOf, hasBatch } from './phases.ts'
@@ -41,6 +43,7 @@ interface Proposed {
   readonly writes: (Write | null)[]
   /** Their results, if the entry carries effects. */
   readonly computed: readonly EntryResult[] | undefined
+  readonly times: EntryTimes
 }
 
 /** The most plain writes that join a batch in front of its first script. That saves the script a round trip. */
@@ -68,6 +71,11 @@ export class Writes {
   isWaitingForSpace = false
   /** When the last batch started, on the monotonic clock. */
   batchStartedMs = 0
+  /** Since when writes have waited for space, or null. */
+  private throttledSinceMs: number | null = null
+  /** The times of the proposed entries are up to date as far as these indexes. */
+  private durableIndex = 0
+  private committedIndex = 0
 
   constructor(replica: ReplicaView, options: WritesOptions) {
     this.replica = replica
@@ -79,9 +87,7 @@ export class Writes {
       isOutOfSpace: () => !this.hasSpaceAtQuorum(),
       onProposed: (index, { callers, results }) => this.noteProposed(index, callers, results),
       rejectQueued: error => this.rejectQueued(error),
-      waitForSpace: () => {
-        this.isWaitingForSpace = true
-      },
+      waitForSpace: () => this.waitForSpace(),
     })
   }
 
@@ -222,7 +228,7 @@ export class Writes {
         if (isFull || bytes >= nodeBytesLeft) {
           this.queued = writes.slice(i).concat(this.queued)
           this.noteJobQueued(false)
-          this.isWaitingForSpace = true
+          this.waitForSpace()
           break
         }
         bytes += entries.add(envelope, write, bytesMax, this.options.machine.isIncremental(envelope))
@@ -234,6 +240,19 @@ export class Writes {
     // These writes are retried, so those that still wait must not overtake them.
     if (context === null) this.rejectQueued(replica.clockUnknown())
     return entries
+  }
+
+  private waitForSpace(): void {
+    this.isWaitingForSpace = true
+    this.throttledSinceMs ??= this.options.delays.turnMs
+  }
+
+  private stopWaitingForSpace(): void {
+    const { delays } = this.options
+    if (this.throttledSinceMs !== null)
+      delays.share(spanOf('throttle', this.replica.group, this.throttledSinceMs, delays.turnMs))
+    this.throttledSinceMs = null
+    this.isWaitingForSpace = false
   }
 
   /** The envelope and `prepare` use the same timestamp, so a TTL counts from the time recorded in the log. */
@@ -276,19 +295,45 @@ export class Writes {
   private noteProposed(index: number, writes: (Write | null)[], computed?: readonly EntryResult[]): void {
     // This replica proposed another entry at this index in an earlier term. Either entry may still commit.
     const earlier = this.proposed.get(index)
+    if (earlier !== undefined) this.explain(earlier)
     if (earlier !== undefined) abandon(earlier.writes, `shard ${this.replica.group} changed its leader`)
-    this.proposed.set(index, { term: this.replica.raft.term, writes, computed })
+    const times = new EntryTimes(this.options.clock.now())
+    if (this.proposed.size === 0 || index <= Math.max(this.durableIndex, this.committedIndex))
+      this.durableIndex = this.committedIndex = index - 1
+    this.proposed.set(index, { term: this.replica.raft.term, writes, computed, times })
+  }
+
+  /** Called after the journal or a follower has acknowledged entries. */
+  acknowledged(): void {
+    const { proposed } = this
+    if (proposed.size === 0) return
+    const { delays } = this.options
+    const { unstable, committed } = this.replica.raft.raft.log
+    while (this.durableIndex < unstable.offset - 1) proposed.get(++this.durableIndex)?.times.durable(delays)
+    while (this.committedIndex < committed) proposed.get(++this.committedIndex)?.times.committed(delays)
+  }
+
+  /** If the entry has been slow, tells its writes and those behind it what it has waited for. */
+  private explain({ writes, times }: Proposed): void {
+    const { clock, delays } = this.options
+    const nowMs = clock.now()
+    if (nowMs - times.proposedMs < delays.floorMs) return
+    for (const span of times.spans(this.replica.group, nowMs)) {
+      for (const write of writes) write?.trace?.add(span)
+      delays.share(span.cause === 'execution' ? { ...span, cause: 'long_write' } : span)
+    }
   }
 
   /** Settles the writes that were proposed at the index of an applied entry. `results` has one item per write of it. */
   applied(entry: Entry, results: readonly Applied[]): void {
     if (this.isWaitingForSpace) {
-      this.isWaitingForSpace = false
+      this.stopWaitingForSpace()
       this.replica.noteBusy()
     }
     const waiting = this.proposed.size === 0 ? undefined : this.proposed.get(entry.index)
     if (waiting === undefined) return
     this.proposed.delete(entry.index)
+    this.explain(waiting)
     const { writes, computed } = waiting
     // Another term at this index means that the proposal was overwritten. It cannot commit at any other index.
     if (waiting.term !== entry.term || results.length < writes.length)
@@ -314,9 +359,11 @@ export class Writes {
 
   /** Terms never decrease along a log, so no entry of an earlier term can commit after this one (Raft §5.3). */
   rejectOvertaken(committed: Entry): void {
-    for (const [index, { term, writes }] of this.proposed.entries()) {
+    for (const [index, entry] of this.proposed.entries()) {
+      const { term, writes } = entry
       if (index <= committed.index || term >= committed.term) continue
       this.proposed.delete(index)
+      this.explain(entry)
       reject(writes, this.replica.notLeader())
     }
   }
@@ -329,7 +376,7 @@ export class Writes {
   takeQueued(): Write[] {
     const writes = [...this.runs.abort(), ...this.queued, ...this.loading.takeAll()]
     this.queued = []
-    this.isWaitingForSpace = false
+    this.stopWaitingForSpace()
     return writes
   }
 
@@ -353,17 +400,18 @@ export class Writes {
 
   /** Reports the outcome of the writes that were proposed up to an index as unknown. Their sessions can still tell. */
   abandonUpTo(indexMax: number, reason: string): void {
-    for (const [index, { writes }] of this.proposed.entries()) {
+    for (const [index, entry] of this.proposed.entries()) {
       if (index > indexMax) continue
       this.proposed.delete(index)
-      abandon(writes, reason)
+      this.explain(entry)
+      abandon(entry.writes, reason)
     }
   }
 
   /** Fails the writes whose deadline has passed. Those that were proposed may still be applied. */
   expire(nowMs: number): void {
     if (this.isWaitingForSpace) {
-      this.isWaitingForSpace = false
+      this.stopWaitingForSpace()
       this.options.touch()
     }
     this.runs.expire(nowMs)
@@ -376,13 +424,17 @@ export class Writes {
       reject(late, new RoundhouseError('NOT_READY', { why }))
     }
     this.loading.expire(nowMs)
-    for (const { writes } of this.proposed.values())
+    for (const entry of this.proposed.values()) {
+      const { writes } = entry
+      if (late.length > 0 || writes.some(write => write !== null && write.deadline <= nowMs))
+        this.explain(entry)
       for (let i = 0; i < writes.length; i++) {
         const write = writes[i]!
         if (write === null || write.deadline > nowMs) continue
         writes[i] = null
         abandon([write], `shard ${this.replica.group} did not commit in time`)
       }
+    }
   }
 }
 

@@ -9,6 +9,7 @@ import { GeoView } from './views/geo.tsx'
 import { KeysView } from './views/keys.tsx'
 import { NodeView } from './views/node.tsx'
 import { ShardView } from './views/shard.tsx'
+import { SlowCallsView } from './views/slow-calls.tsx'
 import { StreamView } from './views/stream.tsx'
 import { StreamsView } from './views/streams.tsx'
 
@@ -18,6 +19,7 @@ const tabs = [
   ['streams', 'Streams'],
   ['keys', 'Keys'],
   ['geo', 'Geo'],
+  ['slowlog', 'Slow calls'],
 ] as const
 
 /** Splits a URL fragment such as `#/streams/orders` into the view and its arguments. */
@@ -109,6 +111,7 @@ function viewOf(view: string, name: string, more: string, live: Live) {
       </div>
     )
   }
+  if (view === 'slowlog') return <SlowCallsView />
   if (view === 'nodes') return <NodeView name={name} overview={overview} />
   if (view === 'shards') return <ShardView shard={Number(name)} overview={overview} />
   return <ClusterView overview={overview} />

@@ -6,6 +6,7 @@ import { RoundhouseError } from '../../src/errors.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import type { Call, CallResult, ClusterStatus, NodeStatus } from '../../src/node/ports.ts'
 import { createServer, type Server } from '../../src/wire/server.ts'
+import { idleSlowLog } from '../node/idle-slow-log.ts'
 import { FakePeerService, FakeService, someStatus } from '../wire/grpc/fake-service.ts'
 
 export const shardCount = 4
@@ -28,6 +29,7 @@ export class FakeNode extends FakeService {
     this.server = createServer({
       service: this,
       peerService: new FakePeerService(),
+      slowLog: idleSlowLog(),
       isKeyed: () => true,
       messageTimeoutMs: 5_000,
       clock: systemClock,

@@ -1,6 +1,6 @@
 /** Fuzzes the batches of calls that nodes forward to each other, and their outcomes. */
 import assert from 'node:assert/strict'
-import { type Outcome, writeCall } from '../../src/commands/machine/packed-calls.ts'
+import { type Outcome, withReport, writeCall } from '../../src/commands/machine/packed-calls.ts'
 import { type ErrorCode, RoundhouseError } from '../../src/errors.ts'
 import { ByteWriter } from '../../src/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
@@ -20,6 +20,7 @@ const calls: readonly Call[] = [
   },
 ]
 const outcomes: readonly Outcome[] = [
+  withReport({ reply: { kind: 'nil' }, revision: 1, lagMs: 0 }, [6, 250_000, 9, 1_200]),
   { reply: { kind: 'count', count: -1 }, revision: 2 ** 40, lagMs: 3 },
   { reply: { kind: 'list', items: [{ key, value }, {}], cursor: key }, revision: 1, lagMs: 0 },
   new RoundhouseError('NOT_LEADER', { shard: 1, leader: 'n2', address: 'n2:1' }),

@@ -20,6 +20,7 @@ import { PeerHandlers, type PeerHandlersOptions } from '../../src/peer/service.t
 import { CallMemory, Connections } from '../../src/wire/shared/connections.ts'
 import type { ProtocolOptions } from '../../src/wire/shared/options.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
+import { idleSlowLog } from '../node/idle-slow-log.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 
 export type UnaryHandler = (call: unknown, callback: (error: unknown, response?: Buffer) => void) => void
@@ -68,6 +69,7 @@ export function handlersOn(
 export function gateOptions(node: Service): ProtocolOptions {
   return {
     node,
+    slowLog: idleSlowLog(),
     isKeyed: (command: string) => (commands.get(command.toUpperCase())?.keys ?? 'none') !== 'none',
     messageTimeoutMs: 5_000,
     clock: frozenClock,

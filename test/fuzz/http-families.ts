@@ -8,6 +8,7 @@ import { httpService } from '../../src/wire/http/routes.ts'
 import { type Connection, Connections } from '../../src/wire/shared/connections.ts'
 import { connectionLimits, type ProtocolOptions } from '../../src/wire/shared/options.ts'
 import { Shard } from '../commands/shard.ts'
+import { idleSlowLog } from '../node/idle-slow-log.ts'
 import { FakeService } from '../wire/grpc/fake-service.ts'
 import { runOn } from '../wire/http/harness.ts'
 import { openConnection } from '../wire/unauthenticated.ts'
@@ -153,6 +154,7 @@ function serve(): (random: Prng) => Promise<'taken' | 'rejected'> {
   service.onExecute = async call => runOn(shard, call)
   const options: ProtocolOptions = {
     node: service,
+    slowLog: idleSlowLog(),
     isKeyed: () => true,
     messageTimeoutMs: 1_000,
     clock: systemClock,

@@ -606,9 +606,9 @@ export const mutations: readonly Mutation[] = [
     reason:
       'A write whose entry was replaced by a snapshot is reported as rejected, although the snapshot may contain it.',
     file: 'src/shard/writes.ts',
-    find: '      abandon(writes, reason)',
+    find: '      abandon(entry.writes, reason)',
     replace:
-      "if (reason.includes('snapshot')) reject(writes, this.replica.notLeader()); else abandon(writes, reason)",
+      "if (reason.includes('snapshot')) reject(entry.writes, this.replica.notLeader()); else abandon(entry.writes, reason)",
   },
 
   // --- Quarantine -----------------------------------------------------------------------------------------------------

@@ -127,8 +127,8 @@ const all: readonly Mutation[] = [
     name: 'commit-without-session',
     reason: 'A retry at another node applies the transaction again.',
     file: 'src/node/transactions/attempt.ts',
-    find: 'steps.call(this.primary, commit, args, this.transactionState.deadline, session)',
-    replace: 'steps.call(this.primary, commit, args, this.transactionState.deadline, null)',
+    find: 'steps.call(this.primary, commit, args, this.transactionState, session)',
+    replace: 'steps.call(this.primary, commit, args, this.transactionState, null)',
   },
   {
     name: 'trial-not-validated',

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Intervals } from '../../src/lib/intervals.ts'
 import { Ticker } from '../../src/node/ticker.ts'
+import { Delays } from '../../src/shard/delays.ts'
 import { ManualClock } from '../lib/manual-clock.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 
@@ -12,6 +13,7 @@ async function create(hasWork = false) {
   const stall = { ms: 0 }
   const stalled = { ...clock, now: () => clock.now() + stall.ms, after: clock.after.bind(clock) }
   const host = {
+    delays: new Delays(stalled),
     tick: (missed = 0) => void events.push(`${clock.now()}: tick${missed > 0 ? `, ${missed} missed` : ''}`),
     skipTicks: (count: number) => void events.push(`${clock.now()}: skip ${count}`),
   }

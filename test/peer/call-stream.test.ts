@@ -74,7 +74,8 @@ describe('the stream of forwarded calls', () => {
       message: error.message,
       leaderAddress: 'n3:1',
     })
-    assert.deepEqual(node.service.calls.at(-1), { ...call, hops: 1, forward: false })
+    const { trace: _, ...sent } = call
+    assert.deepEqual(node.service.calls.at(-1), { ...sent, hops: 1, forward: false })
   })
 
   it('reports an unknown outcome if the leader hits a bug, which the leader logs', async t => {

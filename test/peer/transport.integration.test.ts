@@ -18,6 +18,7 @@ import { draft } from '../../src/raft/types.ts'
 import type { PeerMessage } from '../../src/shard/ports.ts'
 import { createServer } from '../../src/wire/server.ts'
 import { Network } from '../chaos/network.ts'
+import { idleSlowLog } from '../node/idle-slow-log.ts'
 import { FakePeerService, FakeService, value } from '../wire/grpc/fake-service.ts'
 import { type Harness, startServer, until } from '../wire/grpc/harness.ts'
 
@@ -196,6 +197,7 @@ describe('frames between nodes', () => {
     const again = createServer({
       service: new FakeService(),
       peerService,
+      slowLog: idleSlowLog(),
       isKeyed: () => true,
       messageTimeoutMs: 5000,
       clock: systemClock,

@@ -10,6 +10,7 @@ import { TlsChannelCredentials } from '../../src/net/tls/channel.ts'
 import { loadNodeCertificates, type NodeCertificates, pathsOf } from '../../src/net/tls/node-certificates.ts'
 import { createServer } from '../../src/wire/server.ts'
 import type { ConnectionLimits } from '../../src/wire/shared/options.ts'
+import { idleSlowLog } from '../node/idle-slow-log.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 
 export interface LogLine {
@@ -72,6 +73,7 @@ export async function startTlsServer(
   const server = createServer({
     service,
     peerService,
+    slowLog: idleSlowLog(),
     isKeyed: () => false,
     messageTimeoutMs: 5_000,
     clock: systemClock,

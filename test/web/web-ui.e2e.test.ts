@@ -47,6 +47,21 @@ describe('the web UI in a browser', { skip }, () => {
   }
 
   it(
+    'shows where the time of a slow call went, also on a phone',
+    shared(async ({ nodes }) => {
+      const key = `${hostileKey}${'k'.repeat(200)}`
+      const command = ['EVAL', "for i = 1, 3e7 do end return redis.call('GET', KEYS[1])", '1', key]
+      const request = { method: 'POST', headers: { 'content-type': 'application/json' } }
+      await fetch(`http://${nodes[1]!.address}/command`, { ...request, body: JSON.stringify({ command }) })
+      const page = await open(nodes[0]!.address, '#/slowlog', { viewport: { width: 390, height: 800 } })
+      const call = page.getByRole('listitem').filter({ hasText: `EVAL ${hostileKey}` })
+      await call.getByText(/^execution [\d.,]+ m?s$/).waitFor()
+      assert.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'))
+      await end(page)
+    }),
+  )
+
+  it(
     'shows a restore that reports to another node',
     shared(async ({ nodes }) => {
       const page = await open(nodes[0]!.address)

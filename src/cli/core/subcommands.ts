@@ -62,6 +62,7 @@ const loaders: Readonly<Record<string, Loader>> = {
   export: async ({ openCopies }) => [(await import('../backup/export.ts')).exportSubcommand(openCopies)],
   import: async () => [(await import('../backup/import.ts')).importSubcommand],
   restore: async () => [(await import('../backup/restore.ts')).restoreSubcommand],
+  slowlog: async () => [(await import('../cluster/slowlog.ts')).slowlogSubcommand],
   health: async () => [(await import('../cluster/health.ts')).healthSubcommand],
   config: async () => [
     (await import('../server/config-check.ts')).configCheckSubcommand,

@@ -8,6 +8,7 @@
  *            sized command · varint count · each argument sized
  *  outcome   0 · varint revision · varint lag ms · reply (reply-codec.ts)
  *            1 · sized code · sized text · sized address of the leader
+ *            2 · varint count · varints of the report · outcome, which needs feature level 6
  * ```
  */
 import { hasCode, isError, isErrorCode, RemoteError, RoundhouseError } from '../../errors.ts'
@@ -30,6 +31,22 @@ export interface PackedCall {
 }
 
 export type Outcome = { readonly reply: Reply; readonly revision: number; readonly lagMs: number } | Error
+
+/** The most numbers in a report. */
+const reportLengthMax = 1_024
+
+/** Adds a leader's account of a slow call (node/slow-log/timeline.ts) to a copy of the outcome. Calls may share an error. */
+export function withReport<Given extends Outcome>(outcome: Given, report: readonly number[]): Given | Error {
+  if (report.length > reportLengthMax) return outcome
+  if (!(outcome instanceof Error)) return { ...outcome, report }
+  // The router needs the leader's address, and the log needs the stack of a bug.
+  if (!hasCode(outcome) || outcome.code === 'NOT_LEADER') return outcome
+  return Object.assign(new RemoteError(outcome.code, outcome.message), { report })
+}
+
+export function reportIn(outcome: Outcome): readonly number[] | undefined {
+  return (outcome as { readonly report?: readonly number[] }).report
+}
 
 /** The largest call or reply, with its encoding. */
 export const packedBytesMax = 80 * 1024 * 1024
@@ -85,6 +102,12 @@ export function readCall(
 
 /** The message of an unexpected error is not sent to the other node. */
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
+  const report = reportIn(outcome)
+  if (report !== undefined) {
+    writer.byte(2)
+    writer.varint(report.length)
+    for (const each of report) writer.varint(each)
+  }
   if (outcome instanceof Error) {
     writer.byte(1)
     writer.sizedLatin1(hasCode(outcome) ? outcome.code : '')
@@ -104,6 +127,14 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
  */
 export function readOutcome(reader: ByteReader): Outcome {
   const kind = reader.byte()
+  if (kind !== 2) return readPlainOutcome(reader, kind)
+  const length = reader.varint()
+  if (length > reportLengthMax) throw new Malformed(`a report of ${length} numbers`)
+  const report = Array.from({ length }, () => reader.varint())
+  return Object.assign(readPlainOutcome(reader, reader.byte()), { report })
+}
+
+function readPlainOutcome(reader: ByteReader, kind: number): Outcome {
   if (kind > 1) throw new Malformed(`outcome of kind ${kind}`)
   if (kind === 0) {
     const revision = reader.varint()

@@ -1,12 +1,16 @@
+import { type Outcome, reportIn } from '../../commands/machine/packed-calls.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'
+import { type Delays, type Span, spanOf } from '../../shard/delays.ts'
 import type { CallResult } from '../ports.ts'
+import { spansOfReport } from '../slow-log/timeline.ts'
 import { applied, type CallOutcome, failureOf } from './call-outcome.ts'
 import type { LocatedCall } from './located-call.ts'
 
 export interface ForwardedCallsOptions {
   readonly clock: Clock
+  readonly delays: Delays
   /** The shard's known leader, which may be this node. */
   readonly leaderOf: (shard: number) => string | null
   readonly leaderTerm: (shard: number) => number
@@ -21,6 +25,8 @@ export interface ForwardedCallsOptions {
 /** A call that is waiting for another node's response. */
 interface ForwardedCall {
   readonly located: LocatedCall
+  /** The calls that were sent together, starting with `located`. */
+  readonly batch: readonly LocatedCall[]
   readonly isRepeatable: boolean
   readonly node: string
   /** The presumed leader when the call was sent. */
@@ -28,6 +34,7 @@ interface ForwardedCall {
   readonly leaderTerm: number
   readonly sentMs: number
   readonly resolve: (outcome: CallOutcome) => void
+  isAbandoned: boolean
 }
 
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
@@ -54,29 +61,65 @@ export class ForwardedCalls {
   /** Resolves with the response, or with a failure once it can no longer be expected. */
   waitFor(
     response: Promise<CallResult>,
-    located: LocatedCall,
+    batch: readonly LocatedCall[],
     isRepeatable: boolean,
     { node, likeliest }: Pick<ForwardedCall, 'node' | 'likeliest'>,
   ): Promise<CallOutcome> {
     return new Promise(resolve => {
+      const located = batch[0]!
       const { shard } = located
       const id = ++this.lastId
       const leaderTerm = this.options.leaderTerm(shard)
       const sentMs = this.options.clock.now()
-      const each: ForwardedCall = { located, isRepeatable, node, likeliest, leaderTerm, sentMs, resolve }
+      const each: ForwardedCall = {
+        located,
+        batch,
+        isRepeatable,
+        node,
+        likeliest,
+        leaderTerm,
+        sentMs,
+        resolve,
+        isAbandoned: false,
+      }
       const waiting = this.byShard.get(shard) ?? this.addShard(shard)
       waiting.set(id, each)
       response.then(
         result => {
           waiting.delete(id)
+          this.explain(each, result)
           resolve(applied(result))
         },
         error => {
           waiting.delete(id)
+          this.explain(each, error)
           resolve(failureOf(error))
         },
       )
     })
+  }
+
+  /**
+   * Tells the calls where the round trip went. What the leader has not reported counts as the network. A report that arrives
+   * after the timeout still reaches the entry in the slow log.
+   */
+  private explain(call: ForwardedCall, outcome: Outcome | null): void {
+    const { clock, delays } = this.options
+    const nowMs = clock.now()
+    const report = outcome === null ? undefined : reportIn(outcome)
+    if (report === undefined && nowMs - call.sentMs < delays.floorMs) return
+    const trip = spanOf('network', call.located.shard, call.sentMs, nowMs, call.node)
+    if (!call.isAbandoned) this.add(call, trip)
+    for (const span of spansOfReport(report ?? [], trip)) this.add(call, span)
+  }
+
+  private add({ batch, located }: ForwardedCall, span: Span): void {
+    const { delays } = this.options
+    for (const { trace } of batch) trace?.add(span)
+    // These causes concern only some keys or calls of the shard.
+    if (span.cause === 'lock' || span.cause === 'earlier_calls') return
+    if (span.cause !== 'execution') delays.share(span)
+    else if (located.command.access === 'write') delays.share({ ...span, cause: 'long_write' })
   }
 
   private addShard(shard: number): ChurnMap<number, ForwardedCall> {
@@ -99,10 +142,14 @@ export class ForwardedCalls {
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
         if (call.isRepeatable && sentMs <= beforeMs && (isElsewhere || isPartitioned)) {
           waiting.delete(id)
+          this.add(call, spanOf('no_leader', shard, sentMs, this.options.clock.now()))
+          call.isAbandoned = true
           const why = `${node} did not respond and no longer leads shard ${shard}`
           resolve(failureOf(new RoundhouseError('OUTCOME_UNKNOWN', { why })))
         } else if (this.options.isLate(located)) {
           waiting.delete(id)
+          this.explain(call, null)
+          call.isAbandoned = true
           const facts = { afterMs: Math.round(located.timeoutMs), what: `a call at ${node}` }
           resolve(failureOf(new RoundhouseError('DEADLINE', facts)))
         } else if (sentMs <= beforeMs) this.options.onSlow(shard, node)

@@ -4,6 +4,7 @@ import { internalNames } from '../../commands/scripts/run.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call } from '../ports.ts'
+import type { Trace } from '../slow-log/trace.ts'
 import type { CallOutcome, Failure } from './call-outcome.ts'
 import type { ShardContext } from './context.ts'
 
@@ -29,6 +30,7 @@ export interface LocatedCall extends Part {
   unknown: Failure | null
   /** See `Write.successor`. */
   successor: SessionUse | null
+  trace: Trace | undefined
 }
 
 export function locate(
@@ -37,6 +39,8 @@ export function locate(
   { clock, timeoutMsMax }: Pick<ShardContext, 'clock' | 'timeoutMsMax'>,
 ): LocatedCall {
   const timeoutMs = Math.min(call.timeoutMs, timeoutMsMax)
+  const { trace } = call
+  trace?.visit(shard)
   return {
     shard,
     command,
@@ -48,6 +52,7 @@ export function locate(
     outcome: null,
     unknown: null,
     successor: null,
+    trace,
   }
 }
 

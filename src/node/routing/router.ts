@@ -20,6 +20,7 @@ import { appended } from '../../lib/short-list.ts'
 import { rejectEarlyDatabase, requireLevel } from '../../metadata/feature-level.ts'
 import type { Call, CallReceiver, CallResult } from '../ports.ts'
 import { requireJoined } from '../require.ts'
+import type { SlowLog } from '../slow-log/slow-log.ts'
 import { isScatteredWrite } from '../transactions/level-switch.ts'
 import type { TransactionOptions } from '../transactions/steps.ts'
 import { retriedSessionOf, Transactions } from '../transactions/transactions.ts'
@@ -35,6 +36,7 @@ import { ShardCalls } from './shard-calls.ts'
 export interface RouterOptions extends TransactionOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalog: (command: Command, args: readonly Bytes[]) => Promise<CallResult>
+  readonly slowLog: Pick<SlowLog, 'end'>
   /** Overrides `callBytesMax`. */
   readonly callBytesMax?: number | undefined
 }
@@ -159,10 +161,10 @@ export class Router {
     this.finished = []
     const nowMs = this.options.clock.now()
     for (const admitted of finished) {
-      const { command, call, outcome, receiver } = admitted
+      const { command, call, outcome, receiver, startedMs } = admitted
       if (outcome instanceof Error) this.countFailure(command, call, outcome)
       this.release(admitted, nowMs)
-      receiver.receive(outcome!)
+      receiver.receive(this.options.slowLog.end(call, outcome!, startedMs, nowMs))
     }
   }
 

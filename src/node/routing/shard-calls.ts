@@ -12,6 +12,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { rejectAbove, rejectEarlyDatabase } from '../../metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../metadata/metadata.ts'
+import { spanOf } from '../../shard/delays.ts'
 import { slowDiskError } from '../../shard/prefetcher.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
@@ -100,6 +101,7 @@ export class ShardCalls {
       isLate: located => this.isLate(located),
       onSlow: (shard, node) => this.busy.query(shard, node),
       clock,
+      delays: options.host.delays,
       leaderTerm,
       isPartitioned: shard => this.isPartitioned(shard),
       leaderOf: shard => (this.leadsLocally(shard) ? nodeId : (candidates(shard)[0] ?? null)),
@@ -185,7 +187,10 @@ export class ShardCalls {
         (this.staleReadsHeld > 0 || this.options.host.prefetcher.isCold(replica, 'read'))
       ) {
         this.staleReadsHeld++
+        const { clock, host } = this.options
+        const sinceMs = clock.now()
         const isLoaded = await this.loadRows(replica, located)
+        host.delays.end(located.trace, 'cold_read', located.shard, sinceMs)
         // A stale read is otherwise served at once, and so in order. It must not overtake one that waits for the disk.
         if (isLoaded) await ticket?.hold()
         this.staleReadsHeld--
@@ -249,10 +254,18 @@ export class ShardCalls {
       if (isExpired || this.isOver(located, pauseMs)) return outOfTime(located, failure)
       this.counters.retried++
       const before = ticket?.retry() ?? null
+      if (!hasCode(last.error, 'NOT_READY', 'LEVEL_TOO_LOW')) this.noteNoLeader(located, pauseMs)
       await sleep(clock, pauseMs)
       if (before !== null) await before
       if (this.isOver(located)) return outOfTime(located, failure)
     }
+  }
+
+  private noteNoLeader({ shard, trace }: LocatedCall, pauseMs: number): void {
+    const { clock, host } = this.options
+    const span = spanOf('no_leader', shard, clock.now(), clock.now() + pauseMs)
+    trace?.add(span)
+    host.delays.share(span)
   }
 
   /** True if the caller has gone or the deadline has passed. Such a call must not be started or forwarded. */
@@ -329,9 +342,9 @@ export class ShardCalls {
       return this.startAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
     located.isAtFollower = false
     const leader = this.findLeader(located, search)
-    if (batch.length === 1) return this.forward(leader, located, command.name, args)
+    if (batch.length === 1) return this.forward(leader, batch, command.name, args)
     this.counters.forwarded += batch.length - 1
-    return this.forward(leader, located, batchCommand, [encodeBatch(batch)]).then(outcome => {
+    return this.forward(leader, batch, batchCommand, [encodeBatch(batch)]).then(outcome => {
       if (outcome.status === 'applied') {
         const each = decodeOutcomes(outcome.result.reply, batch.length)
         return shareOut(
@@ -339,7 +352,8 @@ export class ShardCalls {
           each.map(one => (one instanceof Error ? failureOf(one) : applied(one))),
         )
       }
-      if (hasCode(outcome.error, 'UNKNOWN_COMMAND')) return this.forward(leader, located, command.name, args)
+      if (hasCode(outcome.error, 'UNKNOWN_COMMAND'))
+        return this.forward(leader, [located], command.name, args)
       return shareOut(
         batch,
         batch.map(() => outcome),
@@ -363,17 +377,18 @@ export class ShardCalls {
 
   private forward(
     leader: Leader,
-    located: LocatedCall,
+    batch: readonly LocatedCall[],
     command: string,
     args: readonly Bytes[],
   ): Promise<CallOutcome> {
+    const located = batch[0]!
     const { shard, deadline } = located
     const { session, read, database } = located.call
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.counters.forwarded++
     const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
     const sent = this.options.peers.execute(leader.address, call, forwardedGraceMs)
-    return this.forwarded.waitFor(sent, located, isRepeatable(located), leader)
+    return this.forwarded.waitFor(sent, batch, isRepeatable(located), leader)
   }
 
   /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
@@ -392,6 +407,9 @@ export class ShardCalls {
       )
       return locate({ shard, command, args }, each, this.options)
     })
+    // The writes get one response, so they wait for the same.
+    for (const each of batch) each.trace = call.trace
+    call.trace?.visit(shard)
     if (!batch.every(mayBeBatched))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'batch',
@@ -442,7 +460,7 @@ export class ShardCalls {
 
   private submit(
     replica: Replica,
-    { command, args, call, deadline, isAtFollower, successor }: LocatedCall,
+    { command, args, call, deadline, isAtFollower, successor, trace }: LocatedCall,
     done: (outcome: CallOutcome) => void,
     isWithdrawn?: () => boolean,
   ): void {
@@ -452,7 +470,7 @@ export class ShardCalls {
     }
     const { database = 0 } = call
     if (command.access === 'read')
-      replica.enqueueRead({ command, args, database, mayFollow: isAtFollower, deadline, settle })
+      replica.enqueueRead({ command, args, database, mayFollow: isAtFollower, deadline, trace, settle })
     else {
       const operations = command.operations?.(args) ?? [{ command: command.name, args }]
       try {
@@ -475,6 +493,7 @@ export class ShardCalls {
         successor,
         isWithdrawn,
         deadline,
+        trace,
         settle,
       })
     }

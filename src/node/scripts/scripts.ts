@@ -32,6 +32,8 @@ import type { ChannelService } from '../pubsub/ports.ts'
 import { requireJoined } from '../require.ts'
 import type { CallOrder } from '../routing/call-order.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { SlowLog } from '../slow-log/slow-log.ts'
+import { SharedTrace } from '../slow-log/trace.ts'
 import { type Interaction, retriedSessionOf } from '../transactions/transactions.ts'
 import { procedureOf } from './across.ts'
 import { confirmationMs, ScriptBodies } from './bodies.ts'
@@ -47,6 +49,7 @@ export interface ScriptsOptions
   /** Runs SCRIPT KILL. */
   readonly kill: () => Promise<CallResult>
   readonly channels: Pick<ChannelService, 'publish'>
+  readonly slowLog: Pick<SlowLog, 'follow'>
   readonly cacheBytes?: number | undefined
 }
 
@@ -107,10 +110,14 @@ export class Scripts {
       if (isScriptFlush(command, call.args)) return this.flush(call)
       if (isScriptKill(command, call.args)) return this.options.kill()
       if (!called.some(isEvaluation)) return null
-      const scriptCall = new ScriptCall(call, command, operations, commands)
+      // The slow log gets the client's call instead of each attempt.
+      const isLogged = call.trace?.protocol != null
+      const attempted = isLogged ? changedCall(call, { trace: new SharedTrace([call.trace]) }) : call
+      const scriptCall = new ScriptCall(attempted, command, operations, commands)
       // No leader checks the level of the other commands if the call runs across shards.
       if (operations !== null) rejectAbove(this.options.metadata(), scriptCall.statements, commands)
-      return this.start(scriptCall)
+      if (!isLogged) return this.start(scriptCall)
+      return this.options.slowLog.follow(call, () => this.start(scriptCall))
     } catch (error) {
       return Promise.reject(error)
     }

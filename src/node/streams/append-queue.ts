@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Packed } from '../../lib/packed.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
+import { SharedTrace, type Trace } from '../slow-log/trace.ts'
 
 /**
  * Group commit for appends. While a partition has an append in flight, new appends wait and then share the next entry, with
@@ -18,6 +19,7 @@ export interface AppendQueueOptions {
     location: PartitionLocation,
     batches: readonly Packed[],
     timeoutMs: number,
+    trace: Trace,
   ) => Promise<number>
 }
 
@@ -34,6 +36,7 @@ interface Waiting {
   /** On the monotonic clock, ms. */
   readonly deadline: number
   readonly isCanceled: () => boolean
+  readonly trace: Trace | undefined
   readonly resolve: (offset: number) => void
   readonly reject: (error: unknown) => void
 }
@@ -64,14 +67,16 @@ export class AppendQueue {
     batch: Packed,
     timeoutMs: number,
     isCanceled: () => boolean = () => false,
+    trace?: Trace,
   ): Promise<number> {
     const { clock } = this.options
     if (this.waiting >= appendLimits.waitingMax)
       return Promise.reject(
         new RoundhouseError('OVERLOADED', { what: 'appends waiting', max: appendLimits.waitingMax }),
       )
+    trace?.visit(location.shard)
     return new Promise((resolve, reject) => {
-      const one = { batch, deadline: clock.now() + timeoutMs, isCanceled, resolve, reject }
+      const one = { batch, deadline: clock.now() + timeoutMs, isCanceled, trace, resolve, reject }
       const name = `${location.id}/${location.partition}`
       const queue = this.queues.get(name)
       if (queue !== undefined) {
@@ -89,7 +94,7 @@ export class AppendQueue {
     const { append, clock } = this.options
     const batches = together.map(({ batch }) => batch)
     const timeoutMs = Math.max(1, Math.max(...together.map(each => each.deadline)) - clock.now())
-    append(queue.location, batches, timeoutMs).then(
+    append(queue.location, batches, timeoutMs, new SharedTrace(together.map(({ trace }) => trace))).then(
       first => {
         let offset = first
         for (const each of together) {

@@ -45,6 +45,8 @@ import {
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
+import type { SlowLog } from '../slow-log/slow-log.ts'
+import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
 import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
 import { CatalogChanges } from './catalog-changes.ts'
@@ -64,6 +66,7 @@ import { StreamTails } from './tails.ts'
  */
 export interface StreamsOptions extends NodeContext {
   readonly router: Pick<Router, 'execute'>
+  readonly slowLog: Pick<SlowLog, 'onStream'>
 }
 
 /** The number of partitions of one stream that are queried concurrently. */
@@ -105,8 +108,8 @@ export class Streams implements StreamService {
     })
     this.appends = new AppendQueue({
       clock: options.clock,
-      append: async (location, batches, timeoutMs) =>
-        countOf(await options.router.execute(this.appendCall(location, batches, timeoutMs))),
+      append: async (location, batches, timeoutMs, trace) =>
+        countOf(await options.router.execute({ ...this.appendCall(location, batches, timeoutMs), trace })),
     })
     this.turn = Math.floor(options.random.next() * 2 ** 20)
   }
@@ -280,7 +283,13 @@ export class Streams implements StreamService {
 
   // --- Records ------------------------------------------------------------------------------------------------------
 
-  async produce(batch: Batch): Promise<Produced> {
+  produce(batch: Batch): Promise<Produced> {
+    return this.options.slowLog.onStream('PRODUCE', named(batch.stream), batch.trace, trace =>
+      this.append(batch, trace),
+    )
+  }
+
+  private async append(batch: Batch, trace: Trace | undefined): Promise<Produced> {
     const { session, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
     const packed = packBatch(this.storable(batch.records))
@@ -292,11 +301,12 @@ export class Streams implements StreamService {
     try {
       if (session === null) {
         const isCanceled = batch.isCanceled ?? (() => signal?.aborted === true)
-        offset = await this.appends.append(location, packed, timeoutMs, isCanceled)
+        offset = await this.appends.append(location, packed, timeoutMs, isCanceled, trace)
       } else {
         const result = await this.options.router.execute({
           ...this.appendCall(location, [packed], timeoutMs),
           session,
+          trace,
           ...(signal === undefined ? {} : { signal }),
           ...(order === undefined ? {} : { order }),
         })
@@ -313,7 +323,13 @@ export class Streams implements StreamService {
     return { partition: location.partition, offset, count: packed.count }
   }
 
-  async produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded> {
+  produceEncoded(batch: EncodedBatch): Promise<ProducedEncoded> {
+    return this.options.slowLog.onStream('PRODUCE', named(batch.stream), batch.trace, trace =>
+      this.appendEncoded(batch, trace),
+    )
+  }
+
+  private async appendEncoded(batch: EncodedBatch, trace: Trace | undefined): Promise<ProducedEncoded> {
     const { records, sequence, timeoutMs, signal, order } = batch
     rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
     const found = this.names.find(batch.stream, batch.partition)
@@ -326,7 +342,13 @@ export class Streams implements StreamService {
     const args = [...argsOf(location), bytes]
     if (sequence !== null) args.push(text(sequence.producer), text(sequence.epoch), text(sequence.sequence))
     const result = await this.options.router.execute({
-      ...plainCall((sequence === null ? streamProduce : streamProduceOnce).name, args, timeoutMs),
+      ...plainCall(
+        (sequence === null ? streamProduce : streamProduceOnce).name,
+        args,
+        timeoutMs,
+        null,
+        trace,
+      ),
       isChecked: true,
       ...(signal === undefined ? {} : { signal }),
       ...(order === undefined ? {} : { order }),
@@ -450,7 +472,9 @@ export class Streams implements StreamService {
     this.checkStreamExists(location)
     const { isLinearizable } = options
     try {
-      return await this.readOnce(location, from, options)
+      return await this.options.slowLog.onStream('CONSUME', location.stream, options.trace, trace =>
+        this.readOnce(location, from, options, trace),
+      )
     } catch (error) {
       if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
       // A lagging replica may not have the records that its leader has already served.
@@ -463,11 +487,13 @@ export class Streams implements StreamService {
     location: PartitionLocation,
     from: number,
     options: ReadOptions,
+    trace: Trace | undefined,
   ): Promise<ReadRecords> {
     const { bytesMax, isLinearizable, keepsBatches = false, timeoutMs, signal } = options
     const args = [...argsOf(location), text(from), text(bytesMax)]
     const { reply, lagMs } = await this.options.router.execute({
       ...plainCall(keepsBatches && this.storesBatches ? 'STREAM.FETCH' : 'STREAM.READ', args, timeoutMs),
+      trace,
       read: isLinearizable ? 'linearizable' : 'stale',
       ...(signal === undefined ? {} : { signal }),
     })

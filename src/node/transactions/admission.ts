@@ -1,4 +1,5 @@
 import type { Clock } from '../../lib/clock.ts'
+import { type SpanSink, spanOf } from '../../shard/delays.ts'
 
 /** Lets a backup's barrier pause the transactions that this node coordinates (backup/shard-copies.ts). */
 export class Admission {
@@ -16,8 +17,12 @@ export class Admission {
   }
 
   /** Runs one attempt of a transaction, after the current pause if there is one. */
-  async admit<Result>(attempt: () => Promise<Result>): Promise<Result> {
-    if (this.current !== null) await this.current.ended
+  async admit<Result>(attempt: () => Promise<Result>, trace?: SpanSink): Promise<Result> {
+    if (this.current !== null) {
+      const sinceMs = this.clock.now()
+      await this.current.ended
+      trace?.add(spanOf('backup', null, sinceMs, this.clock.now()))
+    }
     this.attempts++
     try {
       return await attempt()

@@ -28,15 +28,14 @@ import {
   startPreparing,
   type Verdict,
 } from './next-steps.ts'
+import type { StepScope } from './steps.ts'
 import { Rejected, type Steps } from './steps.ts'
 
 /** The points between the steps of the protocol. `committed` is before any FINISH. */
 export type Stage = 'locked' | 'prepared' | 'committed' | 'finished'
 
 /** What the attempts of one transaction share. */
-export interface TransactionState {
-  /** On the node's monotonic clock. */
-  readonly deadline: number
+export interface TransactionState extends StepScope {
   /** A time that the primary shard's log clock is known to have reached, in ms since 1970. */
   primaryClockMs: number
   /** The current attempt has committed its writes, or may have. */
@@ -225,7 +224,7 @@ export class Attempt {
       unless,
     })
     this.contacted.add(shard)
-    const outcome = await this.steps.call(shard, prepare, args, transactionState.deadline)
+    const outcome = await this.steps.call(shard, prepare, args, transactionState)
     if (outcome.status !== 'applied') return outcome
     transactionState.revisions.set(shard, outcome.result.revision)
     const response = readResponse(outcome.result.reply, 1)
@@ -242,12 +241,12 @@ export class Attempt {
     if (revision === undefined) return ok
     this.prepared.delete(shard)
     const request = { id: this.id, verdict: 'release', revision } as const
-    const outcome = await this.steps.finish(shard, request, this.transactionState.deadline)
+    const outcome = await this.steps.finish(shard, request, this.transactionState)
     return outcome.status === 'applied' ? ok : outcome
   }
 
   private async sendCommit(args: readonly Bytes[], session: Session | null): Promise<CallOutcome<Verdict>> {
-    const outcome = await this.steps.call(this.primary, commit, args, this.transactionState.deadline, session)
+    const outcome = await this.steps.call(this.primary, commit, args, this.transactionState, session)
     if (outcome.status !== 'applied') return outcome
     this.result = outcome.result
     if (committedIn(outcome.result.reply)?.id !== this.id) return applied('superseded')
@@ -258,7 +257,7 @@ export class Attempt {
 
   private async resolve(note: Bytes): Promise<CallOutcome<Verdict>> {
     const { id, primary, transactionState } = this
-    const outcome = await this.steps.resolve(primary, id)
+    const outcome = await this.steps.resolve(primary, id, transactionState.trace)
     if (outcome.status !== 'applied') return outcome
     const { isCommitted, isForgotten, logClockMs, revision } = outcome.result
     transactionState.primaryClockMs = logClockMs

@@ -21,6 +21,7 @@ import { limits, readLimits } from '../../keyspace/limits.ts'
 import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type Bytes, emptyBytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
+import { spanOf } from '../../shard/delays.ts'
 import type { CallResult, Session } from '../ports.ts'
 import { applied, type CallOutcome, failureOf, notSent } from '../routing/call-outcome.ts'
 import { Admission } from './admission.ts'
@@ -28,10 +29,10 @@ import { AppliedInPart, Attempt, type ShardPiece, type Stage, type TransactionSt
 import { Contention, queueKeysOf } from './contention.ts'
 import { RecentWrites } from './recent-writes.ts'
 import { readRevisions, readSnapshot } from './snapshot.ts'
-import { Rejected, type Steps } from './steps.ts'
+import { Rejected, type StepScope, type Steps } from './steps.ts'
 import { type Trial, TrialRun, usableReplica } from './trial.ts'
 
-export interface SplitRun {
+export interface SplitRun extends StepScope {
   readonly split: Split
   readonly isIndependent: boolean
   readonly session: Session | null
@@ -41,7 +42,6 @@ export interface SplitRun {
   readonly takes: boolean
   /** An earlier attempt may have been sent shard by shard. The run then fails with AppliedInPart. */
   readonly mayBeScattered?: boolean
-  readonly deadline: number
 }
 
 export interface SplitResult {
@@ -55,7 +55,7 @@ export interface SplitResult {
 /** It may run several times, so it must have no effects other than its calls. A RoundhouseError that it throws is its result. */
 export type Procedure = (trial: Trial) => Reply | Promise<Reply>
 
-export interface ProcedureRun {
+export interface ProcedureRun extends StepScope {
   readonly procedure: Procedure
   /** The keys that the caller has declared (contention.ts). */
   readonly keys?: readonly Bytes[]
@@ -63,7 +63,6 @@ export interface ProcedureRun {
   readonly retried: { readonly session: Session; readonly primary: number } | null
   /** The call may have been applied outside of a transaction, in an entry whose stored reply is not the call's. */
   readonly mayBePlanned?: boolean
-  readonly deadline: number
 }
 
 /** The locks that an interactive transaction takes before its trial, by shard. */
@@ -96,8 +95,9 @@ export class Coordinator {
   // --- Transactions whose pieces are known in advance -------------------------------------------------------------------
 
   /** Reads without locks. Returns null if the keys keep changing. */
-  async readSplit({ split, isIndependent, deadline }: SplitRun): Promise<CallOutcome<SplitResult> | null> {
-    const state = this.progressOf(deadline)
+  async readSplit(run: SplitRun): Promise<CallOutcome<SplitResult> | null> {
+    const { split, isIndependent } = run
+    const state = this.progressOf(run)
     try {
       const replies = await readSnapshot(this.steps, state, this.piecesOf(split, isIndependent))
       if (replies === null) {
@@ -117,7 +117,7 @@ export class Coordinator {
   }
 
   runSplit(run: SplitRun): Promise<CallOutcome<SplitResult>> {
-    const state = this.progressOf(run.deadline)
+    const state = this.progressOf(run)
     return this.repeat(state, async () => {
       const attempt = new Attempt(this.steps, state, run.split.primaryShard)
       try {
@@ -200,7 +200,7 @@ export class Coordinator {
    * it runs the procedure again, so that it cannot starve.
    */
   runProcedure(run: ProcedureRun): Promise<CallOutcome> {
-    const state = this.progressOf(run.deadline)
+    const state = this.progressOf(run)
     const footprint: Footprint = new Map()
     const keys = queueKeysOf(run.keys ?? [])
     const [first] = keys
@@ -379,8 +379,9 @@ export class Coordinator {
     const { clock, random } = this.steps.options
     for (let count = 0; ; count++) {
       state.mayBeApplied = false
+      const startedMs = clock.now()
       try {
-        const result = await this.admission.admit(() => attempt(count))
+        const result = await this.admission.admit(() => attempt(count), state.trace)
         if (result !== null) return applied(result)
       } catch (error) {
         if (state.mayBeApplied || !hasCode(error, 'CONFLICT'))
@@ -388,6 +389,8 @@ export class Coordinator {
       }
       this.counters.conflicts++
       const pauseMs = count < optimisticAttemptsMax ? 0 : Math.min(pauseMsMax, 2 ** count) * random.next()
+      // The whole attempt was lost to another transaction.
+      state.trace?.add(spanOf('lock', null, startedMs, clock.now() + pauseMs))
       if (clock.now() + pauseMs >= state.deadline)
         return notSent(
           new RoundhouseError('NOT_READY', {
@@ -398,8 +401,15 @@ export class Coordinator {
     }
   }
 
-  private progressOf(deadline: number): TransactionState {
-    return { deadline, primaryClockMs: 0, mayBeApplied: false, revisions: new Map(), onStage: this.onStage }
+  private progressOf({ deadline, trace }: StepScope): TransactionState {
+    return {
+      deadline,
+      trace,
+      primaryClockMs: 0,
+      mayBeApplied: false,
+      revisions: new Map(),
+      onStage: this.onStage,
+    }
   }
 
   private frees(pieces: readonly ShardPiece[]): boolean {

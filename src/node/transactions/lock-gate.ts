@@ -14,6 +14,7 @@ import { KeyClaims } from '../../keyspace/transactions/locks.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { ChurnMap } from '../../lib/churn-map.ts'
 import type { Clock } from '../../lib/clock.ts'
+import { spanOf } from '../../shard/delays.ts'
 import type { Replica } from '../../shard/replica.ts'
 import { holdsLocks, stalledError } from '../../shard/stalls.ts'
 import { type CallOutcome, type Failure, mayResend, notSent } from '../routing/call-outcome.ts'
@@ -46,6 +47,8 @@ interface Waiter extends GatedCall, Needs {
   awaited: readonly string[] | null
   /** A packed write has met a lock. Its keys are unknown here, and finding each locked one would take a whole run. */
   wantsAllKeys: boolean
+  /** Since when it has been in the queue, or null while it is not. */
+  sinceMs: number | null
 }
 
 /**
@@ -122,6 +125,8 @@ class ShardQueue {
   private doubtfulIndex = 0
   private arrivals = 0
   private isAdvanceDue = false
+  /** Otherwise requests have waited only for a new leader to apply its log. */
+  private hasMetLock = false
 
   constructor(replica: Replica, clock: Clock, table: CommandTable, counters: LockGate['counters']) {
     this.replica = replica
@@ -146,6 +151,7 @@ class ShardQueue {
   private admit(call: GatedCall): void {
     const { command, args } = call.located
     const isRead = command.access === 'read'
+    this.hasMetLock ||= this.replica.locks.size > 0 || isCaughtUp(this.replica)
     const { database = 0 } = call.located.call
     // Only database 0 has locks.
     const needs = database === 0 ? needsOf(command, args, this.table) : noNeeds()
@@ -164,10 +170,12 @@ class ShardQueue {
       isRead,
       awaited: null,
       wantsAllKeys: false,
+      sinceMs: null,
     }
     const orderKey = waiter.orderKey && this.queues.get(waiter.orderKey)
     if (orderKey !== undefined) {
       orderKey.behind++
+      waiter.sinceMs = this.clock.now()
       this.waiting.push(waiter)
     } else if (!this.isBlocked(waiter)) this.submit(waiter, false)
     // A piece that is being finished waits for nothing, so waiting for it cannot deadlock.
@@ -218,10 +226,19 @@ class ShardQueue {
   }
 
   private wait(waiter: Waiter): void {
+    waiter.sinceMs ??= this.clock.now()
     this.waiting.push(waiter)
     this.wanted.add(waiter, waiter.locks)
     this.areAllKeysWanted ||= waiter.wantsAllKeys
     this.lead(waiter)
+  }
+
+  private endWait(waiter: Waiter): void {
+    const { sinceMs, located } = waiter
+    waiter.sinceMs = null
+    if (sinceMs === null) return
+    const cause = this.hasMetLock ? 'lock' : 'no_leader'
+    located.trace?.add(spanOf(cause, located.shard, sinceMs, this.clock.now()))
   }
 
   private lead(waiter: Waiter): void {
@@ -240,6 +257,7 @@ class ShardQueue {
   }
 
   private submit(waiter: Waiter, hasWaited: boolean): void {
+    this.endWait(waiter)
     const isPrepare = waiter.located.command === prepare
     // A stream of transactions would otherwise lock the key again before the read is served.
     const isClaiming = isPrepare || (hasWaited && waiter.isRead)
@@ -264,6 +282,7 @@ class ShardQueue {
   /** Returns the request to its position in the queue. It now also waits for the key that it met. */
   private requeue(waiter: Waiter, { key, isExclusive }: RoundhouseError<'LOCKED'>['facts']): void {
     addLock(waiter.locks, key, isExclusive)
+    this.hasMetLock = true
     waiter.wantsAllKeys = waiter.located.command === packedWrite
     this.counters.waits++
     this.wait(waiter)
@@ -281,6 +300,7 @@ class ShardQueue {
       this.queues.delete(waiter.orderKey!)
     } else this.releaseNext(waiter)
     waiter.done(outcome)
+    for (const each of behind) this.endWait(each)
     for (const each of behind)
       each.done(notSent(new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })))
   }
@@ -319,6 +339,7 @@ class ShardQueue {
       }
       if (failure !== null) {
         broken.add(waiter.orderKey)
+        this.endWait(waiter)
         this.releaseNext(waiter)
         waiter.done(notSent(failure))
       } else if (this.isBlocked(waiter)) this.wait(waiter)

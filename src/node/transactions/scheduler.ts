@@ -9,10 +9,12 @@ import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
 import { nil } from '../../commands/shared/replies.ts'
 import { Split } from '../../commands/transactions/split.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
+import { spanOf } from '../../shard/delays.ts'
 import { stalledError } from '../../shard/stalls.ts'
 import type { Call } from '../ports.ts'
 import { applied, type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
 import type { ShardContext } from '../routing/context.ts'
+import { SharedTrace } from '../slow-log/trace.ts'
 import type { Coordinator, Procedure, ProcedureRun, SplitResult, SplitRun } from './coordinator.ts'
 import { type Queued, TransactionQueue } from './queue.ts'
 import type { Steps } from './steps.ts'
@@ -20,6 +22,7 @@ import type { Steps } from './steps.ts'
 interface SplitJob extends Queued {
   readonly kind: 'split'
   readonly call: Call
+  readonly queuedMs: number
   readonly run: SplitRun
   /** Only the first call has an effect. */
   readonly settle: (outcome: CallOutcome<SplitResult>) => void
@@ -28,6 +31,7 @@ interface SplitJob extends Queued {
 interface ProcedureJob extends Queued {
   readonly kind: 'procedure'
   readonly call: Call
+  readonly queuedMs: number
   readonly run: ProcedureRun
   readonly settle: (outcome: CallOutcome) => void
 }
@@ -65,7 +69,11 @@ export class Scheduler {
 
   /** Fails the transactions that are out of time. Must be called every few ticks. */
   review(): void {
-    this.queue.prune(job => this.failIfOver(job))
+    this.queue.prune(job => {
+      const isOver = this.failIfOver(job)
+      if (isOver) this.dequeued(job)
+      return isOver
+    })
     const nowMs = this.options.clock.now()
     for (const job of this.members) {
       if (nowMs < job.run.deadline) continue
@@ -76,6 +84,12 @@ export class Scheduler {
         failureOf(new RoundhouseError(job.batchKind === 'read' ? 'NOT_READY' : 'OUTCOME_UNKNOWN', { why })),
       )
     }
+  }
+
+  /** The queue holds a transaction while earlier ones use its keys, as a lock would. */
+  private dequeued({ call, queuedMs }: Job): void {
+    const nowMs = this.options.clock.now()
+    if (nowMs - queuedMs >= 1) call.trace?.add(spanOf('lock', null, queuedMs, nowMs))
   }
 
   private failIfOver({ call, run, settle }: Job): boolean {
@@ -89,6 +103,7 @@ export class Scheduler {
   }
 
   private async run(queued: readonly Job[]): Promise<void> {
+    for (const job of queued) this.dequeued(job)
     const jobs = queued.filter(job => !this.failIfOver(job) && !this.parkIfBehind(job))
     if (jobs.length <= 1) return jobs[0] && this.runAlone(jobs[0])
     // The batch takes the deadline and the session of its most patient member. An earlier deadline would fail the others
@@ -169,7 +184,14 @@ export class Scheduler {
   private async runSplits(jobs: readonly SplitJob[], owner: SplitJob): Promise<Failure | null> {
     const statements = jobs.flatMap(({ run }) => run.split.statements)
     const split = new Split(statements, this.options.shardCount()!)
-    const outcome = await this.coordinator.runSplit({ ...owner.run, split, isIndependent: true, takes: true })
+    const trace = traceOf(jobs)
+    const outcome = await this.coordinator.runSplit({
+      ...owner.run,
+      split,
+      isIndependent: true,
+      takes: true,
+      trace,
+    })
     if (outcome.status !== 'applied') return outcome
     const { result } = outcome
     const left = result.replies && [...result.replies]
@@ -191,6 +213,7 @@ export class Scheduler {
       keys,
       retried: null,
       deadline: owner.run.deadline,
+      trace: traceOf(jobs),
     })
     if (outcome.status !== 'applied') return outcome
     const { result } = outcome
@@ -198,6 +221,8 @@ export class Scheduler {
     return null
   }
 }
+
+const traceOf = (jobs: readonly Job[]) => new SharedTrace(jobs.map(({ call }) => call.trace))
 
 /** The job's session may have stored the rejection of its batch. */
 function withoutSession(job: Job): Job {

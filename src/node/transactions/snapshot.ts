@@ -42,7 +42,7 @@ export async function readSnapshot(
         piece,
         ...since[i]!,
       }
-      const { reply, revision } = await steps.send(shard, readPiece, encodeRead(request), state.deadline)
+      const { reply, revision } = await steps.send(shard, readPiece, encodeRead(request), state)
       const response = readResponse(reply, 3)
       if (response instanceof Error) throw new Rejected(response)
       const [, logClockMs = 0, changed] = response.numbers
@@ -78,7 +78,7 @@ export async function readRevisions(
       sinceMs: 0,
     }
     try {
-      const { revision } = await steps.send(shard, readPiece, encodeRead(request), state.deadline)
+      const { revision } = await steps.send(shard, readPiece, encodeRead(request), state)
       state.revisions.set(shard, revision)
     } catch (error) {
       if (!hasCode(error, 'CONFLICT')) throw error

@@ -32,6 +32,7 @@ import { type Call, type CallResult, plainCall, type Session } from '../ports.ts
 import { requireJoined } from '../require.ts'
 import { applied, type CallOutcome, notSent, unwrap } from '../routing/call-outcome.ts'
 import type { ShardCalls, ShardCallsOptions } from '../routing/shard-calls.ts'
+import type { Trace } from '../slow-log/trace.ts'
 import { Leases } from './leases.ts'
 
 export interface TransactionOptions extends ShardCallsOptions {
@@ -58,6 +59,14 @@ export interface Resolution extends Outcome {
   readonly revision: number
 }
 
+/** The transaction that a step belongs to. */
+export interface StepScope {
+  /** On the node's monotonic clock. */
+  readonly deadline: number
+  readonly trace?: Trace | undefined
+}
+
+const unscoped: StepScope = { deadline: Number.POSITIVE_INFINITY }
 const drainPollMs = 10
 /** Checking a request of this size takes a few milliseconds. */
 const unpausedBytesMax = 64 * 1024
@@ -85,17 +94,17 @@ export class Steps {
     return Math.max(transactionLevel, this.options.metadata()?.level ?? 1)
   }
 
-  /** `deadline` is on the node's monotonic clock. Without one, the step gets the time of a whole call. */
+  /** Without a scope, the step gets the time of a whole call. */
   call(
     shard: number,
     command: Command,
     args: readonly Bytes[],
-    deadline = Number.POSITIVE_INFINITY,
+    { deadline, trace } = unscoped,
     session: Session | null = null,
   ): Promise<CallOutcome> {
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.inFlight++
-    const call = plainCall(command.name, args, timeoutMs, session)
+    const call = plainCall(command.name, args, timeoutMs, session, trace)
     return this.shards.call({ shard, command, args }, call).then(outcome => {
       this.inFlight--
       // An error from another node has no facts, and the scheduler needs the shard.
@@ -105,10 +114,10 @@ export class Steps {
   }
 
   /** Waits until a stalled shard accepts writes again, as long as one of the caller's own writes would. */
-  awaitWritable(shard: number, { timeoutMs, signal }: Call): Promise<CallOutcome> {
+  awaitWritable(shard: number, { timeoutMs, signal, trace }: Call): Promise<CallOutcome> {
     // This write changes nothing.
     const args = encodeIds([])
-    const call = plainCall(forget.name, args, timeoutMs)
+    const call = plainCall(forget.name, args, timeoutMs, null, trace)
     return this.shards.call(
       { shard, command: forget, args },
       signal === undefined ? call : { ...call, signal },
@@ -120,9 +129,9 @@ export class Steps {
     shard: number,
     command: Command,
     args: readonly Bytes[],
-    deadline?: number,
+    scope?: StepScope,
   ): Promise<CallResult> {
-    const outcome = await this.call(shard, command, args, deadline)
+    const outcome = await this.call(shard, command, args, scope)
     if (outcome.status !== 'unknown') return unwrap(outcome)
     throw new RoundhouseError('NOT_READY', { why: `shard ${shard} did not respond in time` })
   }
@@ -150,13 +159,13 @@ export class Steps {
     while (this.inFlight > 0 && clock.now() < untilMs) await sleep(clock, drainPollMs)
   }
 
-  finish(shard: number, request: Finish, deadline?: number): Promise<CallOutcome> {
-    return this.call(shard, finish, encodeFinish(request), deadline)
+  finish(shard: number, request: Finish, scope?: StepScope): Promise<CallOutcome> {
+    return this.call(shard, finish, encodeFinish(request), scope)
   }
 
   /** Returns the transaction's outcome. If it had none, it is now aborted. */
-  async resolve(primary: number, id: string): Promise<CallOutcome<Resolution>> {
-    const outcome = await this.call(primary, resolve, encodeIds([id]))
+  async resolve(primary: number, id: string, trace?: Trace): Promise<CallOutcome<Resolution>> {
+    const outcome = await this.call(primary, resolve, encodeIds([id]), { ...unscoped, trace })
     if (outcome.status !== 'applied') return outcome
     const { reply, revision } = outcome.result
     const response = readResponse(reply, 2)

@@ -196,6 +196,7 @@ export class Transactions {
       takes,
       mayBeScattered,
       deadline,
+      trace: call.trace,
     }
     const mayFail =
       statements.some(statement => statement.command.isGuard === true) ||
@@ -218,6 +219,7 @@ export class Transactions {
         isSolitary,
         batchKind: mayFail ? null : batchKind,
         call,
+        queuedMs: this.options.clock.now(),
         settle,
       }),
     )
@@ -268,12 +270,20 @@ export class Transactions {
     return new Promise((resolve, reject) =>
       this.scheduler.add({
         kind: 'procedure',
-        run: { procedure, keys, mayBePlanned, retried: session && { session, primary }, deadline },
+        run: {
+          procedure,
+          keys,
+          mayBePlanned,
+          retried: session && { session, primary },
+          deadline,
+          trace: call.trace,
+        },
         locks,
         batchKind: statements !== null && session === null ? 'procedure' : null,
         operations: operations + operationsPerProcedure,
         bytes,
         call,
+        queuedMs: this.options.clock.now(),
         settle: outcome => (outcome.status === 'applied' ? resolve(outcome.result) : reject(outcome.error)),
       }),
     )

@@ -283,7 +283,7 @@ export class TrialRun implements Trial {
     })
     // Sending can apply entries at the local replica, so it waits until a running script has unwound.
     await Promise.resolve()
-    const { reply } = await this.steps.send(shard, readPiece, args, this.state.deadline)
+    const { reply } = await this.steps.send(shard, readPiece, args, this.state)
     const response = readResponse(reply, 3)
     if (response instanceof Error) throw response
     piece.timeMs = response.numbers[0]!

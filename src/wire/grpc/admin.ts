@@ -32,6 +32,8 @@ import {
   ReportProgressResponse,
   RestoreRequest,
   RestoreResponse,
+  SlowLogRequest,
+  SlowLogResponse,
   StatsRequest,
   StatsResponse,
   StatusRequest,
@@ -56,6 +58,7 @@ import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
 import { rawMethod, unaryOf } from './method.ts'
+import { slowLogMessage } from './slow-log.ts'
 
 /** The protobuf tag of `WriteImageRequest.data`. */
 const dataTag = (4 << 3) | 2
@@ -92,6 +95,7 @@ export const adminMethods = {
   status: rawMethod(AdminService.status, StatusRequest),
   map: rawMethod(AdminService.map, MapRequest),
   stats: rawMethod(AdminService.stats, StatsRequest),
+  slowLog: rawMethod(AdminService.slowLog, SlowLogRequest),
   checkStop: rawMethod(AdminService.checkStop, CheckStopRequest),
   leave: rawMethod(AdminService.leave, LeaveRequest),
   verify: rawMethod(AdminService.verify, VerifyRequest),
@@ -147,6 +151,9 @@ export function adminHandlers(
         counters: { ...service.stats(), ...connections.stats() },
       })
     }),
+    slowLog: unary<SlowLogRequest>(async (request, service) =>
+      encodeMessage(SlowLogResponse, await slowLogMessage(service, request)),
+    ),
     checkStop: unary<CheckStopRequest>(async ({ nodeId }, service) => {
       const blockers = await service.checkStop(nodeId)
       return encodeMessage(CheckStopResponse, { blockers: blockers.map(blockerMessage) })

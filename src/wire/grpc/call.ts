@@ -23,7 +23,7 @@ import { notOneMessage, unreadable } from './unreadable.ts'
 export interface Call<Request> extends ServerCall<Request> {
   readonly principal: Principal
   readonly memory: CallMemory
-  readonly connection: Pick<Connection, 'addressKind'>
+  readonly connection: Pick<Connection, 'addressKind' | 'from'>
 }
 
 /** A method with one response ends its call through `respond`. */

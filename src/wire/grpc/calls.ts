@@ -39,6 +39,8 @@ export interface UnaryArrival<Message> {
   readonly request: Arrived<Message>
   readonly principal: Principal
   readonly memory: CallMemory
+  /** The client's address and port. */
+  readonly from: string
   /** Wall-clock time in ms; Infinity if the caller set no deadline. */
   readonly deadlineMs: number
   readonly wasCanceled: boolean
@@ -170,7 +172,8 @@ export class GrpcCalls implements RequestService {
       }
       connection.isPeer ||= path === peerMethods.frames.path
       const unary = encoding === 'identity' ? this.unary.get(path) : undefined
-      if (unary !== undefined) return new CommandCall(unary, stream, principal, memory, deadlineMs, onDenied)
+      if (unary !== undefined)
+        return new CommandCall(unary, stream, principal, memory, connection.from, deadlineMs, onDenied)
       const call = new GrpcCall({
         method,
         handler,
@@ -211,6 +214,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   request!: Arrived<unknown>
   readonly principal: Principal
   readonly memory: CallMemory
+  readonly from: string
   readonly deadlineMs: number
   private readonly method: CommandMethod<unknown>
   private readonly stream: Stream
@@ -224,6 +228,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     stream: Stream,
     principal: Principal,
     memory: CallMemory,
+    from: string,
     deadlineMs: number,
     onDenied: (reason: string) => void,
   ) {
@@ -231,6 +236,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     this.stream = stream
     this.principal = principal
     this.memory = memory
+    this.from = from
     this.deadlineMs = deadlineMs
     this.onDenied = onDenied
   }

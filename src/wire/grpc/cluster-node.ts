@@ -25,6 +25,7 @@ import type { Respond } from '../../net/grpc/server-call.ts'
 import { factsOf, isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Call, CallReceiver, CallResult, Session } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
+import { Trace } from '../../node/slow-log/trace.ts'
 import {
   decodeRequest,
   encodeResponse,
@@ -183,7 +184,7 @@ export class ClusterNodeHandlers {
 
   private async runAtomic(
     message: AtomicRequest,
-    { principal, deadlineMs }: Unary<AtomicRequest>,
+    { principal, deadlineMs, connection }: Unary<AtomicRequest>,
   ): Promise<Buffer> {
     const { service } = principal
     const timeoutMs = Math.min(this.timeoutMs(deadlineMs), message.timeoutMs || Number.POSITIVE_INFINITY)
@@ -199,6 +200,7 @@ export class ClusterNodeHandlers {
       hops: 0,
       shard: null,
       timeoutMs,
+      trace: new Trace('grpc', connection.from),
     }
     return writeAtomic(await service.execute(call), requested)
   }
@@ -251,6 +253,7 @@ export class ClusterNodeHandlers {
         timeoutMs: this.timeoutMs(stream.deadlineMs),
         signal,
         order,
+        trace: new Trace('grpc', stream.connection.from),
       }
       return service
         .execute(call)
@@ -300,6 +303,7 @@ function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
     request,
     principal,
     memory,
+    from: call.connection.from,
     deadlineMs,
     get wasCanceled() {
       return call.isCanceled
@@ -338,6 +342,7 @@ class UnaryCall implements Call, CallReceiver {
   readonly hops: number
   readonly shard: number | null
   readonly timeoutMs: number
+  readonly trace: Trace
   /** Every call ends with a cancellation event, which means nothing after the response. */
   private hasResponded = false
   private readonly end: CallReceiver['receive']
@@ -360,6 +365,7 @@ class UnaryCall implements Call, CallReceiver {
     this.hops = requested.hops
     this.shard = requested.shard
     this.timeoutMs = timeoutMs
+    this.trace = new Trace('grpc', arrival.from)
     this.arrival = arrival
   }
 

@@ -3,6 +3,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
 import type { StreamService } from '../../node/ports.ts'
+import { Trace } from '../../node/slow-log/trace.ts'
 import { follow, type Position, startOf } from '../shared/follow.ts'
 import type { Call } from './call.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'
@@ -45,7 +46,8 @@ export class Consumer {
     const promisedEnd = isLinearizable ? (await streams.rangeOf(location)).end : 0
     const offset = await startOf(streams, location, position)
     const signal = AbortSignal.any([this.options.signal, this.over.signal])
-    for await (const next of follow({ ...this.options, signal, promisedEnd }, location, offset)) {
+    const newTrace = () => new Trace('grpc', this.options.stream.connection.from)
+    for await (const next of follow({ ...this.options, signal, promisedEnd, newTrace }, location, offset)) {
       if (next.kind === 'gap') {
         // Retention may have run since the start was looked up. Any other gap is the client's to handle.
         if (this.sent === 0 && (position.kind === 'earliest' || position.kind === 'committed')) continue

@@ -19,6 +19,7 @@ import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import { type GrpcStatus, isExpected, statusOf } from '../../net/grpc/status.ts'
 import { type Batch, offsetAt, plainCall, type Service, type Session } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
+import { Trace } from '../../node/slow-log/trace.ts'
 import { callLimits } from '../../peer/call-codec.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import { type Position, startOf } from '../shared/follow.ts'
@@ -137,7 +138,8 @@ export class LogHandlers {
         accepted: '0 (ALL), which acknowledges a record once it is durable on a majority',
       })
     const timeoutMs = this.timeoutMs(call)
-    const batch = { stream, partition, records, session: readSession(message), timeoutMs, signal }
+    const trace = new Trace('grpc', call.connection.from)
+    const batch = { stream, partition, records, session: readSession(message), timeoutMs, signal, trace }
     return order === undefined ? batch : { ...batch, order }
   }
 
@@ -196,7 +198,8 @@ export class LogHandlers {
     const location = await locationOf(service, message)
     const from = await startOf(streams, location, this.positionOf(service, message))
     const bytesMax = message.batches ? readBytesOf(message) : 1
-    const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal: signalOf(call) }
+    const trace = new Trace('grpc', call.connection.from)
+    const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal: signalOf(call), trace }
     const { linearizable: isLinearizable } = message
     let found = await streams.read(location, from, { ...options, isLinearizable })
     if (found.stored.length === 0 && !isLinearizable)

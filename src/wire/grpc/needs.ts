@@ -23,6 +23,7 @@ const needOfMethod: ReadonlyMap<string, Need> = new Map([
   ['/clusterpb.ClusterNode/Heartbeat', 'node'],
   ['/roundhouse.v1.Admin/Status', 'status'],
   ['/roundhouse.v1.Admin/Map', 'status'],
+  ['/roundhouse.v1.Admin/SlowLog', 'status'],
   ['/roundhouse.v1.Admin/Stats', 'status'],
   ['/roundhouse.v1.Admin/CheckStop', 'status'],
   ['/roundhouse.v1.Admin/PlanRebalance', 'status'],

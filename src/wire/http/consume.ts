@@ -18,6 +18,7 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom, wantsEvents } from './events.ts'
 import type { HttpRequest, HttpResponse } from './exchange.ts'
 import { integerOf } from './query.ts'
+import { traceOf } from './run.ts'
 import type { Route } from './service.ts'
 import { nameOf } from './streams.ts'
 
@@ -66,7 +67,13 @@ export function consumeRoute(options: ProtocolOptions): Route {
         () => cursorText(cursor),
         async events => {
           setMaxListeners(0, events.signal)
-          const reading = { streams, signal: events.signal, bytesMax, timeoutMs: options.messageTimeoutMs }
+          const reading = {
+            streams,
+            signal: events.signal,
+            bytesMax,
+            timeoutMs: options.messageTimeoutMs,
+            newTrace: () => traceOf(request),
+          }
           const send = (start: Start) => sendRecords(reading, start, events, cursor)
           const added = request.query.has('partition')
             ? []
@@ -80,9 +87,10 @@ export function consumeRoute(options: ProtocolOptions): Route {
 
 async function page(
   { messageTimeoutMs: timeoutMs }: ProtocolOptions,
-  { query, path, signal, principal }: HttpRequest,
+  request: HttpRequest,
   starts: readonly Start[],
 ): Promise<HttpResponse> {
+  const { query, path, signal, principal } = request
   const { streams } = principal.service
   const max = integerOf(query, 'max', consumeLimits.records, 1, consumeLimits.recordsMax)
   const lines: string[] = []
@@ -92,7 +100,8 @@ async function page(
     let at = offset
     while (lines.length < max && bytesLeft > 0) {
       const bytesMax = Math.min(consumeLimits.readBytes, bytesLeft)
-      const found = await streams.read(location, at, { bytesMax, isLinearizable: true, timeoutMs, signal })
+      const options = { bytesMax, isLinearizable: true, timeoutMs, signal, trace: traceOf(request) }
+      const found = await streams.read(location, at, options)
       if (found.stored.length === 0) break
       const from = at
       for (const [i, each] of found.stored.views(max - lines.length).entries()) {

@@ -14,7 +14,7 @@ import { partitionerOf } from '../shared/partitioner.ts'
 import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
 import { failure } from './failure.ts'
 import { integerOf } from './query.ts'
-import { idempotency, sessionOf } from './run.ts'
+import { idempotency, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
 import { locateStream, nameOf } from './streams.ts'
 
@@ -59,6 +59,7 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
             records: group.map(bodyOf),
             timeoutMs: messageTimeoutMs,
             signal: request.signal,
+            trace: traceOf(request),
             // The same body yields the same groups, so a retry uses the same sequence for each.
             session: session && { ...session, sequence: to === null ? 1 : to + 2 },
           }),

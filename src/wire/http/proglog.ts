@@ -10,7 +10,7 @@ import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
-import { idempotency, sessionOf } from './run.ts'
+import { idempotency, sessionOf, traceOf } from './run.ts'
 import type { Route } from './service.ts'
 import { indexResponse } from './web-ui/files.ts'
 
@@ -45,6 +45,7 @@ export function proglogRoutes(
           partition: 0,
           session: sessionOf(request),
           timeoutMs,
+          trace: traceOf(request),
           records: [{ value, key: null, headers: [], type: 0 }],
         })
         return json({ offset })
@@ -74,6 +75,7 @@ export function proglogRoutes(
           isLinearizable: true,
           timeoutMs,
           signal,
+          trace: traceOf(request),
         })
         const [stored] = found.stored
         if (stored === undefined) {

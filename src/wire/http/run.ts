@@ -3,6 +3,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../node/ports.ts'
+import { Trace } from '../../node/slow-log/trace.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { HttpRequest } from './exchange.ts'
 import { databaseOf } from './query.ts'
@@ -30,6 +31,7 @@ class HttpCall implements Call {
   readonly hops = 0
   readonly shard = null
   readonly timeoutMs: number
+  readonly trace: Trace
   private readonly request: HttpRequest
 
   constructor(
@@ -45,6 +47,7 @@ class HttpCall implements Call {
     this.read = read
     this.session = sessionOf(request)
     this.timeoutMs = timeoutMs
+    this.trace = traceOf(request)
     this.request = request
   }
 
@@ -52,6 +55,8 @@ class HttpCall implements Call {
     return this.request.signal
   }
 }
+
+export const traceOf = ({ connection }: HttpRequest) => new Trace('http', connection.from)
 
 /** The header of routes that write. */
 export const idempotency = {

@@ -2,6 +2,7 @@
 import type { Principal } from '../../auth/principal.ts'
 import type { Service } from '../../node/ports.ts'
 import type { CallOrder } from '../../node/routing/call-order.ts'
+import type { Trace } from '../../node/slow-log/trace.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'
 import type { BrokerView } from './brokers.ts'
@@ -18,6 +19,8 @@ export interface ClientConnection {
   readonly closedSignal: AbortSignal
   /** Aborts when the client has ended its input or the node is stopping. A request that waits must then respond. */
   readonly interruptSignal: AbortSignal
+  /** Returns the trace for one call to the node. */
+  newTrace(): Trace
   /** Counts memory toward the connection's limit. A negative amount releases it. */
   charge(bytes: number): void
   /** Responds to the requests that have started, and closes. `reason` is logged. */

@@ -4,6 +4,7 @@ import { hasCode } from '../../errors.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import { splitAddress } from '../../net/address.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
+import { Trace } from '../../node/slow-log/trace.ts'
 import { advertisedAddress } from '../shared/advertised.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -91,6 +92,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
       else this.close(this.failureOf(error, 'cluster').errorMessage)
       respond(noResponse)
     })
+  }
+
+  newTrace(): Trace {
+    return new Trace('kafka', this.connection.from)
   }
 
   charge(bytes: number): void {

@@ -3,6 +3,7 @@ import type { Sessions } from '../../api/sessions.ts'
 import { factsOf, isExpected } from '../../net/grpc/status.ts'
 import { plainCall, type Service } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
+import { Trace } from '../../node/slow-log/trace.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type ConcurrencyClass, exclusiveClass, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
@@ -143,7 +144,13 @@ export class LoggerheadClient implements PipelineProtocol<Request> {
   private async execute(command: string, args: readonly Uint8Array[], order?: CallOrder) {
     const { service } = this
     const { messageTimeoutMs, node } = this.options
-    const call = plainCall(command, args, messageTimeoutMs)
+    const call = plainCall(
+      command,
+      args,
+      messageTimeoutMs,
+      null,
+      new Trace('loggerhead', this.connection.from),
+    )
     if (this.port === 'read') return service.execute({ ...call, signal: this.abort.signal })
     const { time } = this.sessions
     if (time.isUnsure) time.set(node.status().timeMs)

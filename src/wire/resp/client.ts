@@ -5,6 +5,8 @@ import type { Principal } from '../../auth/principal.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { toName } from '../../lib/bytes.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
+import { subjectOf } from '../../node/slow-log/subject.ts'
+import { Trace } from '../../node/slow-log/trace.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import {
   type ConcurrencyClass,
@@ -25,6 +27,7 @@ import type {
   TrackingPort,
   TransactionPort,
 } from './ports.ts'
+import { redisFactsOf } from './slow-words.ts'
 import { Subscriptions } from './subscriptions.ts'
 import type { RespError } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
@@ -60,6 +63,8 @@ export class RespClient implements PipelineProtocol<Request> {
   /** The latest known command that has started, from `fullNameOf`, and when the latest command started. */
   lastCommand = 'NULL'
   lastCommandMs: number
+  /** The trace of the latest command. One that overlaps with later commands must take it before it first waits. */
+  trace = new Trace()
   transaction: TransactionPort<RespClient> | null = null
   watched: ReadonlyMap<string, number> = new Map()
   /** Whether the latest blocking command had a timeout. */
@@ -193,6 +198,8 @@ export class RespClient implements PipelineProtocol<Request> {
     if (this.replies === 'skip') this.replies = 'skipped'
     const { tracking, blocks } = this
     const startedMs = this.dispatcher.options.clock.now()
+    const trace = new Trace()
+    this.trace = trace
     const isQueued = this.transaction !== null && request.kind === 'command' && request.name !== 'EXEC'
     this.lastCommandMs = startedMs
     if (request.kind === 'command') {
@@ -208,7 +215,7 @@ export class RespClient implements PipelineProtocol<Request> {
     const reply = (value: RespReply | Error) => {
       // A blocking command runs alone, so a change of `blocks` is its own. Its wait is not latency.
       if (request.kind === 'command')
-        this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs)
+        this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs, trace)
       respond(this.encode(value, isSilent))
     }
     if (result instanceof KeyCall) result.onReply = reply
@@ -265,6 +272,7 @@ export class RespClient implements PipelineProtocol<Request> {
     { name, known, args }: RedisRequest,
     result: RespReply | Error,
     startedMs: number | null,
+    trace: Trace,
   ): void {
     const { dispatcher } = this
     const { stats, slowLog } = dispatcher
@@ -281,16 +289,18 @@ export class RespClient implements PipelineProtocol<Request> {
     } else if ((name === 'GET' || name === 'MGET') && result.kind !== 'pushes') stats.noteLookup(result)
     stat.calls++
     if (startedMs === null) return
-    const { clock } = dispatcher.options
-    const durationUs = (clock.now() - startedMs) * 1_000
-    stat.addDuration(durationUs)
-    if (!slowLog.isSlow(durationUs)) return
-    slowLog.add(name, args, {
-      atSeconds: Math.floor(clock.wall() / 1_000),
-      durationUs: Math.round(durationUs),
-      address: this.connection.from,
-      clientName: this.clientName,
-    })
+    const nowMs = dispatcher.options.clock.now()
+    stat.addDuration((nowMs - startedMs) * 1_000)
+    if (!slowLog.isSlow(startedMs, nowMs)) return
+    const call = {
+      protocol: 'redis',
+      client: this.connection.from,
+      command: name,
+      subject: subjectOf(name, args, this.database),
+      error: result instanceof Error ? result : null,
+      redis: redisFactsOf(name, args, this.clientName),
+    } as const
+    slowLog.add(call, trace, startedMs, nowMs)
   }
 
   private countQueued(bytes: number): void {

@@ -7,9 +7,9 @@ import type { RedisValue } from '../../commands/redis/value.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { slowLogLimits } from '../../node/slow-log/slow-log.ts'
 import type { RespClient } from './client.ts'
 import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'
-import { slowLogLimits } from './slow-log.ts'
 import { ok, RespError, text } from './values.ts'
 
 /**

@@ -17,6 +17,7 @@ import { commands } from '../../commands/table.ts'
 import { hasCode, isError } from '../../errors.ts'
 import { type Bytes, toName } from '../../lib/bytes.ts'
 import type { Call } from '../../node/ports.ts'
+import type { SlowLog } from '../../node/slow-log/slow-log.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { RespClient } from './client.ts'
@@ -31,7 +32,6 @@ import { checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
 import { ownCommands } from './own-commands.ts'
 import type { CommandName, RedisRequest, RespReply } from './ports.ts'
 import { blockingRead } from './redis-streams.ts'
-import { SlowLog } from './slow-log.ts'
 import { Traffic } from './traffic.ts'
 import { RespError } from './values.ts'
 
@@ -63,7 +63,7 @@ export class Dispatcher {
 
   constructor(options: ProtocolOptions, connections: Connections) {
     this.connections = connections
-    this.slowLog = new SlowLog(options.slowlogThresholdMs)
+    this.slowLog = options.slowLog
     this.options = options
     this.map = new ClusterMap(options.node, options.clock)
     this.own = new Map(ownCommands.map(command => [command.info.name.toUpperCase(), command]))
@@ -165,12 +165,13 @@ export class Dispatcher {
     { name, access }: Pick<Command, 'name' | 'access'>,
     args: readonly Bytes[],
     shards?: ReadonlySet<number>,
+    trace = client.trace,
   ): Promise<Reply> {
     if (client.mode === 'cluster' && name === exec.name) checkTransactionSlots(args)
     const sequence = access === 'read' ? null : this.takeSequence()
     const noteRevision = client.tracking?.calling(name)
     try {
-      const call = this.callOf(client, name, args, sequence, shards)
+      const call = this.callOf(client, name, args, sequence, shards, trace)
       const { reply, revision } = await client.principal.service.execute(call)
       noteRevision?.(revision)
       return reply
@@ -189,6 +190,7 @@ export class Dispatcher {
     args: readonly Bytes[],
     sequence: SequenceNumber | null,
     shards: ReadonlySet<number> | undefined,
+    trace = client.trace,
   ): Call {
     return {
       command: name,
@@ -208,6 +210,7 @@ export class Dispatcher {
       order: client.order,
       timeoutMs: this.options.messageTimeoutMs,
       signal: client.signal,
+      trace,
     }
   }
 

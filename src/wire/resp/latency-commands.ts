@@ -1,49 +1,10 @@
-/** SLOWLOG and LATENCY. */
+/** LATENCY. */
 import type { RedisValue } from '../../commands/redis/value.ts'
-import { parseSafeInteger } from '../../commands/shared/integer.ts'
-import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'
-import { redacted } from './slow-log.ts'
-import { array, bulk, integer, ok, RespError, text } from './values.ts'
+import { toLatin1 } from '../../lib/bytes.ts'
+import { type Run, unknownSubcommand } from './own-command.ts'
+import { array, integer, text } from './values.ts'
 
-const defaultCount = 10
-
-export const slowlog: Run<RedisValue> = ({ dispatcher: { slowLog }, principal }, [first, given, ...more]) => {
-  switch (toLatin1(first!).toUpperCase()) {
-    case 'GET': {
-      principal.authorize('monitor', 'read the slow log')
-      const count = given === undefined ? defaultCount : parseSafeInteger(given)
-      if (more.length > 0) wrongArity('slowlog|get')
-      if (count === undefined || count < -1)
-        throw new RespError('ERR count should be greater than or equal to -1')
-      // The arguments are other users' keys, values and messages.
-      const mayReadArguments = principal.may('inspect')
-      const entries = slowLog.entries.toReversed().slice(0, count === -1 ? undefined : count)
-      return array(
-        entries.map(({ id, atSeconds, durationUs, words, address, clientName }) => {
-          const shown = mayReadArguments || words.length === 1 ? words : [words[0]!, redacted]
-          const command = array(shown.map(word => bulk(fromLatin1(word))))
-          return array([
-            ...[id, atSeconds, durationUs].map(integer),
-            command,
-            text(address),
-            text(clientName),
-          ])
-        }),
-      )
-    }
-    case 'LEN':
-      principal.authorize('monitor', 'read the slow log')
-      return integer(slowLog.entries.length)
-    case 'RESET':
-      principal.authorize('operate', 'reset the slow log')
-      slowLog.entries = []
-      return ok
-  }
-  return unknownSubcommand('SLOWLOG', first)
-}
-
-/** The only latency event: a command that reached the threshold of the slow log. */
+/** The only latency event: a call that reached the threshold of the slow log. */
 const event = 'command'
 
 export const latency: Run<RedisValue> = ({ dispatcher: { slowLog, stats }, principal }, [first, ...args]) => {

@@ -7,12 +7,13 @@ import type { redisCommand } from '../../commands/redis/call.ts'
 import type { RedisCommandInfo } from '../../commands/redis/facts.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { SlowLog } from '../../node/slow-log/slow-log.ts'
+import type { Trace } from '../../node/slow-log/trace.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ClusterMap } from './cluster-map.ts'
 import type { CommandStats } from './command-stats.ts'
 import type { KeyCall } from './key-call.ts'
-import type { SlowLog } from './slow-log.ts'
 import type { Traffic } from './traffic.ts'
 
 /** How the node appears to a client: as one server that has all keys, or as a member of a Redis Cluster. */
@@ -93,6 +94,7 @@ export interface DispatcherPort<Client> {
     command: Pick<Command, 'name' | 'access'>,
     args: readonly Bytes[],
     shards?: ReadonlySet<number>,
+    trace?: Trace,
   ): Promise<Reply>
   checkRedirect(client: Client, keys: readonly Bytes[]): void
   find(name: string, args: readonly Bytes[]): ReturnType<typeof redisCommand>

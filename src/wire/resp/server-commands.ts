@@ -7,7 +7,7 @@ import { commands } from '../../commands/table.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { config } from './config-command.ts'
 import { infoText } from './info.ts'
-import { latency, slowlog } from './latency-commands.ts'
+import { latency } from './latency-commands.ts'
 import {
   container,
   describe,
@@ -17,6 +17,7 @@ import {
   type Run,
   unknownSubcommand,
 } from './own-command.ts'
+import { slowlog } from './slow-commands.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
 
 const command: Run<RedisValue> = ({ dispatcher }, [first, ...args]) => {
@@ -155,8 +156,8 @@ export const serverCommands: readonly OwnCommand[] = [
   ),
   container(of('module -2 0 0 0', 'Lists modules; always empty'), 'LIST', modules),
   container(
-    of('slowlog -2 0 0 0', 'Returns or resets the slow commands of this node'),
-    'GET LEN RESET',
+    of('slowlog -2 0 0 0', 'Returns, explains or resets the slow calls of this node'),
+    'EXPLAIN GET LEN RESET',
     slowlog,
   ),
   container(

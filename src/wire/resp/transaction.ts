@@ -18,6 +18,7 @@ import { checkCount, checkSize, parseSpanningCall, commands as table } from '../
 import { hasCode } from '../../errors.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import type { Trace } from '../../node/slow-log/trace.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { RespClient } from './client.ts'
 import { isScan, withCursor, withPosition } from './cursors.ts'
@@ -176,6 +177,7 @@ export class Transaction {
   /** `database` is that of the keyed commands and the watched keys. */
   private async execIn(database: number, watched: ReadonlyMap<string, number>): Promise<RedisValue> {
     const { commands, client } = this
+    const { trace } = client
     client.database = database
     const responses = new Map<Queued, RedisValue>()
     const firstKeyed = commands.findIndex(({ kind }) => kind === 'keyed')
@@ -195,7 +197,7 @@ export class Transaction {
     // A leading FLUSHALL must not run in an aborted transaction, and must not abort its own transaction.
     if (flushes.length > 0 && !(await this.areUnchanged(watched))) return changed
     for (const command of flushes) await run(command)
-    if (!(await this.runKeyed(flushes.length > 0 ? new Map() : watched, responses))) return changed
+    if (!(await this.runKeyed(flushes.length > 0 ? new Map() : watched, responses, trace))) return changed
     for (const [i, command] of commands.entries())
       if (command.kind === 'single' && !isAhead(command, i)) await run(command)
     return { kind: 'array', items: commands.map(command => responses.get(command)!) }
@@ -205,6 +207,7 @@ export class Transaction {
   private async runKeyed(
     watched: ReadonlyMap<string, number>,
     responses: Map<Queued, RedisValue>,
+    trace: Trace,
   ): Promise<boolean> {
     const { client } = this
     const { dispatcher } = client
@@ -234,7 +237,7 @@ export class Transaction {
     try {
       const args = parsedAtomicArgs(key, operations)
       if (sound.length > stepCommandsMax) await setImmediate()
-      const replies = repliesOf(await dispatcher.call(client, exec, args))
+      const replies = repliesOf(await dispatcher.call(client, exec, args, undefined, trace))
       for (const [i, command] of sound.entries()) {
         if (endsIncrement(i)) await setImmediate()
         responses.set(

@@ -2,6 +2,7 @@
 import { isError, isTransient } from '../../errors.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import { offsetAt, type ReadRecords, type StreamService } from '../../node/ports.ts'
+import type { Trace } from '../../node/slow-log/trace.ts'
 
 export type Position =
   | { readonly kind: 'offset'; readonly offset: number }
@@ -38,6 +39,8 @@ export interface FollowOptions {
   /** Limits of one read. */
   readonly bytesMax: number
   readonly timeoutMs: number
+  /** Returns the trace for one read. The waits between reads are not slow calls. */
+  readonly newTrace?: () => Trace
   /** Stops when no record has arrived for this long. Absent or null: never. */
   readonly idleMs?: number | null
   /** Records below this offset are fetched from the leader if the local replica does not have them yet. */
@@ -68,7 +71,8 @@ export async function* follow(
     const from = next
     let found: ReadRecords
     try {
-      found = await streams.read(location, from, { bytesMax, isLinearizable, timeoutMs, signal })
+      const trace = options.newTrace?.()
+      found = await streams.read(location, from, { bytesMax, isLinearizable, timeoutMs, signal, trace })
       failingMs = 0
     } catch (error) {
       if (signal.aborted) return

@@ -5,6 +5,7 @@ import type { Rejection } from '../../net/rejections.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import type { PeerService, Service } from '../../node/ports.ts'
+import type { SlowLog } from '../../node/slow-log/slow-log.ts'
 import type { AdvertiseSettings } from './advertised.ts'
 
 /** What `createServer` takes. It keeps the unrestricted node and the security settings from the protocols. */
@@ -44,8 +45,8 @@ export interface ProtocolOptions {
   readonly isKeyed: (command: string) => boolean
   /** The `message_timeout` setting: the longest that a call may wait. */
   readonly messageTimeoutMs: number
-  /** The `slowlog_threshold` setting. 0 disables the slow log. */
-  readonly slowlogThresholdMs?: number
+  /** For SLOWLOG and LATENCY, which check the caller's rights themselves. */
+  readonly slowLog: SlowLog
   readonly clock: Clock
   /** Called with errors other than RoundhouseError, which are bugs. The caller gets INTERNAL. */
   readonly onUnexpected: (error: unknown) => void

@@ -21,6 +21,7 @@ import type { ClusterMetadata } from '../../../src/metadata/metadata.ts'
 import { type Call, type CallResult, plainCall } from '../../../src/node/ports.ts'
 import { Scripts, type ScriptsOptions } from '../../../src/node/scripts/scripts.ts'
 import type { Interaction } from '../../../src/node/transactions/transactions.ts'
+import { idleSlowLog } from '../../node/idle-slow-log.ts'
 import { type RedisTarget, type Seen, seen } from '../redis/target.ts'
 import { Shard } from '../shard.ts'
 
@@ -40,6 +41,7 @@ export class ScriptedNode implements RedisTarget {
     this.random = new Prng(typeof shards === 'number' ? 1 : 2)
     this.scripts = new Scripts({
       commands,
+      slowLog: idleSlowLog(),
       random: this.random,
       clock: { now: () => 0, after: (_: number, run: () => void) => run() } as Clock,
       shardCount: () => this.shards.length,

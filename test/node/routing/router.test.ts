@@ -14,10 +14,12 @@ import { type Call, type CallResult, type Peers, plainCall } from '../../../src/
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { Router } from '../../../src/node/routing/router.ts'
 import { batchCommand, batchLimits } from '../../../src/node/routing/write-batch.ts'
+import { Delays } from '../../../src/shard/delays.ts'
 import type { Host } from '../../../src/shard/host.ts'
 import type { Prefetcher } from '../../../src/shard/prefetcher.ts'
 import { type Read, type Settled, type Write, withdraw } from '../../../src/shard/proposal.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
+import { idleSlowLog } from '../idle-slow-log.ts'
 
 const shardCount = 4
 const fail = <Code extends ErrorCode>(code: Code, facts: FactsOf<Code>) => new RoundhouseError(code, facts)
@@ -96,6 +98,7 @@ class Bench {
       group,
       readable,
       prefetcher: this.prefetcher,
+      delays: new Delays(this.clock),
       readsAtFollower: () => false,
       touch: () => {},
     }
@@ -121,6 +124,7 @@ class Bench {
       addressOf: node => (node === 'lost' ? null : `${node}:peers`),
       clientAddressOf: node => `${node}:clients`,
       nodeId: 'node1',
+      slowLog: idleSlowLog(this.clock),
       timeoutMsMax: 5_000,
     })
   }

@@ -9,6 +9,7 @@ import { Prng } from '../../../src/lib/prng.ts'
 import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { Batch, Call, CallResult, ReadOptions, Session } from '../../../src/node/ports.ts'
 import { Streams, type StreamsOptions } from '../../../src/node/streams/streams.ts'
+import { idleSlowLog } from '../idle-slow-log.ts'
 import { hash64 } from '../meta-shard.ts'
 
 const stream = (name: string, id: number, partitions = 1): StreamRecord => ({
@@ -65,6 +66,7 @@ class Bench {
       random: new Prng(1),
       hash64,
       router: { execute },
+      slowLog: idleSlowLog(),
       metadata: () => this.metadata,
       meta: <Response>(command: string, request: unknown) =>
         this.onMeta(command, request) as Promise<Response>,

@@ -122,6 +122,7 @@ export class FakeService implements Service {
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
   readonly scanCursors: Service['scanCursors'] = { encode: () => 0, decode: async () => fromUtf8('0') }
   readonly replication: Service['replication'] = { wait: async () => 0 }
+  readonly slowCalls: Service['slowCalls'] = async () => ({ calls: [], missing: [] })
   readonly pops: PopService = { take: pop => pop.pop() }
   readonly keyNotifications: KeyNotificationService = { join: async subscribe => subscribe() }
   readonly tracking: Service['tracking'] = {

@@ -6,6 +6,7 @@ import { systemClock } from '../../../src/lib/clock.ts'
 import type { Rejection } from '../../../src/net/rejections.ts'
 import { createServer, type Server } from '../../../src/wire/server.ts'
 import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
+import { idleSlowLog } from '../../node/idle-slow-log.ts'
 import { FakePeerService, FakeService } from './fake-service.ts'
 
 export interface Harness {
@@ -40,6 +41,7 @@ export async function startServer(
     isKeyed: command => !keyless.includes(command.toUpperCase()),
     messageTimeoutMs,
     clock: systemClock,
+    slowLog: idleSlowLog(),
     onUnexpected: error => unexpected.push(error),
     onRejected: rejection => rejections.push(rejection),
     limits,

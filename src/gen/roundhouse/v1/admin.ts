@@ -188,6 +188,63 @@ export interface MapResponse {
   lagging: ReplicaLag[];
 }
 
+export interface SlowLogRequest {
+  /** Only the calls that clients sent to this node. Empty: all nodes. */
+  nodeId: string;
+  /** At most 1,024. 0 means 100. */
+  limit: number;
+}
+
+export interface SlowLogResponse {
+  /** Newest first. */
+  calls: SlowCall[];
+  /** The nodes that did not respond, or that run a release without this log. */
+  missingNodes: string[];
+}
+
+export interface SlowCall {
+  /** The node that the client called, and its ID for the entry. */
+  nodeId: string;
+  id: bigint;
+  /** When the call ended, in ms since 1970. */
+  timeMs: bigint;
+  /** grpc, http, redis, kafka or loggerhead. */
+  protocol: string;
+  /** The client's address and port. */
+  client: string;
+  command: string;
+  /** The call's first key, its stream or its geo namespace. */
+  key: Buffer;
+  /** key, stream or geo. Empty if the call has none, or if the caller may not see it. */
+  keyKind: string;
+  database: number;
+  /** Empty if the call succeeded. */
+  errorCode: string;
+  durationUs: bigint;
+  partsUs:
+    | SlowCallParts
+    | undefined;
+  /** What took the most time, such as journal_sync, and where. */
+  cause: string;
+  causeNode: string;
+  shard?:
+    | number
+    | undefined;
+  /** The cause in words. */
+  reason: string;
+}
+
+/** The parts add up to the duration. */
+export interface SlowCallParts {
+  queue: bigint;
+  leader: bigint;
+  lock: bigint;
+  disk: bigint;
+  replication: bigint;
+  execution: bigint;
+  network: bigint;
+}
+
 export interface StatsRequest {
 }
 
@@ -1980,6 +2037,555 @@ export const MapResponse: MessageFns<MapResponse> = {
     message.leaders = object.leaders?.map((e) => e) || [];
     message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : 0n;
     message.lagging = object.lagging?.map((e) => ReplicaLag.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseSlowLogRequest(): SlowLogRequest {
+  return { nodeId: "", limit: 0 };
+}
+
+export const SlowLogRequest: MessageFns<SlowLogRequest> = {
+  encode(message: SlowLogRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.limit !== 0) {
+      writer.uint32(16).uint32(message.limit);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SlowLogRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSlowLogRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.limit = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SlowLogRequest>): SlowLogRequest {
+    return SlowLogRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SlowLogRequest>): SlowLogRequest {
+    const message = createBaseSlowLogRequest();
+    message.nodeId = object.nodeId ?? "";
+    message.limit = object.limit ?? 0;
+    return message;
+  },
+};
+
+function createBaseSlowLogResponse(): SlowLogResponse {
+  return { calls: [], missingNodes: [] };
+}
+
+export const SlowLogResponse: MessageFns<SlowLogResponse> = {
+  encode(message: SlowLogResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.calls) {
+      SlowCall.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.missingNodes) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SlowLogResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSlowLogResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.calls.push(SlowCall.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.missingNodes.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SlowLogResponse>): SlowLogResponse {
+    return SlowLogResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SlowLogResponse>): SlowLogResponse {
+    const message = createBaseSlowLogResponse();
+    message.calls = object.calls?.map((e) => SlowCall.fromPartial(e)) || [];
+    message.missingNodes = object.missingNodes?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseSlowCall(): SlowCall {
+  return {
+    nodeId: "",
+    id: 0n,
+    timeMs: 0n,
+    protocol: "",
+    client: "",
+    command: "",
+    key: Buffer.alloc(0),
+    keyKind: "",
+    database: 0,
+    errorCode: "",
+    durationUs: 0n,
+    partsUs: undefined,
+    cause: "",
+    causeNode: "",
+    shard: undefined,
+    reason: "",
+  };
+}
+
+export const SlowCall: MessageFns<SlowCall> = {
+  encode(message: SlowCall, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.id !== 0n) {
+      if (BigInt.asUintN(64, message.id) !== message.id) {
+        throw new globalThis.Error("value provided for field message.id of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.id);
+    }
+    if (message.timeMs !== 0n) {
+      if (BigInt.asUintN(64, message.timeMs) !== message.timeMs) {
+        throw new globalThis.Error("value provided for field message.timeMs of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.timeMs);
+    }
+    if (message.protocol !== "") {
+      writer.uint32(34).string(message.protocol);
+    }
+    if (message.client !== "") {
+      writer.uint32(42).string(message.client);
+    }
+    if (message.command !== "") {
+      writer.uint32(50).string(message.command);
+    }
+    if (message.key.length !== 0) {
+      writer.uint32(58).bytes(message.key);
+    }
+    if (message.keyKind !== "") {
+      writer.uint32(66).string(message.keyKind);
+    }
+    if (message.database !== 0) {
+      writer.uint32(72).uint32(message.database);
+    }
+    if (message.errorCode !== "") {
+      writer.uint32(82).string(message.errorCode);
+    }
+    if (message.durationUs !== 0n) {
+      if (BigInt.asUintN(64, message.durationUs) !== message.durationUs) {
+        throw new globalThis.Error("value provided for field message.durationUs of type uint64 too large");
+      }
+      writer.uint32(88).uint64(message.durationUs);
+    }
+    if (message.partsUs !== undefined) {
+      SlowCallParts.encode(message.partsUs, writer.uint32(98).fork()).join();
+    }
+    if (message.cause !== "") {
+      writer.uint32(106).string(message.cause);
+    }
+    if (message.causeNode !== "") {
+      writer.uint32(114).string(message.causeNode);
+    }
+    if (message.shard !== undefined) {
+      writer.uint32(120).uint32(message.shard);
+    }
+    if (message.reason !== "") {
+      writer.uint32(130).string(message.reason);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SlowCall {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSlowCall();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.id = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.timeMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.protocol = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.client = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.command = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.key = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.keyKind = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.errorCode = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.durationUs = reader.uint64() as bigint;
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.partsUs = SlowCallParts.decode(reader, reader.uint32());
+            continue;
+          }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.cause = reader.string();
+            continue;
+          }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.causeNode = reader.string();
+            continue;
+          }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.shard = reader.uint32();
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.reason = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SlowCall>): SlowCall {
+    return SlowCall.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SlowCall>): SlowCall {
+    const message = createBaseSlowCall();
+    message.nodeId = object.nodeId ?? "";
+    message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : 0n;
+    message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : 0n;
+    message.protocol = object.protocol ?? "";
+    message.client = object.client ?? "";
+    message.command = object.command ?? "";
+    message.key = object.key ?? Buffer.alloc(0);
+    message.keyKind = object.keyKind ?? "";
+    message.database = object.database ?? 0;
+    message.errorCode = object.errorCode ?? "";
+    message.durationUs = (object.durationUs !== undefined && object.durationUs !== null)
+      ? BigInt(object.durationUs)
+      : 0n;
+    message.partsUs = (object.partsUs !== undefined && object.partsUs !== null)
+      ? SlowCallParts.fromPartial(object.partsUs)
+      : undefined;
+    message.cause = object.cause ?? "";
+    message.causeNode = object.causeNode ?? "";
+    message.shard = object.shard ?? undefined;
+    message.reason = object.reason ?? "";
+    return message;
+  },
+};
+
+function createBaseSlowCallParts(): SlowCallParts {
+  return { queue: 0n, leader: 0n, lock: 0n, disk: 0n, replication: 0n, execution: 0n, network: 0n };
+}
+
+export const SlowCallParts: MessageFns<SlowCallParts> = {
+  encode(message: SlowCallParts, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.queue !== 0n) {
+      if (BigInt.asUintN(64, message.queue) !== message.queue) {
+        throw new globalThis.Error("value provided for field message.queue of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.queue);
+    }
+    if (message.leader !== 0n) {
+      if (BigInt.asUintN(64, message.leader) !== message.leader) {
+        throw new globalThis.Error("value provided for field message.leader of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.leader);
+    }
+    if (message.lock !== 0n) {
+      if (BigInt.asUintN(64, message.lock) !== message.lock) {
+        throw new globalThis.Error("value provided for field message.lock of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.lock);
+    }
+    if (message.disk !== 0n) {
+      if (BigInt.asUintN(64, message.disk) !== message.disk) {
+        throw new globalThis.Error("value provided for field message.disk of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.disk);
+    }
+    if (message.replication !== 0n) {
+      if (BigInt.asUintN(64, message.replication) !== message.replication) {
+        throw new globalThis.Error("value provided for field message.replication of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.replication);
+    }
+    if (message.execution !== 0n) {
+      if (BigInt.asUintN(64, message.execution) !== message.execution) {
+        throw new globalThis.Error("value provided for field message.execution of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.execution);
+    }
+    if (message.network !== 0n) {
+      if (BigInt.asUintN(64, message.network) !== message.network) {
+        throw new globalThis.Error("value provided for field message.network of type uint64 too large");
+      }
+      writer.uint32(56).uint64(message.network);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SlowCallParts {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSlowCallParts();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.queue = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.leader = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.lock = reader.uint64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.disk = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.replication = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.execution = reader.uint64() as bigint;
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.network = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<SlowCallParts>): SlowCallParts {
+    return SlowCallParts.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<SlowCallParts>): SlowCallParts {
+    const message = createBaseSlowCallParts();
+    message.queue = (object.queue !== undefined && object.queue !== null) ? BigInt(object.queue) : 0n;
+    message.leader = (object.leader !== undefined && object.leader !== null) ? BigInt(object.leader) : 0n;
+    message.lock = (object.lock !== undefined && object.lock !== null) ? BigInt(object.lock) : 0n;
+    message.disk = (object.disk !== undefined && object.disk !== null) ? BigInt(object.disk) : 0n;
+    message.replication = (object.replication !== undefined && object.replication !== null)
+      ? BigInt(object.replication)
+      : 0n;
+    message.execution = (object.execution !== undefined && object.execution !== null) ? BigInt(object.execution) : 0n;
+    message.network = (object.network !== undefined && object.network !== null) ? BigInt(object.network) : 0n;
     return message;
   },
 };
@@ -5845,6 +6451,16 @@ export const AdminService = {
     responseSerialize: (value: StatsResponse): Buffer => Buffer.from(StatsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): StatsResponse => StatsResponse.decode(value),
   },
+  /** Returns the latest slow calls of all nodes and protocols, and where their time went. */
+  slowLog: {
+    path: "/roundhouse.v1.Admin/SlowLog" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: SlowLogRequest): Buffer => Buffer.from(SlowLogRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): SlowLogRequest => SlowLogRequest.decode(value),
+    responseSerialize: (value: SlowLogResponse): Buffer => Buffer.from(SlowLogResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): SlowLogResponse => SlowLogResponse.decode(value),
+  },
   /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
    * result is current, but it reserves nothing.
@@ -6069,6 +6685,8 @@ export interface AdminServer extends UntypedServiceImplementation {
   /** Returns the shards, their leaders, and the nodes' peer and client addresses. Clients use Shards.Map instead. */
   map: handleUnaryCall<MapRequest, MapResponse>;
   stats: handleUnaryCall<StatsRequest, StatsResponse>;
+  /** Returns the latest slow calls of all nodes and protocols, and where their time went. */
+  slowLog: handleUnaryCall<SlowLogRequest, SlowLogResponse>;
   /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the
    * result is current, but it reserves nothing.
@@ -6172,6 +6790,22 @@ export interface AdminClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: StatsResponse) => void,
+  ): ClientUnaryCall;
+  /** Returns the latest slow calls of all nodes and protocols, and where their time went. */
+  slowLog(
+    request: SlowLogRequest,
+    callback: (error: ServiceError | null, response: SlowLogResponse) => void,
+  ): ClientUnaryCall;
+  slowLog(
+    request: SlowLogRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: SlowLogResponse) => void,
+  ): ClientUnaryCall;
+  slowLog(
+    request: SlowLogRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: SlowLogResponse) => void,
   ): ClientUnaryCall;
   /**
    * Checks whether every shard would keep a majority of in-sync voters without a node. It queries all live nodes, so the

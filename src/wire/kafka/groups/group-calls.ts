@@ -135,12 +135,13 @@ export class GroupCalls {
     request: object | undefined,
     session: Session | null,
   ): Promise<Reply> {
-    const { service, options } = this.context
+    const { service, options, connection } = this.context
     // The group learns from this how long its shard has kept the request waiting.
     const receivedMs = Math.floor(this.node.sessions.time.now())
     const args = [this.group]
     if (request !== undefined) args.push(fromUtf8(JSON.stringify({ ...request, receivedMs })))
-    return (await service.execute(plainCall(command, args, options.messageTimeoutMs, session))).reply
+    const call = plainCall(command, args, options.messageTimeoutMs, session, connection.newTrace())
+    return (await service.execute(call)).reply
   }
 }
 

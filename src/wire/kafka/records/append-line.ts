@@ -19,7 +19,7 @@ export const appendLineLimits = {
   failedMax: 10_000,
 } as const
 
-type Connection = Pick<ClientConnection, 'order' | 'charge'>
+type Connection = Pick<ClientConnection, 'order' | 'charge' | 'newTrace'>
 type Target = Pick<EncodedBatch, 'partition' | 'timeoutMs' | 'signal'>
 type Appended = Awaited<ReturnType<StreamService['produceEncoded']>>
 
@@ -59,7 +59,15 @@ export class AppendLine {
           recordBytesMax,
           keepsCompression: streams.keepsCompression(stream),
         })
-        this.run(streams, { ...target, ...decoded, stream, streamId: id, order: this.connection.order }).then(
+        const trace = this.connection.newTrace()
+        this.run(streams, {
+          ...target,
+          ...decoded,
+          stream,
+          streamId: id,
+          order: this.connection.order,
+          trace,
+        }).then(
           appended =>
             resolve(usesAppendTime(topic) ? appended : { offset: appended.offset, start: appended.start }),
           reject,

@@ -160,6 +160,7 @@ export class Fetcher {
       keepsBatches,
       timeoutMs: this.timeoutMs,
       signal: this.context.connection.closedSignal,
+      trace: this.context.connection.newTrace(),
     }
     const found = await this.streams.read(location, offset, options)
     // The nearest replica may be behind.

@@ -21,6 +21,7 @@ import { type Packed, unpack } from '../../../../src/lib/packed.ts'
 import { Slices } from '../../../../src/lib/slices.ts'
 import type { StreamService } from '../../../../src/node/ports.ts'
 import { CallOrder } from '../../../../src/node/routing/call-order.ts'
+import { Trace } from '../../../../src/node/slow-log/trace.ts'
 import { compressRecords } from '../../../../src/node/streams/compress.ts'
 import { errorCodes, type KafkaErrorName } from '../../../../src/wire/kafka/errors.ts'
 import { AppendLine, appendLineLimits } from '../../../../src/wire/kafka/records/append-line.ts'
@@ -243,7 +244,7 @@ describe('the batches of a connection', () => {
     const charge = (bytes: number) => {
       held.bytes += bytes
     }
-    const line = new AppendLine({ order: new CallOrder(), charge })
+    const line = new AppendLine({ order: new CallOrder(), newTrace: () => new Trace(), charge })
     const streams = {
       produceEncoded,
       keepsCompression: () => false,

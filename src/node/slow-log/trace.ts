@@ -1,0 +1,65 @@
+import type { Span, SpanSink } from '../../shard/delays.ts'
+
+export type ProtocolName = 'grpc' | 'http' | 'redis' | 'kafka' | 'loggerhead'
+
+/** The most spans of one call. Beyond it, the shortest is dropped. */
+export const spansMax = 64
+
+/** What one call has waited for (shard/delays.ts). It travels with the call, and stays empty if the call is fast. */
+export class Trace implements SpanSink {
+  /** If null, the router does not log the call, because the creator of the trace has a larger unit of work. */
+  readonly protocol: ProtocolName | null
+  /** The client's address and port. */
+  readonly client: string
+  private own: Span[] | null = null
+  /** Most calls visit one shard, and need no array. */
+  private visited: number | number[] | null = null
+
+  constructor(protocol: ProtocolName | null = null, client = '') {
+    this.protocol = protocol
+    this.client = client
+  }
+
+  /** The array still grows after the call has ended, if a leader responds late. */
+  get spans(): Span[] {
+    this.own ??= []
+    return this.own
+  }
+
+  get shards(): readonly number[] {
+    return typeof this.visited === 'number' ? [this.visited] : (this.visited ?? [])
+  }
+
+  add(span: Span): void {
+    const { spans } = this
+    // The writes of a forwarded batch have one trace, and usually one entry.
+    if (spans.includes(span) || spans.push(span) <= spansMax) return
+    const shortest = spans.reduce((a, b) => (b.toMs - b.fromMs < a.toMs - a.fromMs ? b : a))
+    spans.splice(spans.indexOf(shortest), 1)
+  }
+
+  visit(shard: number): void {
+    const { visited } = this
+    if (visited === null || visited === shard) this.visited = shard
+    else if (typeof visited === 'number') this.visited = [visited, shard]
+    else if (!visited.includes(shard)) visited.push(shard)
+  }
+}
+
+/** The trace of work that is done for several calls at once, or for one call that logs itself. */
+export class SharedTrace extends Trace {
+  private readonly members: readonly (Trace | undefined)[]
+
+  constructor(members: readonly (Trace | undefined)[]) {
+    super()
+    this.members = members
+  }
+
+  override add(span: Span): void {
+    for (const member of this.members) member?.add(span)
+  }
+
+  override visit(shard: number): void {
+    for (const member of this.members) member?.visit(shard)
+  }
+}

@@ -1,0 +1,8 @@
+import { type Clock, systemClock } from '../../src/lib/clock.ts'
+import { SlowLog } from '../../src/node/slow-log/slow-log.ts'
+import { Delays } from '../../src/shard/delays.ts'
+
+/** The slow log of a fake node, whose shards never report a wait. */
+export function idleSlowLog(clock: Clock = systemClock): SlowLog {
+  return new SlowLog({ nodeId: 'n1', clock, delays: new Delays(clock), level: () => 1, notePause: () => {} })
+}

@@ -1,0 +1,103 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import {
+  readOutcome,
+  reportIn,
+  withReport,
+  writeOutcome,
+} from '../../../src/commands/machine/packed-calls.ts'
+import { hasCode, RoundhouseError } from '../../../src/errors.ts'
+import { ByteReader } from '../../../src/lib/byte-reader.ts'
+import { ByteWriter } from '../../../src/lib/byte-writer.ts'
+import type { Clock } from '../../../src/lib/clock.ts'
+import { Prng } from '../../../src/lib/prng.ts'
+import { durationUsOf, segmentsOf, spansOfReport } from '../../../src/node/slow-log/timeline.ts'
+import { spansMax, Trace } from '../../../src/node/slow-log/trace.ts'
+import { causes, Delays, type Span, spanOf } from '../../../src/shard/delays.ts'
+import { EntryTimes } from '../../../src/shard/entry-times.ts'
+
+const textOf = (own: readonly Span[], shared: readonly Span[] = []) =>
+  segmentsOf({ fromMs: 0, toMs: 100, own, shared })
+    .map(({ cause, us }) => `${cause} ${us / 1_000}`)
+    .join(', ')
+
+describe('the timeline of a call', () => {
+  it('adds up to the duration, however its spans overlap', () => {
+    const random = new Prng(1)
+    const spans = () =>
+      Array.from({ length: random.below(20) }, () => {
+        const fromMs = 300 * random.next() - 100
+        return spanOf(causes[random.below(causes.length)]!, 0, fromMs, fromMs + 100 * random.next())
+      })
+    for (let i = 0; i < 500; i++) {
+      const [fromMs, toMs] = [random.next(), 1 + 100 * random.next()]
+      const segments = segmentsOf({ fromMs, toMs, own: spans(), shared: spans() })
+      assert.ok(segments.every(({ us }) => Number.isInteger(us) && us > 0))
+      assert.equal(
+        segments.reduce((sum, { us }) => sum + us, 0),
+        durationUsOf(fromMs, toMs),
+      )
+    }
+  })
+
+  it('follows the parallel wait that ended last', () => {
+    assert.equal(
+      textOf([spanOf('journal_sync', 0, 0, 80), spanOf('lock', 1, 10, 100)]),
+      'journal_sync 10, lock 90',
+    )
+  })
+
+  it('uses the spans of the shard only where the call has none', () => {
+    const shared = [spanOf('long_write', 0, 20, Number.POSITIVE_INFINITY)]
+    assert.equal(textOf([spanOf('lock', 0, 50, 100)], shared), 'earlier_calls 20, long_write 30, lock 50')
+  })
+
+  it('leaves to the network what a leader has not reported, and accepts the causes of a later release', () => {
+    const trip = spanOf('network', 0, 0, 100, 'node2')
+    const report = spansOfReport([causes.indexOf('lock'), 70_000, 99, 10_000], trip)
+    assert.equal(textOf([trip, ...report]), 'network 10, lock 70, earlier_calls 10, network 10')
+  })
+
+  it('does not blame the disk for the time in which a busy node had not noticed the sync', () => {
+    const time = { nowMs: 0, idleMs: 0 }
+    const delays = new Delays({ now: () => time.nowMs, idleMs: () => time.idleMs } as Clock)
+    const times = new EntryTimes(0)
+    Object.assign(time, { nowMs: 95, idleMs: 10 })
+    delays.startTurn()
+    times.durable(delays)
+    times.committed(delays)
+    assert.equal(textOf(times.spans(0, 100)), 'journal_sync 10, busy_node 85, execution 5')
+  })
+})
+
+describe('the memory of the slow log', () => {
+  it('keeps the longest spans of a call', () => {
+    const trace = new Trace()
+    for (let i = 0; i < 1_000; i++) trace.add(spanOf('lock', 0, 0, i === 5 ? 500 : 1))
+    assert.equal(trace.spans.length, spansMax)
+    assert.ok(trace.spans.some(({ toMs }) => toMs === 500))
+  })
+
+  it('keeps the latest spans of a shard, and one that has not ended', () => {
+    const delays = new Delays({ now: () => 0 } as Clock)
+    delays.start('long_write', 0)
+    for (let i = 0; i < 1_000; i++) delays.share(spanOf('replicas', 0, 2 * i, 2 * i + 1))
+    const kept = delays.since(0, 0)
+    assert.deepEqual([kept.length, kept[0]!.cause, kept.at(-1)!.toMs], [32, 'long_write', 1_999])
+  })
+})
+
+describe('the report of a leader', () => {
+  it('travels with a result or an error, without changing the one that other calls share', () => {
+    const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'it is late' })
+    for (const outcome of [{ reply: { kind: 'nil' }, revision: 7, lagMs: 0 } as const, error]) {
+      const writer = new ByteWriter()
+      writeOutcome(writer, withReport(outcome, [6, 300_000]))
+      const received = readOutcome(new ByteReader(writer.finish()))
+      assert.deepEqual([reportIn(received), reportIn(outcome)], [[6, 300_000], undefined])
+      if (received instanceof Error)
+        assert.ok(hasCode(received, error.code) && received.message === error.message)
+      else assert.equal(received.revision, 7)
+    }
+  })
+})
