@@ -454,6 +454,8 @@ describe('status', () => {
           rules: null,
           version: null,
           certificate_expires: null,
+          data_bytes: null,
+          free_bytes: null,
         },
       ],
       shards: [

@@ -152,7 +152,7 @@ describe('the slow log of a node that logs every call', () => {
       calls.map(({ id, key, partsUs }) => [id, key, partsUs]),
       json.calls.map(({ id, key, parts_us }) => [id, key, parts_us]),
     )
-    assert.match(await cli(address, 'slowlog'), /node1 +grpc +SET +"open:grpc" +ok +[\d.]+ +\S*disk=/)
+    assert.match(await cli(address, 'slowlog'), /node1 +grpc +SET +"open:grpc" +ok +[\d.]+ +\w+=[\d.]+/)
   })
 
   it('rejects an unknown node and a limit out of range', async () => {

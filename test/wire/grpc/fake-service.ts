@@ -107,7 +107,7 @@ export class FakeService implements Service {
   readonly streams = new FakeStreams()
   readonly placement: Service['placement'] = {
     catchUp: async () => {},
-    preview: () => Promise.reject(new RoundhouseError('NOT_READY', { why: 'it is a fake' })),
+    preview: () => Promise.reject(new RoundhouseError('UNKNOWN_NODE', { node: 'n9', known: 'n1' })),
     setFactor: async ({ factor }) => void this.actions.push(`factor ${factor}`),
     move: async ({ shard, to }) => void this.actions.push(`move ${shard} ${to}`),
     unpin: async shard => void this.actions.push(`unpin ${shard}`),
