@@ -88,15 +88,30 @@ export class ContainerNode {
     this.pid = pid
   }
 
-  /** Runs `work` on the only node of the cluster in `directory`, and stops the node. */
+  /** Runs `work` on the node in `directory`, and stops the node. A member of a larger cluster needs its earlier `port`. */
   static async with<T>(
     context: Context,
-    { main, directory, limits }: { main: string; directory: string; limits: Limits | null },
+    {
+      main,
+      directory,
+      limits,
+      ...rest
+    }: { main: string; directory: string; limits: Limits | null; port?: number },
     work: (node: ContainerNode) => Promise<T>,
   ): Promise<T> {
-    const port = await ownPort()
+    const port = rest.port ?? (await ownPort())
     const { nodeId } = JSON.parse(readFileSync(`${directory}/node.json`, 'utf8'))
-    const serve = ['serve', '--node-id', nodeId, '--port', `${port}`, '--data-dir', directory]
+    const serve = [
+      'serve',
+      '--node-id',
+      nodeId,
+      '--host',
+      '127.0.0.1',
+      '--port',
+      `${port}`,
+      '--data-dir',
+      directory,
+    ]
     const command = ['node', ...context.program.slice(1, -1), main, ...serve]
     const id = await docker('run', '--detach', ...containerOf(context, directory, limits), ...command)
     try {

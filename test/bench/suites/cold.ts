@@ -3,13 +3,14 @@ import { execFile } from 'node:child_process'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { removeDirectory, temporaryDirectory } from '../../../src/bench/own-process.ts'
+import { electionsHead, measureElections } from './cold-elections.ts'
 import { type Call, type Distribution, type Load, runLoad, uniform, zipfian } from './cold-load.ts'
 import { ContainerNode, type Counters, diskReadRate, evictDirectory } from './cold-node.ts'
 import { diskBytes, spaceNeeded } from './disk-space.ts'
 import { keyAndValueBytes, keyOf, loadKeys, portOf, prepare, redisCall } from './large-data.ts'
 import { type Cell, type Context, eachOf, type Suite, sizeText } from './suite.ts'
 
-export const coldParts: readonly string[] = ['writes', 'reads']
+export const coldParts: readonly string[] = ['writes', 'reads', 'elections']
 
 const inFlight = 64
 const value = 'v'.repeat(128)
@@ -25,6 +26,7 @@ interface Rows {
   readonly writes: Cell[][]
   readonly reads: Cell[][]
   readonly cached: Cell[][]
+  readonly elections: Cell[][]
   readonly notes: string[]
 }
 
@@ -34,13 +36,13 @@ export const cold: Suite = {
   limitMs: 2 * 3_600_000,
   spaceNeeded: ({ coldKeys, coldFrom }) =>
     Math.max(
-      ...coldFrom.map(path => 1.5 * diskBytes(path)),
-      ...coldKeys.map(keys => spaceNeeded(1, keys, keyAndValueBytes)),
+      ...coldFrom.map(path => 5 * diskBytes(path)),
+      ...coldKeys.map(keys => spaceNeeded(4, keys, keyAndValueBytes)),
     ),
   async run(context) {
     const { coldKeys, coldFrom, coldParts: parts, coldMemoryBytes, coldReadsPerSecond } = context.options
     const sources = [...coldKeys, ...coldFrom]
-    const rows: Rows = { writes: [], reads: [], cached: [], notes: [] }
+    const rows: Rows = { writes: [], reads: [], cached: [], elections: [], notes: [] }
     const missing = await eachOf(context, sources, String, async source => {
       const parent = temporaryDirectory()
       const directory = join(parent, 'node')
@@ -48,6 +50,9 @@ export const cold: Suite = {
         if (typeof source === 'string')
           await promisify(execFile)('cp', ['-a', '--sparse=always', source, directory])
         else await prepare(context, directory, cluster => loadKeys(context, portOf(cluster), source))
+        // This comes before the parts that add collections, because it takes DBSIZE for the number of strings.
+        if (parts.includes('elections') && source === sources.at(-1))
+          rows.elections.push(await measureElections(context, mainOf(context), directory, limitsOf(context)))
         const keys = parts.includes('writes') ? await measureWrites(context, directory, rows) : null
         if (parts.includes('reads') && source === sources.at(-1))
           await measureReads(context, directory, keys, rows)
@@ -77,6 +82,11 @@ export const cold: Suite = {
         rows: rows.cached,
       },
       {
+        caption: `Three such nodes, each with ${inFlight} cold GETs in flight`,
+        head: electionsHead,
+        rows: rows.elections,
+      },
+      {
         caption: 'Pipelined SET of 128 bytes to uniform keys, without limits on memory or the disk',
         head: [
           'keys',
@@ -101,6 +111,10 @@ export const cold: Suite = {
 }
 
 const mainOf = ({ options, program }: Context) => options.baselinePath ?? program.at(-1)!
+const limitsOf = ({ options }: Context) => ({
+  memoryBytes: options.coldMemoryBytes,
+  readsPerSecond: options.coldReadsPerSecond,
+})
 const keysAt = async ({ port }: ContainerNode) => Number(await redisCall(port, 'DBSIZE'))
 
 /** Returns the load, and the growth of the node's counters per call. */
@@ -159,7 +173,7 @@ async function measureReads(
     return count
   })
   const collections = Math.ceil(keys / keysPerCollection)
-  const limits = { memoryBytes: options.coldMemoryBytes, readsPerSecond: options.coldReadsPerSecond }
+  const limits = limitsOf(context)
   const diskRate = await diskReadRate(context, directory, limits)
   await evictDirectory(directory)
   await ContainerNode.with(context, { main, directory, limits }, async node => {

@@ -104,8 +104,9 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(12)} ${summary}`).join('\n'
   --large-from DIR,DIR          copies these data directories of a stopped single node instead of loading keys
   --large-rows ${largeRows.join(',')}
                                 its measurements; latency uses --move-rate and --move-quiet, and peer adds Redis or cp
-  --cold-keys 500000,5000000    keys in the cold suite, or --cold-from DIR,DIR as above; --cold-parts writes,reads. Reads use
-                                the last, with --cold-memory 256MiB and --cold-iops 3000. --baseline PATH runs that build instead
+  --cold-keys 500000,5000000    keys in the cold suite, or --cold-from DIR,DIR as above; --cold-parts writes,reads,elections.
+                                Reads and elections use the last, with --cold-memory 256MiB and --cold-iops 3000.
+                                --baseline PATH runs that build instead
   --cold-image node:22-slim     a Docker image with Node.js, which must already be pulled
   --queue-parts rate,rate-sharded,failover,failover-redis
                                 parts of the queues suite; failover-sharded adds failovers in database 0
