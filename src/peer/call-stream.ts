@@ -2,7 +2,7 @@
  * Forwards calls to one node over a long-lived Peer.Calls stream. The calls of one event loop turn share a message, and
  * so do their responses. A separate gRPC call for each costs the forwarder ten times as much as the leader's work.
  *
- * The stream is a fast path, used only while it is known to work. While it is dialing, or if the peer runs an older
+ * The stream is a fast path, used only while it is known to work. If dialing takes long, or if the peer runs an older
  * release, is shutting down or is unresponsive, each call is sent as its own RunCommand, which reports the specific
  * error.
  *
@@ -35,6 +35,8 @@ export const callStreamLimits = {
   silentMsMax: 1_000,
   /** An idle stream is closed before a firewall would drop it. */
   idleMsMax: 10_000,
+  /** Calls wait this long for a new stream, because only its responses carry the leader's account for the slow log. */
+  dialWaitMs: 100,
   dialMsMax: 2_000,
   /** Minimum interval between dials to a node. */
   redialMs: 1_000,
@@ -74,6 +76,7 @@ export class CallStream {
   private readonly sent = new ChurnMap<number, PendingCall | null>()
   private lastId = 0
   private isFlushDue = false
+  private isDialLate = false
   private readonly dialedAtMs: number
   /** The last time data arrived, or a call was sent while none was in flight. */
   private activeAtMs: number
@@ -97,7 +100,8 @@ export class CallStream {
 
   /** Rejects with the same errors as `sendAlone`. */
   execute(call: Call, graceMs = 0): Promise<CallResult> {
-    if (this.state !== 'open') return this.options.sendAlone(call, graceMs)
+    const isOpen = this.state === 'open'
+    if (!isOpen && (this.state !== 'dialing' || this.isDialLate)) return this.options.sendAlone(call, graceMs)
     return new Promise((resolve, reject) => {
       this.unsent.push({
         call,
@@ -106,7 +110,7 @@ export class CallStream {
         resolve,
         reject,
       })
-      this.flushSoon()
+      if (isOpen) this.flushSoon()
     })
   }
 
@@ -140,7 +144,10 @@ export class CallStream {
         headers: list => {
           const status = statusIn(list)
           if (status !== null) this.close(status.text || status.name)
-          else if (this.state === 'dialing') this.state = 'open'
+          else if (this.state === 'dialing') {
+            this.state = 'open'
+            this.flushSoon()
+          }
         },
         data: bytes => this.received(bytes),
         complete: ended,
@@ -197,10 +204,12 @@ export class CallStream {
 
   private review(): void {
     const { clock, address } = this.options
-    const { dialMsMax, silentMsMax, idleMsMax, reviewMs } = callStreamLimits
+    const { dialWaitMs, dialMsMax, silentMsMax, idleMsMax, reviewMs } = callStreamLimits
     this.cancelReview = clock.after(reviewMs, () => this.review())
     const nowMs = clock.now()
     if (this.state === 'dialing') {
+      this.isDialLate = nowMs - this.dialedAtMs >= dialWaitMs
+      if (this.isDialLate) this.divertUnsent()
       if (nowMs - this.dialedAtMs >= dialMsMax) this.close('no connection')
       return
     }

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
 import { credentials, Server, ServerCredentials } from '@grpc/grpc-js'
 import { RoundhouseError } from '../../src/errors.ts'
@@ -50,7 +52,7 @@ async function opened(t: TestContext) {
   }
   const created = dialed(t, node.address)
   t.after(() => node.close())
-  await until('it is open', async () => (await created.call('open')) === 'open')
+  assert.equal(await created.call('first'), 'first', 'a call waits for the stream to open')
   const held = (count: number) => until('slow calls have come', () => slow === count)
   return { ...created, node, held, release: () => released.resolve() }
 }
@@ -145,6 +147,16 @@ describe('the stream of forwarded calls', () => {
     await clock.pass(callStreamLimits.idleMsMax)
     await closed
     assert.equal(clock.pending, 0)
+  })
+
+  it('is bypassed once dialing has taken too long', async t => {
+    const silent = createServer().listen(0, '127.0.0.1')
+    t.after(() => void silent.close())
+    await once(silent, 'listening')
+    const { call, clock } = dialed(t, `127.0.0.1:${(silent.address() as AddressInfo).port}`)
+    const first = call('first')
+    await clock.pass(callStreamLimits.dialWaitMs)
+    assert.deepEqual([await first, await call('later')], ['alone', 'alone'])
   })
 
   it('is not used with a node that does not support it', async t => {

@@ -575,10 +575,10 @@ describe('a peer', () => {
       },
     }
     const own = createPeers({}, clock)
-    h.service.onExecute = async () => value('v')
+    h.peerService.onRequest = async () => '{}'
     h.service.onReadChunk = async () => fromUtf8('chunk')
     const transfer = { shard: 3, snapshot: 's1', part: 'rows', position: 0, length: 10 }
-    await own.execute(h.address, call())
+    await own.request(h.address, 'join', '{}', 2000)
     await own.fetchChunk(h.address, transfer, 2000)
     sweeps.pop()!()
     assert.equal(own.stats().channels, 2)
@@ -589,7 +589,7 @@ describe('a peer', () => {
     ahead += idleMs + 1
     sweeps.pop()!()
     assert.equal(own.stats().channels, 0)
-    await own.execute(h.address, call())
+    await own.request(h.address, 'join', '{}', 2000)
     await own.close()
   })
 })
