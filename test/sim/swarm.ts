@@ -228,7 +228,9 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
 /** In a quarter of the runs, the data does not fit in memory. The smallest cache cannot hold all that some calls need. */
 function coldStoreOf(pick: number): SimSettings['coldStore'] {
   if (pick % 4 !== 0) return null
-  return { loadMs: [0.2, 2, 8][(pick >>> 2) % 3]!, pages: [3, 8, 32][(pick >>> 8) % 3]! }
+  const pages = [3, 8, 32][(pick >>> 8) % 3]!
+  // Such a call takes `loadRoundsMax` loads. With the slowest disk, a shard would apply fewer writes than its clients send.
+  return { loadMs: [0.2, 2, pages === 3 ? 2 : 8][(pick >>> 2) % 3]!, pages }
 }
 
 /** One seed in this many is about transactions. The others do not spend their events on them. */
