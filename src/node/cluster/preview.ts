@@ -46,6 +46,7 @@ export function previewChange(input: PreviewInput, change: ClusterChange): Previ
   const bytesOf = (shard: number) => input.sizes.get(shard) ?? 0
   const moves = after.flatMap((nodes, shard) => movesOf(shard, before[shard]!, nodes, bytesOf(shard)))
   const nodes = metadata.nodes
+    .toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
     .filter(({ state }) => state !== 'left')
     .map(({ nodeId }) => {
       const [held, kept] = [shardsOn(before, nodeId), shardsOn(after, nodeId)]
