@@ -19,7 +19,7 @@ import type { PeerMessage } from '../../src/shard/ports.ts'
 import { createServer } from '../../src/wire/server.ts'
 import { Network } from '../chaos/network.ts'
 import { idleSlowLog } from '../node/idle-slow-log.ts'
-import { FakePeerService, FakeService, value } from '../wire/grpc/fake-service.ts'
+import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 import { type Harness, startServer, until } from '../wire/grpc/harness.ts'
 
 const me = { clusterId: 'c1', nodeId: 'n2', storeId: 's2' }
