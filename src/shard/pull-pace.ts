@@ -15,7 +15,7 @@ import { type Clock, sleep } from '../lib/clock.ts'
  * AIMD against an idle sync latency would not work here. The baseline changes with the load, and load caused by the
  * move itself (a new node's first entries) would hold the rate at its minimum forever.
  */
-export const restFactor = 3
+export const restFactor = 11
 export const gapMsMax = 150
 /** The chunk size that is followed by a full pause. */
 export const wholeChunkBytes = 512 * 1024
