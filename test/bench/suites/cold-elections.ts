@@ -21,6 +21,7 @@ const setRate = 100
 const joinMsMax = 3_600_000
 const settleMsMax = 300_000
 const pollMs = 500
+const steadyMs = 10_000
 /** The load lasts this many times `--duration`, to include checkpoints. */
 const durations = 4
 
@@ -67,6 +68,8 @@ async function measureLoad(
     const { meta, shards } = await status()
     return [meta!, ...shards].reduce((sum, { term }) => sum + Number(term), 0)
   }
+  // After a start, leaders are balanced by transfers, which also raise the terms.
+  for (let before = -1; before !== (await terms()); await pause(steadyMs, settling)) before = await terms()
   const keys = Number(await redisCall(nodes[0]!.port, 'DBSIZE'))
   const readBytes = () => nodes.map(node => node.counters().deviceReadBytes)
   const ms = durations * options.durationMs
