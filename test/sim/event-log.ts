@@ -32,8 +32,9 @@ export async function wrongEventLog({ machines }: SimCluster): Promise<string | 
     const text = JSON.stringify({ ...event, id: null })
     if (seen.has(text)) return `an event was recorded twice: ${text}`
     if (event.cause === '') return `an event has no cause: ${text}`
-    // Two operations of a shard can close in the same millisecond of a clock that stands still.
-    if (event.kind !== 'move') seen.add(text)
+    // Two operations of a shard can close in the same millisecond of a clock that stands still, and a simulated process can
+    // start, crash and start again in one.
+    if (event.kind !== 'move' && event.kind !== 'node_up') seen.add(text)
   }
   for (const [shard, { birth, voters, learners }] of events.length === 0 ? [] : shards) {
     const moves = events.filter(event => event.shard === shard && ['move', 'recovery'].includes(event.kind))
