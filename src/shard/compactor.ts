@@ -13,7 +13,7 @@ const firstEntryIndex = initialIndex + 1
  *
  *     below half of its budget    the latest `entriesRetained` entries, and all that a member needs (catch-up.ts)
  *     within its budget           the entries that a member needs
- *     at its budget               the pinned entries, those that a follower in sync lacks, and as many other needed ones as fit
+ *     at its budget               the pinned entries, those that a follower not yet behind lacks, and as many other needed ones as fit
  *     on a nearly full disk       nothing for other members, which a snapshot can still bring back
  */
 export class Compactor {
