@@ -49,6 +49,8 @@ export class FaultInjector {
   private readonly stalledUntilMs = new Map<SimMachine, number>()
   /** Machines that must not be crashed before the given time. */
   private readonly sparedUntilMs = new Map<SimMachine, number>()
+  /** Processes whose disk was made to fail once. The failure may have cost the journal its seal. */
+  private readonly failed = new WeakSet<object>()
   /** Machines that the plan took down. The supervisor leaves them alone until the given time. */
   private readonly downUntilMs = new Map<SimMachine, number>()
   private readonly fullDisks = new Map<SimMachine, () => void>()
@@ -532,6 +534,7 @@ export class FaultInjector {
         if (machine.node === null || machine.disk.fault !== null) return false
         const operation = (['write', 'sync', 'sync', 'read'] as const)[Math.floor(pick / 64) % 4]!
         machine.disk.failOnce(operation)
+        if (operation !== 'read') this.failed.add(machine.node)
         return true
       }
       case 'disk-dead':
@@ -699,6 +702,7 @@ export class FaultInjector {
     if ((this.stalledUntilMs.get(machine) ?? 0) > world.nowMs) return false
     // If the process died right after its last frame, that frame has no seal, and corruption looks like a torn write.
     if (machine.node === null && machine.stoppedAtMs - machine.wroteAtMs < this.sealMs(machine)) return false
+    if (machine.node !== null && this.failed.has(machine.node)) return false
     const names = machine.disk.list('journal').map(name => `journal/${name}`)
     const path = names[where % Math.max(1, names.length)]
     if (path === undefined) return false

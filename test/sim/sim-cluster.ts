@@ -14,6 +14,7 @@ import { Node } from '../../src/node/node.ts'
 import type { NodeOptions } from '../../src/node/node-options.ts'
 import type { Identity } from '../../src/node/ports.ts'
 import { planMemory } from '../../src/server/memory-plan.ts'
+import type { FollowerLag } from '../../src/shard/follower-lag.ts'
 import type { HostLimits, HostOptions } from '../../src/shard/host-options.ts'
 import { nodeUncommittedBytesMax } from '../../src/shard/proposal.ts'
 import type { RaftLimits, RaftSettings, Replica } from '../../src/shard/replica.ts'
@@ -643,7 +644,14 @@ export class SimCluster {
   private notePins(machine: SimMachine, { host }: Node): void {
     // After a full disk, checkpoints pause, and the journal is the only copy meanwhile.
     const isPaused = (host.checkpointer as unknown as { readonly nextMs: number }).nextMs > 0
-    if (isPaused || [...host.all()].some(each => each.raft.raft.retention.pinnedAfter > 0))
+    // Asking `keptAfter` would update the followers, and so change the run.
+    const { led } = host.catchUp as unknown as { led: Map<Replica, { followers: Map<number, FollowerLag> }> }
+    const isKeeping = (replica: Replica) =>
+      [...(led.get(replica)?.followers.values() ?? [])].some(
+        ({ sync, neededAfter }) =>
+          sync !== 'behind' && neededAfter + trailingEntriesMin < replica.appliedIndex,
+      )
+    if (isPaused || [...host.all()].some(each => each.raft.raft.retention.pinnedAfter > 0 || isKeeping(each)))
       machine.pinnedAtMs = this.world.nowMs
     if (!machine.isJournalPinned) machine.unpinnedAtMs = this.world.nowMs
   }
@@ -849,6 +857,8 @@ export class SimCluster {
 
 /** The time that the journal may take to release its entries after a snapshot's pin is removed. */
 const pinReleaseMs = 3_000
+/** A follower that trails by fewer entries cannot explain a journal beyond its budget. */
+const trailingEntriesMin = 50
 /** The interval between scrubs of a node's rows. */
 const scrubMs = 2_500
 
