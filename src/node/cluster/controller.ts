@@ -446,11 +446,12 @@ export class Controller {
     }
   }
 
-  /** Like `transfer`, but an even load can wait until the group's followers have caught up. */
+  /** Like `transfer`, but an even load can wait for followers that catch up, and for a long script that would restart. */
   balanceLeader(group: number, to: string): void {
     const { host } = this.options
     const replica = host.group(group)
-    if (replica !== undefined && !host.catchUp.isHelping(replica)) this.transfer(group, to)
+    if (replica === undefined || host.catchUp.isHelping(replica) || replica.writes.isStalled) return
+    this.transfer(group, to)
   }
 
   /** Transfers the leadership of a group to the replica on node `to`, if that replica is a voter and has caught up. */

@@ -2,11 +2,14 @@
 import assert from 'node:assert/strict'
 import { afterEach, before, describe, it } from 'node:test'
 import { shortRunLimits } from '../../../src/commands/scripts/supervision.ts'
+import { RoundhouseError } from '../../../src/errors.ts'
 import { transactionLimits } from '../../../src/keyspace/transactions/limits.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import type { LongRunner } from '../../../src/shard/long-runner.ts'
+import type { Replica } from '../../../src/shard/replica.ts'
+import { stallMs } from '../../../src/shard/stalls.ts'
 import { keyIn } from '../fork.ts'
 import { callOf, type Sent, send } from '../scripted-calls.ts'
 import { SimCluster } from '../sim-cluster.ts'
@@ -24,6 +27,9 @@ async function finished(sent: Sent, ms = 2 * runMs): Promise<string> {
   return sent.outcome === 'done' ? sent.text : sent.outcome
 }
 
+const longRunnerOf = ({ writes }: Replica) =>
+  (writes as unknown as { options: { longRunner: LongRunner } }).options.longRunner
+
 let scenes = 0
 let restore = () => {}
 
@@ -31,7 +37,7 @@ let restore = () => {}
 function slowShard(shard: number, ms = runMs) {
   const scene = sceneOn(cluster, { below: () => shard } as unknown as Prng, `long-${scenes++}`)!
   const random = new Prng(scenes)
-  const { longRunner } = (scene.replica.writes as unknown as { options: { longRunner: LongRunner } }).options
+  const longRunner = longRunnerOf(scene.replica)
   const { start } = longRunner
   const runs = { count: 0 }
   longRunner.start = (run, done) => {
@@ -69,6 +75,33 @@ describe('a long script', () => {
       assert.ok(await world.run(world.nowMs + 1_000, () => replica.marks.verified?.index === index))
     }
     assert.deepEqual([sent.text, runs.count], ['1', 1])
+  })
+
+  it('is not restarted to balance the leaders', async () => {
+    const { leader, other, key, runs } = slowShard(0, 3_000)
+    const sent = send(leader, evalOf(increment, key))
+    await pass(stallMs + 100)
+    leader.node!.controller.balanceLeader(0, other!.nodeId)
+    await pass(500)
+    assert.ok(leader.node!.host.group(0)!.isLeader)
+    assert.deepEqual([await finished(sent), runs.count], ['1', 1])
+  })
+
+  it('does not run again if it is killed during a change of leader', async () => {
+    const { leader, other, replica, key, newSession } = slowShard(0)
+    let kill = () => {}
+    longRunnerOf(replica).start = (_, done) => {
+      kill = () => done(new RoundhouseError('SCRIPT_KILLED', {}))
+      return () => {}
+    }
+    const sent = send(leader, { ...evalOf(increment, key), session: newSession(), isSessionOwn: true })
+    await pass(100)
+    leader.node!.controller.transfer(0, other!.nodeId)
+    await world.run(world.nowMs + 100, () => other!.node!.host.group(0)!.raft.term > replica.raft.term)
+    kill()
+    assert.equal(await finished(sent, 1_000), 'rejected')
+    await pass(15_000)
+    assert.equal(await finished(send(leader, callOf('EXISTS', key))), '0')
   })
 
   it('runs once if VERIFY entries fall between the chunks of its effects', async () => {

@@ -56,6 +56,8 @@ describe('scripts on three nodes', () => {
     for (const [name, text] of Object.entries(files)) writeFileSync(join(directory, name), text)
     const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(directory, name)]))
     cluster = await startCluster({ nodes: 3, shardCount: 4, settings })
+    // A transfer of leadership restarts a script, and SCRIPT KILL finds none in between.
+    assert.ok((await fetch(`http://${cluster.addresses[0]}/rebalance/pause`, { method: 'POST' })).ok)
     nodes = [open(0), open(1), open(2)]
   })
   after(async () => {
