@@ -9,7 +9,7 @@ import type { Replicas } from './replicas.ts'
 import type { Snapshotter } from './snapshotter.ts'
 
 /** The shares of memory that a replica may accumulate while its checkpoint is retained for copying. */
-const copiedMemtables = 4
+export const copiedMemtables = 4
 
 /**
  * Chooses the next replica to checkpoint, and has the journal compacted after each checkpoint. One checkpoint runs at a

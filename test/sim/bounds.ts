@@ -11,6 +11,7 @@ import type { Node } from '../../src/node/node.ts'
 import { callBytesMax, callsMax } from '../../src/node/routing/router.ts'
 import { readsWaitingMax } from '../../src/raft/read-only.ts'
 import type { Inflights } from '../../src/raft/tracker.ts'
+import { copiedMemtables } from '../../src/shard/checkpointer.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
 import { nodeUncommittedBytesMax } from '../../src/shard/proposal.ts'
 import { queuedMax, type Replica, sendersMax } from '../../src/shard/replica.ts'
@@ -166,9 +167,10 @@ export class Bounds {
    */
   checkMemtables(node: Node, isDiskWell: boolean): void {
     const { limits } = node.host as unknown as HostInside
-    const memtableBytesMax = limits.activeSharesMax * limits.memtableBytesMax
     const nowMs = this.nowMs()
     for (const replica of node.host.all()) {
+      const shares = limits.activeSharesMax + (replica.copiedAt === null ? 0 : copiedMemtables)
+      const memtableBytesMax = shares * limits.memtableBytesMax
       const isOver = replica.state.memtableBytes > memtableBytesMax
       if (!isOver || !isDiskWell || replica.halted !== null || replica.isInstalling) {
         this.over.delete(replica)
