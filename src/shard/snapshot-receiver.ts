@@ -5,6 +5,7 @@ import { dispose } from '../lib/disposable.ts'
 import type { Durations } from '../lib/durations.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Message, Snapshot as RaftSnapshot } from '../raft/types.ts'
+import { initialIndex } from './configuration.ts'
 import type { OnNotice } from './notices.ts'
 import type { SnapshotManifest, StagedSnapshot } from './ports.ts'
 import { PullPace } from './pull-pace.ts'
@@ -181,7 +182,7 @@ export class SnapshotReceiver {
           from: node,
           bytes: incoming.staged.manifest.parts.reduce((sum, { bytes }) => sum + bytes, 0),
           durationMs: clock.now() - startedMs,
-          isNew: replica.appliedIndex === 0,
+          isNew: replica.appliedIndex <= initialIndex,
         })
       })
     } catch (error) {

@@ -4,13 +4,15 @@ import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { Durations } from '../../src/lib/durations.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import type { Message } from '../../src/raft/types.ts'
-import { noConfState } from '../../src/shard/configuration.ts'
+import { initialIndex, noConfState } from '../../src/shard/configuration.ts'
+import type { ReplicaNotice } from '../../src/shard/notices.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { SnapshotReceiver } from '../../src/shard/snapshot-receiver.ts'
 
 /** A replica that accepts every snapshot, and whose parts arrive at once. */
 class Bench {
   readonly staged: number[] = []
+  readonly notices: ReplicaNotice[] = []
   discards = 0
   readonly raft = { pendingSnapshotIndex: 0 }
   readonly replica = {
@@ -48,6 +50,7 @@ class Bench {
       fetch: () => Promise.reject(new Error('nothing is to be fetched')),
       reportFailure: () => {},
       touch: () => {},
+      onNotice: notice => void this.notices.push(notice),
     },
     work => work(),
   )
@@ -68,6 +71,18 @@ class Bench {
 const settled = () => new Promise(resolve => setImmediate(resolve))
 
 describe('an incoming snapshot', () => {
+  it('is reported as that of a new replica until an entry has been applied', async () => {
+    const reported = async (appliedIndex: number) => {
+      const bench = new Bench()
+      bench.replica.appliedIndex = appliedIndex
+      bench.offer(1, 10)
+      await settled()
+      return bench.notices.map(notice => notice.kind === 'snapshot' && notice.isNew)
+    }
+    const all = await Promise.all([0, initialIndex, initialIndex + 1].map(reported))
+    assert.deepEqual(all, [[true], [true], [false]])
+  })
+
   it('is superseded by that of a later leader while it is being pulled', () => {
     const bench = new Bench()
     bench.offer(1, 10)
