@@ -214,6 +214,7 @@ export class Node implements Service, PeerService {
       random,
       log,
       raft: options.raft,
+      tickMs: options.tickMs,
       ...(options.hostLimits === undefined ? {} : { limits: options.hostLimits }),
       uncommittedBytesMax: memory?.uncommittedBytes,
       memtablesBytesMax: memory?.memtablesBytes,

@@ -20,6 +20,7 @@ export interface HostOptions {
   readonly random: Random
   readonly log: Logger
   readonly raft: RaftSettings
+  readonly tickMs: number
   /** The limit on uncommitted bytes across all groups. Defaults to nodeUncommittedBytesMax. */
   readonly uncommittedBytesMax?: number | undefined
   /** The memtables of all replicas together. No limit by default. */

@@ -69,6 +69,7 @@ export interface ReplicaOptions {
   /** Schedules a turn for the replica. */
   readonly touch: (replica: Replica) => void
   readonly raft: RaftSettings
+  readonly tickMs: number
   readonly hardState: HardState
   /** As of `applied`. */
   readonly configuration: Configuration
@@ -237,6 +238,7 @@ export class Replica {
       machine: this.machine,
       clock,
       clusterMs: () => this.clusterMs(),
+      electionMs: options.raft.electionTicks * options.tickMs,
       lastAtStart: { index: lastIndex, term: storage.term(lastIndex) ?? options.applied.term },
     })
   }

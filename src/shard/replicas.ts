@@ -131,6 +131,7 @@ export class Replicas {
       delays: loop.delays,
       touch: each => loop.touch(each),
       raft,
+      tickMs: host.tickMs,
       hardState,
       configuration,
       applied,

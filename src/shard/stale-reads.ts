@@ -29,6 +29,8 @@ interface StaleReadsOptions {
   readonly clock: Clock
   /** NaN while it is unknown. */
   readonly clusterMs: () => number
+  /** The shortest election timeout. A leader that is reachable sends several messages in this time. */
+  readonly electionMs: number
   /** The last entry of the log at startup. */
   readonly lastAtStart: { readonly index: number; readonly term: number }
 }
@@ -46,10 +48,10 @@ class Reports {
   private index = 0
   private arrivedMs = Number.NEGATIVE_INFINITY
 
-  add(index: number, appliedIndex: number, clock: Clock): void {
+  add(index: number, appliedIndex: number, nowMs: number): void {
     if (appliedIndex < this.index) return
     this.index = index
-    this.arrivedMs = clock.now()
+    this.arrivedMs = nowMs
     this.applied(appliedIndex)
   }
 
@@ -69,6 +71,9 @@ export class StaleReads {
   private freshTerm = 0
   private readonly caughtUp = new Reports()
   private readonly settled = new Reports()
+  /** When a leader's last message arrived, and until when its messages may be old ones. On the monotonic clock. */
+  private heardMs = Number.NEGATIVE_INFINITY
+  private backlogUntilMs = Number.NEGATIVE_INFINITY
   /** When the shard was last settled with this replica as its leader, in Unix milliseconds. */
   private leaderSettledMs = Number.NEGATIVE_INFINITY
   /** The time up to which reads hide expired keys, in Unix milliseconds. It never decreases, so they stay expired. */
@@ -99,14 +104,21 @@ export class StaleReads {
    */
   received({ kind, term, commit, leaderCommit, reject: isUnsettled }: Message): void {
     const { appliedIndex } = this.replica
+    const { clock, electionMs } = this.options
+    const nowMs = clock.now()
+    // A partition or a pause of this process holds messages back, and then delivers them at once. Their arrival says nothing
+    // about the present. A replica that has no report yet has a new connection.
+    if (nowMs - this.heardMs > electionMs && this.freshFrom !== null)
+      this.backlogUntilMs = nowMs + electionMs / 2
+    this.heardMs = nowMs
     if (leaderCommit > 0) this.freshTerm = term
     const reported = kind === 'MsgApp' ? commit : leaderCommit
     if (reported === 0 || term !== this.freshTerm) return
     // A delayed message that is behind the applied index proves nothing about freshness.
-    if (reported < appliedIndex) return
+    if (reported < appliedIndex || nowMs < this.backlogUntilMs) return
     this.freshFrom ??= reported
-    this.caughtUp.add(reported, appliedIndex, this.options.clock)
-    if (kind === 'MsgHeartbeat' && !isUnsettled) this.settled.add(reported, appliedIndex, this.options.clock)
+    this.caughtUp.add(reported, appliedIndex, nowMs)
+    if (kind === 'MsgHeartbeat' && !isUnsettled) this.settled.add(reported, appliedIndex, nowMs)
   }
 
   /** Must be called when the applied index has risen. */

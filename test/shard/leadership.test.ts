@@ -317,6 +317,24 @@ describe('a stale read', () => {
     for (const machine of cluster.machines) assert.ok(lagOf(machine) <= 500, `${lagOf(machine)} ms`)
   })
 
+  it('does not count as recent because of messages that were held back', async () => {
+    const cluster = await three(13)
+    await run(cluster, 5_000)
+    const leader = leaderOf(cluster)!
+    const follower = cluster.machines.find(machine => machine !== leader)!
+    await settledBy(cluster, put(leader, 'k', 'old'))
+    await run(cluster, 500)
+    cluster.network.clog(leader.address, follower.address, 4_000)
+    await run(cluster, 1_000)
+    await settledBy(cluster, put(leader, 'k', 'new'))
+    const writtenMs = cluster.world.nowMs
+    const isUnderstated = () =>
+      stale(follower, 'k') === 'old' && lagOf(follower) < cluster.world.nowMs - writtenMs
+    assert.equal(await run(cluster, 5_000, isUnderstated), false)
+    assert.equal(stale(follower, 'k'), 'new')
+    assert.ok(lagOf(follower) <= 500, `${lagOf(follower)} ms`)
+  })
+
   it('grows staler while the leader is silent', async () => {
     const cluster = await three(13)
     const follower = cluster.machines.find(machine => machine !== leaderOf(cluster))!

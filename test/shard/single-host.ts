@@ -17,6 +17,8 @@ import { ProcessClock, World } from '../sim/world.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/state/memory-state.ts'
 import { defaultRaftSettings } from './raft-settings.ts'
 
+const tickMs = 50
+
 /** Journal segments are small here, so that a test can make the journal recycle them. */
 const segmentBytes = 64 * 1024
 export const firstSegment = 'journal/segment-000001'
@@ -104,6 +106,7 @@ export class SingleHost {
       random,
       log: silentLogger,
       raft: this.raft,
+      tickMs,
       limits: this.limits,
       memtablesBytesMax: this.memtablesBytesMax,
       uncommittedBytesMax: this.uncommittedBytesMax,
@@ -131,9 +134,9 @@ export class SingleHost {
     incarnation.host.recover(incarnation.recovered)
     const tick = () => {
       incarnation.host.tick()
-      incarnation.clock.after(50, tick)
+      incarnation.clock.after(tickMs, tick)
     }
-    incarnation.clock.after(50, tick)
+    incarnation.clock.after(tickMs, tick)
     return incarnation
   }
 
