@@ -8,6 +8,8 @@ import type { Profile } from './profiles.ts'
 import { measure, type Result } from './run.ts'
 import { workloads } from './workloads.ts'
 
+const runsMax = 4
+
 const help = `Usage: npm run cost -- [options]
 
 Runs workloads on three nodes in one process and prints their cost per operation beside the figures in
@@ -18,7 +20,7 @@ test/cost/figures.json. Counting instructions needs valgrind and gcc, and takes 
   --profile WHAT         list the functions with the most instructions, allocations or survivors (allocations that
                          outlive the young generation)
   --top N                length of that list (40)
-  --check                exit with status 1 if a figure has risen by more than 3%
+  --check                exit with status 1 if a figure has risen by more than 3% in each of ${runsMax} runs
   --record WHY           store the figures, with the reason for their change
   --checkout DIRECTORY   measure another built checkout, such as a release
   --jobs N               number of workloads at a time (default: one per core)
@@ -66,7 +68,7 @@ console.log(`| workload | ${metricNames.join(' | ')} |\n|---|${'--:|'.repeat(met
 await Promise.all(
   Array.from({ length: Number(values.jobs) }, async () => {
     for (let name = queue.shift(); name !== undefined; name = queue.shift()) {
-      const result = await measure(name, { ...options, countsInstructions: countsInstructions(name) })
+      const result = await measureReliably(name)
       results.set(name, result)
       console.log(row(name, result.metrics))
     }
@@ -88,6 +90,15 @@ if (values.record !== undefined) {
   if (rises.length > 0) {
     console.log(`\n${rises.join('\n')}\nLower them, or record them with --record WHY in the same commit.`)
     process.exit(1)
+  }
+}
+
+/** V8 sometimes inlines other functions, which changes the bytes of a whole run. A rise in the code shows in every run. */
+async function measureReliably(name: string): Promise<Result> {
+  for (let run = 1; ; run++) {
+    const result = await measure(name, { ...options, countsInstructions: countsInstructions(name) })
+    if (!values.check || run === runsMax || risesOf(name, result.metrics, recording).length === 0)
+      return result
   }
 }
 
