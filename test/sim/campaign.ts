@@ -316,8 +316,11 @@ async function run(
     const wait = (ms: number) => world.runPatiently(world.nowMs + ms, () => isLong() || isHealthy())
     let isEnded = await wait(healMs)
     const pullMs = (1_000 * (pulledBytes(cluster) - pulledBefore)) / cluster.settings.rebalanceBytesPerSecond
-    // Throttled moves may be slower than the clients' writes. They must finish once the clients stop.
-    if (!isEnded && !isBroken() && pullMs > healMs / 4) {
+    const { maxInflightMsgs, maxSizePerMsg } = cluster.settings.raftLimits ?? {}
+    // Throttled moves, and a replica that gets one entry per round trip, may be slower than the clients' writes. They must
+    // finish once the clients stop.
+    const isThrottled = pullMs > healMs / 4 || (maxInflightMsgs === 1 && maxSizePerMsg === 1)
+    if (!isEnded && !isBroken() && isThrottled) {
       workload!.stop()
       isEnded = await wait(4 * healMs)
     }

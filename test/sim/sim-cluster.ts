@@ -796,7 +796,11 @@ export class SimCluster {
       invariants.violated(`${this.world.waiting} events wait: something piles up`)
     for (const machine of this.machines) {
       const { node, nodeId } = machine
-      if (node === null) continue
+      if (node === null) {
+        // A stopped node cannot release what was pinned, so it gets the time for that after its start.
+        if (this.world.nowMs - machine.pinnedAtMs <= pinReleaseMs) machine.pinnedAtMs = this.world.nowMs
+        continue
+      }
       const { timeMs } = clusterClockOf(node)
       const wrong =
         timeMs === 0 ? null : this.clockSteps.violationOf(timeMs - this.latestTrueMs(), this.world.nowMs)
