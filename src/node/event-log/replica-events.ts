@@ -24,7 +24,8 @@ export function replicaEvent(node: string, notice: ReplicaNotice): NewEvent {
     }
     case 'quarantine': {
       const { kind, replica, why } = notice
-      const message = `the replica of ${name} on ${node} was quarantined`
+      const which = shard === undefined ? `replica ${replica}` : 'the replica'
+      const message = `${which} of ${name} on ${node} was quarantined`
       // Every start finds the replica again, until it is replaced.
       return { kind, shard, nodes: [node], message, cause: why, key: `quarantine ${node} ${replica}` }
     }
