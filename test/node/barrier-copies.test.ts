@@ -8,13 +8,17 @@ import { ProcessClock, World } from '../sim/world.ts'
 const index = 7
 
 /** Two shards that were marked at `index` and have checkpointed it. */
-function marked() {
+function marked(isAwaited = false) {
   const world = new World(1)
   const events: string[] = []
-  const copies = new BarrierCopies(new ProcessClock(world), async ({ group }) => {
-    events.push(`copy ${group}`)
-    return { release: () => void events.push(`release ${group}`) } as Snapshot
-  })
+  const copies = new BarrierCopies(
+    new ProcessClock(world),
+    async ({ group }) => {
+      events.push(`copy ${group}`)
+      return { release: () => void events.push(`release ${group}`) } as Snapshot
+    },
+    () => isAwaited,
+  )
   const [quiet, busy] = [0, 1].map(
     group => ({ group, appliedBytes: 0, copiedAt: null, state: { checkpointed: { index } } }) as Replica,
   ) as [Replica, Replica]
@@ -31,6 +35,12 @@ describe('the shards of a barrier', () => {
     await Promise.all([copies.take(busy, index), copies.take(quiet, index)])
     await pass(1_000)
     assert.deepEqual([events, world.waiting], [['copy 1', 'copy 0'], 0])
+  })
+
+  it('are copied early if a snapshot needs a later checkpoint', async () => {
+    const { events, pass } = marked(true)
+    await pass(1_000)
+    assert.deepEqual(events.sort(), ['copy 0', 'copy 1'])
   })
 
   it('are kept while the backup reads, and released once it is abandoned', async () => {

@@ -23,20 +23,22 @@ const pollMs = 100
 /**
  * Keeps the shards that this node marked at a barrier available until the backup requests them, which can take as long
  * as the whole backup. A quiet shard just keeps its checkpoint. An active one could not keep its later changes in memory for
- * that long, so it is copied to the local disk early.
+ * that long, so it is copied to the local disk early. So is one whose next checkpoint is awaited, as by a new replica.
  */
 export class BarrierCopies {
   private readonly clock: Clock
   private readonly copy: (replica: Replica, index: number) => Promise<Snapshot>
+  private readonly isAwaited: (replica: Replica) => boolean
   private readonly byShard = new Map<number, Marked>()
   private usedAtMs = 0
   private isPolling = false
   private isCopying = false
 
   /** `copy` copies the checkpoint at `index` and lets the replica take later ones. */
-  constructor(clock: Clock, copy: (replica: Replica, index: number) => Promise<Snapshot>) {
+  constructor(clock: Clock, copy: BarrierCopies['copy'], isAwaited: BarrierCopies['isAwaited']) {
     this.clock = clock
     this.copy = copy
+    this.isAwaited = isAwaited
   }
 
   /** Replaces the shard's mark of an earlier barrier. */
@@ -93,7 +95,8 @@ export class BarrierCopies {
         ({ early, replica, index }) => early === null && (replica.state.checkpointed?.index ?? 0) >= index,
       )
       .filter(
-        ({ replica, markedAtMs }) => replica.appliedBytes >= barrierLimits.earlyBytes || markedAtMs < oldMs,
+        ({ replica, markedAtMs }) =>
+          replica.appliedBytes >= barrierLimits.earlyBytes || markedAtMs < oldMs || this.isAwaited(replica),
       )
       .sort((a, b) => b.replica.appliedBytes - a.replica.appliedBytes)
     if (busiest === undefined) return

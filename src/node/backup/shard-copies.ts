@@ -74,7 +74,11 @@ export class ShardCopies implements CopyService {
   constructor(options: NodeContext, transactions: Admission) {
     this.options = options
     this.transactions = transactions
-    this.marked = new BarrierCopies(options.clock, (replica, index) => this.copyAt(replica, index))
+    this.marked = new BarrierCopies(
+      options.clock,
+      (replica, index) => this.copyAt(replica, index),
+      replica => options.host.snapshotter.wantsCheckpoint(replica),
+    )
   }
 
   async takeBarrier(): Promise<ClusterBarrier> {
