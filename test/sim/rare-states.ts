@@ -8,6 +8,7 @@ import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import { Prng } from '../../src/lib/prng.ts'
+import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 import type { Call } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
 import { encodeChange } from '../../src/shard/configuration.ts'
@@ -41,6 +42,7 @@ const rareStates = {
   'a reader starts inside a compressed batch': readInsideBatch,
   'a new replica responds before it has received any entry': withholdEntries,
   'a transfer of leadership is aborted in the middle of a pipeline': abortTransfer,
+  'all clocks step forward and stay there': stepClocks,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -286,4 +288,18 @@ async function fetchFromDeposed({ cluster, leader, followers }: Scene): Promise<
   leader.clock.resume()
   await confirm()
   return watched.error !== null || watched.end === 2 ? null : `the fetch confirms the end ${watched.end} of 2`
+}
+
+async function stepClocks({ cluster }: Scene): Promise<null> {
+  const { holdMs } = clockLimits
+  const stepMs = 240_000
+  await wait(cluster, 2 * clockLimits.settleMs)
+  clockLimits.holdMs = 2_000
+  cluster.clockSteps.set(stepMs, cluster.world.nowMs)
+  for (const machine of cluster.machines) machine.setWall(stepMs)
+  await wait(cluster, 3 * clockLimits.holdMs)
+  // It checks how far the cluster time has followed.
+  cluster.census()
+  clockLimits.holdMs = holdMs
+  return null
 }
