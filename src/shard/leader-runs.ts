@@ -161,7 +161,8 @@ export class LeaderRuns {
       if (isFailed) replica.advance({ kind: 'ended' })
       const batch = new ComputedBatch(job.nowMs, job.revision)
       batch.add(write, effects, table)
-      // For the same reason it needs no confirmation, which a change of leader would turn into a retry.
+      // A failure has changed nothing, and without `needsEntry` no copy of the call can run later. That is true even at a
+      // replaced leader, so it needs no confirmation, which a change of leader would turn into a retry.
       if (isFailed && !batch.needsEntry) write.settle(settledOf(batch.results[0]!))
       else
         this.finish(batch, isFailed ? replica.raft.lastIndex : index, replica.raft.raft.config.maxSizePerMsg)

@@ -93,7 +93,7 @@ if (values.record !== undefined) {
   }
 }
 
-/** V8 sometimes inlines other functions, which changes the bytes of a whole run. A rise in the code shows in every run. */
+/** A whole run sometimes allocates more, probably because V8 inlines differently. A rise in the code shows in every run. */
 async function measureReliably(name: string): Promise<Result> {
   for (let run = 1; ; run++) {
     const result = await measure(name, { ...options, countsInstructions: countsInstructions(name) })
