@@ -3,14 +3,15 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, it } from 'node:test'
 
-const base = ['lib', 'errors.ts']
+const base = ['lib', 'errors.ts', 'feature-levels.ts']
 /** The other folders that each folder may import from. Anything not listed is forbidden. */
 const allowedImports: Record<string, readonly string[]> = {
   lib: [],
   'errors.ts': [],
+  'feature-levels.ts': [],
   gen: [],
   geometry: [],
-  api: ['gen', 'lib'],
+  api: ['gen', 'lib', 'feature-levels.ts'],
   net: ['gen', ...base],
   config: base,
   'config.ts': ['config', 'net', ...base],
@@ -41,7 +42,7 @@ const allowedImports: Record<string, readonly string[]> = {
     'gen',
     ...base,
   ],
-  web: ['api', 'lib'],
+  web: ['api', 'lib', 'feature-levels.ts'],
   client: ['api', 'net', 'gen', ...base],
   bench: ['client', 'api', 'net', 'gen', ...base],
   cli: [

@@ -4,9 +4,6 @@
  */
 export const databaseCount = 16
 
-/** The feature level that introduced the databases other than 0. */
-export const databasesLevel = 4
-
 /** 1 to 15. */
 export const singleShardDatabases: readonly number[] = Array.from(
   { length: databaseCount - 1 },

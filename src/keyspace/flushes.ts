@@ -15,8 +15,6 @@ import { databaseMax, databaseOfRow, namespaceOfRow } from './rows/database-rows
 import type { RowStore } from './rows/row-store.ts'
 import { prefixes, readNumber, revisionOfHeader, systemRows, writeNumber } from './rows/rows.ts'
 
-export const flushLevel = 6
-
 const headerCode = prefixes.header.charCodeAt(0)
 const cursorRow = (database: number) => systemRows.flushed + String.fromCharCode(database)
 

@@ -1,9 +1,10 @@
 import { LimitError, RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import { Arena } from '../lib/arena.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { Absences } from './absences.ts'
-import { Flushes, flushLevel } from './flushes.ts'
+import { Flushes } from './flushes.ts'
 import { type ApplyLimits, firstLimits, limits, limitsOf, readLevel, readLimits } from './limits.ts'
 import { getReplaced, type RowStore } from './rows/row-store.ts'
 import {
@@ -28,7 +29,7 @@ export type ValueType = Header['type']
 type HeaderOf<Type extends ValueType> = Extract<Header, { type: Type }>
 
 /** These decide which rows an entry deletes, so changing them needs a feature level. */
-const fewElements = { level: 4, countMax: 16, bytesMax: 16 * 1024, perEntryMax: 32 } as const
+const fewElements = { countMax: 16, bytesMax: 16 * 1024, perEntryMax: 32 } as const
 
 /**
  * The keys of a shard and the clock that expires them. The data types in types/ build on this class.
@@ -220,7 +221,7 @@ export class Keys {
    * transaction must find its locked keys unchanged, and a key that this entry has stored has the revision of the flush.
    */
   flush(): boolean {
-    if (this.level < flushLevel || this.onAccess !== null || this.hasStored) return false
+    if (this.level < featureLevels.flushes || this.onAccess !== null || this.hasStored) return false
     this.flushes.start(this.database, this.revision)
     writeCount(this.rows, systemRows.keys, 0)
     return true
@@ -297,7 +298,8 @@ export class Keys {
   private deleteFewElements(header: Header): boolean {
     const isFlat = header.type === 'set' || (header.type === 'hash' && header.expiringFields === 0)
     const size = sizeOf(header)
-    if (this.level < fewElements.level || !isFlat || size === 0 || size > fewElements.countMax) return false
+    if (this.level < featureLevels.smallDeletions || !isFlat || size === 0 || size > fewElements.countMax)
+      return false
     // Opening a range examines all rows that the entry has written, so deleting many keys would take quadratic time.
     if (++this.smallDeletions > fewElements.perEntryMax) return false
     const prefix = prefixes.field + header.generation

@@ -1,6 +1,7 @@
+import { featureLevels } from '../feature-levels.ts'
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
-import { Flushes, flushLevel } from './flushes.ts'
+import { Flushes } from './flushes.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoObjects } from './geo/objects.ts'
 import { Groups } from './groups/groups.ts'
@@ -191,7 +192,7 @@ export class Keyspace {
     this.root.keys.raiseRevision(revision)
   }
 
-  /** The feature level recorded in the entry being applied, or `readLevel` (commands/machine/release.ts). */
+  /** The feature level recorded in the entry being applied, or `readLevel` (feature-levels.ts). */
   get level(): number {
     return this.keys.level
   }
@@ -250,7 +251,7 @@ export class Keyspace {
   /** Deletes all keys if it can do so at once, and otherwise some. Returns how many remain. */
   flush(): number {
     const { keys } = this
-    if (this.level >= flushLevel && keys.count === 0) return 0
+    if (this.level >= featureLevels.flushes && keys.count === 0) return 0
     // The few keys may lie among any number of flushed headers.
     const isLarge = keys.count > reportedKeysMax || keys.flushedBefore > 0
     return isLarge && keys.flush() ? 0 : this.deleteSome(keysAtOnce)

@@ -1,3 +1,5 @@
+import { featureLevels } from '../feature-levels.ts'
+
 /**
  * Size and count limits that clients can reach. Exceeding one results in an error such as TOO_LARGE, OVERLOADED or
  * SESSION_FULL.
@@ -100,18 +102,14 @@ export const limits = {
   kafkaUnusedGroupMs: 600_000,
 } as const
 
-/** From this feature level, a group can read every stream of a cluster, and empty groups give way to new ones. */
+/** The limits from `featureLevels.largeGroups` on. */
 export const largeGroupLimits = {
-  level: 6,
   groupsMax: 10_000,
   /** The empty groups that a full shard deletes at once. Finding them takes a scan of all its groups. */
   evictedGroups: 100,
   groupOffsetsMax: 65_536,
   kafkaStreamsMax: 20_000,
 } as const
-
-/** The feature level that introduced `commandLimits` and `largestLimits`. */
-export const largestLimitsLevel = 5
 
 /** The limits of a Redis command, or of a transaction as a whole. Beyond `limits`, it is a large write (large-writes.ts). */
 export const commandLimits = {
@@ -141,9 +139,6 @@ export interface ApplyLimits {
   readonly listedMax: number
 }
 
-/** The feature level that introduced `largeLimits`, long element names and more than 20,001 arguments. */
-export const largeLimitsLevel = 3
-
 /** The limits for entries below feature level 3. */
 export const firstLimits: ApplyLimits = { ...limits, listedMax: 0 }
 export const largeLimits: ApplyLimits = {
@@ -157,7 +152,11 @@ export const largeLimits: ApplyLimits = {
 export const largestLimits: ApplyLimits = { ...largeLimits, replyBytesMax: 65 * 1024 * 1024 }
 
 export function limitsOf(level: number): ApplyLimits {
-  return level >= largestLimitsLevel ? largestLimits : level >= largeLimitsLevel ? largeLimits : firstLimits
+  return level >= featureLevels.largestLimits
+    ? largestLimits
+    : level >= featureLevels.largeLimits
+      ? largeLimits
+      : firstLimits
 }
 
 /** Reads may visit more rows, because a read blocks only one replica. */

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { limits } from './limits.ts'
 import { Receipts } from './receipts.ts'
@@ -64,10 +65,6 @@ export interface SessionUsage {
   readonly receipts: number
 }
 
-/** The feature level that introduced receipts and origins. */
-const isolationLevel = 4
-/** From this feature level, the receipts that a new row adopts count toward the session's limit of replies. */
-const adoptionLimitLevel = 5
 /** The session is included in the count of its origin. */
 const flagCounted = 1
 /** Receipts of the session may have been removed before its row adopted them. */
@@ -98,7 +95,7 @@ export class SessionTable {
     const { count } = this
     const ofOrigin = count === 0 ? 0 : readCount(this.rows, this.largestOrigin)
     const sessions =
-      level < isolationLevel
+      level < featureLevels.sessionReceipts
         ? count / limits.sessionsMax
         : Math.max(count / limits.sessionsTotalMax, ofOrigin / limits.sessionsPerOriginMax)
     return { sessions, receipts: this.receipts.count / limits.receiptsMax }
@@ -148,10 +145,11 @@ export class SessionTable {
       )
     if (use.sequence < use.ackedBelow) return stale(use, use.ackedBelow)
     if (mayBeReceipted && this.receipts.mayHaveRemoved(id, use.sequence)) return receiptLost()
-    if (level < isolationLevel)
+    if (level < featureLevels.sessionReceipts)
       return this.count >= limits.sessionsMax ? full('sessions in this shard', limits.sessionsMax) : isNew
     if (isSingleUse(use)) return this.admitReceipt(aheadMs)
-    const isFull = level >= adoptionLimitLevel && this.adoptable(use, id).length >= limits.sessionSequencesMax
+    const isFull =
+      level >= featureLevels.adoptionLimit && this.adoptable(use, id).length >= limits.sessionSequencesMax
     return isFull ? windowFull() : this.admitSession(id)
   }
 
@@ -190,7 +188,7 @@ export class SessionTable {
     // Its ID is a view of the whole entry.
     this.checkedUse = null
     const known = store.get(id)
-    if (known === undefined && level >= isolationLevel && isSingleUse(use)) {
+    if (known === undefined && level >= featureLevels.sessionReceipts && isSingleUse(use)) {
       this.receipts.add(id, use.sequence, replyBytes(result))
       return
     }
@@ -204,7 +202,7 @@ export class SessionTable {
   }
 
   private create(use: SessionUse, id: string, logNowMs: number, level: number): Session {
-    const isCounted = level >= isolationLevel
+    const isCounted = level >= featureLevels.sessionReceipts
     const flags = (isCounted ? flagCounted : 0) | (this.receipts.mayHaveRemoved(id, 1) ? flagReceiptsLost : 0)
     const row = newSession(id, flags, logNowMs + limits.sessionIdleMs)
     for (const [sequence, result] of this.adoptable(use, id))

@@ -1,12 +1,12 @@
 import type { Command, CommandTable } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { Member } from '../shard/configuration.ts'
 import { backupCommands } from './backups.ts'
 import { appendEvent, reportEvents } from './event-log/append.ts'
 import { canceledMoveEvent, forcedEvent, membershipEvent, moveEvent } from './event-log/changes.ts'
-import { eventLogLevel } from './event-log/rows.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
 import { fenceCommands } from './fences.ts'
 import type { FenceCatalog, PinRecord, SizesRecord, TargetRecord } from './metadata.ts'
@@ -266,7 +266,9 @@ const open = define<OpenRequest>(
       id: cluster.nextOperation,
       voters: withIds(request.voters),
       learners: withIds(request.learners),
-      ...(keyspace.level >= eventLogLevel ? { cause: request.cause ?? '', openedMs: keyspace.nowMs } : {}),
+      ...(keyspace.level >= featureLevels.eventLog
+        ? { cause: request.cause ?? '', openedMs: keyspace.nowMs }
+        : {}),
     }
     appendEvent(keyspace, canceledMoveEvent(request.group, record, operation))
     const replaced =

@@ -1,13 +1,13 @@
-import { databasesLevel } from '../api/databases.ts'
 import type { CommandTable } from '../commands/command.ts'
 import { levelOf } from '../commands/machine/release.ts'
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { ClusterMetadata, NodeRecord } from './metadata.ts'
 
 /**
  * The cluster's feature level defines what every member understands, and therefore what may be written to a log
- * (commands/machine/release.ts). A node reads it from its local metadata. A stale copy can only understate it, because
+ * (feature-levels.ts). A node reads it from its local metadata. A stale copy can only understate it, because
  * the level never falls and rises only when every member has registered support for it.
  */
 
@@ -38,8 +38,8 @@ export function rejectEarlyDatabase(
   metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
   database: number,
 ): void {
-  if (database !== 0 && (metadata?.level ?? 1) < databasesLevel)
-    rejectLevel(metadata, `database ${database}`, databasesLevel)
+  if (database !== 0 && (metadata?.level ?? 1) < featureLevels.databases)
+    rejectLevel(metadata, `database ${database}`, featureLevels.databases)
 }
 
 /** Throws LEVEL_TOO_LOW if the cluster's feature level is below `needed`. `description` is the subject of the message. */

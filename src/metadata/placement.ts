@@ -5,6 +5,7 @@
 import { type PinRole, pinRoles, replicationFactorMax } from '../api/placement.ts'
 import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { amount } from '../lib/plural.ts'
 import type { PinRecord } from './metadata.ts'
@@ -24,7 +25,6 @@ import {
   text,
 } from './rows.ts'
 
-export const placementLevel = 6
 /** Enough to pin every replica and leader of 1,024 shards at the default factor. All pins share one row. */
 export const pinsMax = 4_096
 
@@ -182,6 +182,6 @@ const findEpoch = define<object>(
 )
 
 export const placementCommands: readonly Command[] = [
-  ...[setFactor, setPins, unpin].map(command => ({ ...command, since: placementLevel })),
+  ...[setFactor, setPins, unpin].map(command => ({ ...command, since: featureLevels.placement })),
   findEpoch,
 ]

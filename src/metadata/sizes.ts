@@ -6,8 +6,8 @@ import { replicationFactorMax } from '../api/placement.ts'
 import { shardCountMax } from '../api/slot.ts'
 import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { SizesRecord, TargetMove, TargetRecord } from './metadata.ts'
-import { placementLevel } from './placement.ts'
 import {
   define,
   fits,
@@ -70,5 +70,5 @@ const recordTarget = define<TargetRecord>(
 
 export const sizeCommands: readonly Command[] = [recordSizes, recordTarget].map(command => ({
   ...command,
-  since: placementLevel,
+  since: featureLevels.placement,
 }))

@@ -6,13 +6,13 @@
  *   streams:index    the totals, and the version of each page
  *   streams:<page>   the streams of one page
  */
+
+import { featureLevels } from '../feature-levels.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { crc32 } from '../lib/crc.ts'
 import type { StreamRecord } from './metadata.ts'
 import { load, store } from './rows.ts'
-
-export const pagedCatalogLevel = 6
 
 const pageCount = 256
 const unpagedKey = fromUtf8('streams')
@@ -45,7 +45,7 @@ export class StreamCatalog {
    * been divided, so the level alone does not decide.
    */
   get isPaged(): boolean {
-    return this.index !== undefined || this.keyspace.level >= pagedCatalogLevel
+    return this.index !== undefined || this.keyspace.level >= featureLevels.pagedCatalog
   }
 
   get totals(): CatalogTotals {

@@ -65,21 +65,14 @@ export interface CreateStreamRequest {
   readonly ifMissing: boolean
 }
 
-/** The first feature level at which the catalog records the slots of partitions. */
-export const recordedSlotsLevel = 3
-/** The first feature level at which a stream can have a partitioner other than the default. */
-export const partitionerLevel = 5
-/** The first feature level at which a stream has Kafka configs, and at which its partitions and compaction can change. */
-export const alterationLevel = 6
-
 export interface PlaceStreamRequest extends CreateStreamRequest {
   /** The permanent slot of each partition. */
   readonly slots: readonly number[]
   /** Absent if the stream is not compacted. */
   readonly compactAfterMs?: number
-  /** Absent for the default. The sender must have checked that the cluster is at `partitionerLevel`. */
+  /** Absent for the default. The sender must have checked that the cluster is at `featureLevels.partitioners`. */
   readonly partitioner?: Partitioner
-  /** The sender must have checked that the cluster is at `alterationLevel`. */
+  /** The sender must have checked that the cluster is at `featureLevels.streamAlteration`. */
   readonly configs?: TopicConfigs
   /** The lowest ID to assign, so that a restored stream never has an ID that readers of the old one still hold. */
   readonly leastId?: number
@@ -95,7 +88,7 @@ export interface FindStreamRequest {
   readonly name: string
 }
 
-/** An absent field is left unchanged, and null removes the setting. All but the retention need `alterationLevel`. */
+/** An absent field is left unchanged, and null removes the setting. All but the retention need `featureLevels.streamAlteration`. */
 export interface ChangedSettings {
   readonly retentionMs?: number | null
   readonly retentionBytes?: number | null

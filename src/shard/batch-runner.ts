@@ -1,11 +1,12 @@
 /** Computes a batch on the main thread from the writes at the front of a replica's queue. leader-runs.ts replicates it. */
 import type { CommandTable } from '../commands/command.ts'
-import { type Effects, effectsLevel, type Job, onlyResult, rejectionOf } from '../commands/effects/job.ts'
+import { type Effects, type Job, onlyResult, rejectionOf } from '../commands/effects/job.ts'
 import { JobRunner } from '../commands/effects/runner.ts'
 import type { Envelope } from '../commands/machine/envelope.ts'
 import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import type { StateMachine } from '../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import { type ComputedBatch, mayShareBatch, runsAtLeader } from './computed-batch.ts'
@@ -116,7 +117,7 @@ export class BatchRunner {
       }
       const { timestampMs: nowMs, nextRevision: revision } = batch
       const envelope = this.queue.envelopeOf(write, nowMs)
-      const { operations, isIndependent = false, database = 0, level = effectsLevel } = envelope
+      const { operations, isIndependent = false, database = 0, level = featureLevels.effects } = envelope
       const { logClockMs } = this.options.machine
       const { term } = this.replica.raft
       return { operations, isIndependent, database, level, revision, term, nowMs, logClockMs, isOutOfSpace }

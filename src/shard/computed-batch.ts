@@ -1,18 +1,19 @@
 /** Which writes the leader runs by itself, and the effects of those that it has run together. */
 import type { CommandTable } from '../commands/command.ts'
 import type { ComputedWrite, ComputedWrites } from '../commands/effects/entry.ts'
-import { type Effects, effectsLevel } from '../commands/effects/job.ts'
+import type { Effects } from '../commands/effects/job.ts'
 import { isLargeWrite } from '../commands/machine/large-writes.ts'
 import { storedBytesMax } from '../commands/machine/operations.ts'
 import { runsScript } from '../commands/scripts/run.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../commands/shared/entry-result.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { SessionUse } from '../keyspace/sessions.ts'
 import { emptyBytes } from '../lib/bytes.ts'
 import type { Write } from './proposal.ts'
 
 /** Whether only the leader runs the write, and the other replicas store its effects. */
 export function runsAtLeader({ level = 1, operations }: Write, table: CommandTable): boolean {
-  if (level < effectsLevel) return false
+  if (level < featureLevels.effects) return false
   for (const operation of operations)
     if (runsScript(operation) || table.get(operation.command)?.mayBeLarge === true) return true
   return isLargeWrite(operations)
@@ -21,7 +22,7 @@ export function runsAtLeader({ level = 1, operations }: Write, table: CommandTab
 /** Whether the write may be one of several in a batch: it has only scripts, guards and Redis commands on keys. */
 export function mayShareBatch({ level = 1, operations }: Write, table: CommandTable): boolean {
   return (
-    level >= effectsLevel &&
+    level >= featureLevels.effects &&
     operations.every(operation => {
       const command = table.get(operation.command)
       const isOnKeys = command?.redis !== undefined && command.keys !== 'every-shard'
@@ -62,7 +63,7 @@ export class ComputedBatch implements ComputedWrites {
   add(caller: Write, effects: Effects, table: CommandTable): void {
     const session = effects.isFinal ? caller.session : null
     const result = decodeResult(effects.result)
-    const bytesMax = storedBytesMax(caller.operations, table, effectsLevel)
+    const bytesMax = storedBytesMax(caller.operations, table, featureLevels.effects)
     const whole = effects.result.length <= bytesMax ? effects.result : encodeResult(result, bytesMax)
     const stored = session === null ? emptyBytes : whole
     this.writes.push({ session, result: stored, changes: effects.changes })

@@ -1,6 +1,5 @@
 import {
   batchHeaderBytes,
-  batchLevel,
   type Envelope,
   encodeEnvelope,
   envelopeBytes,
@@ -8,6 +7,7 @@ import {
   writeEnvelope,
 } from '../commands/machine/envelope.ts'
 import { runsScript } from '../commands/scripts/run.ts'
+import { featureLevels } from '../feature-levels.ts'
 import type { Arena } from '../lib/arena.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -64,7 +64,9 @@ export class EntryWriter<Item> {
     }
     // Background work is scheduled by entry (background.ts), so it stays alone. So does a script, which may be slow.
     const mayShare =
-      (envelope.level ?? 1) >= batchLevel && !isBackground(envelope) && !envelope.operations.some(runsScript)
+      (envelope.level ?? 1) >= featureLevels.batches &&
+      !isBackground(envelope) &&
+      !envelope.operations.some(runsScript)
     const from = writer.written
     const { open } = this
     if (mayShare && open !== null && from - open.from + bytesMax <= this.batchBytesMax) {

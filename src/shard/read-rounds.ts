@@ -12,6 +12,8 @@
  * Rounds are not paced, because pipelines and area queries need several in flight. A follower does not commit up to the
  * index in a confirmation, so only Raft's messages change a log.
  */
+
+import { featureLevels } from '../feature-levels.ts'
 import { appended } from '../lib/short-list.ts'
 import { isJointQuorum } from '../raft/quorum.ts'
 import type { HostLimits, HostOptions, Loop } from './host-options.ts'
@@ -26,8 +28,6 @@ import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 import { RoundTable } from './round-table.ts'
 
-/** Nodes below this feature level close a stream that carries a round. */
-const roundsLevel = 4
 /** A round is forgotten after this many ticks. Its reads have fallen back by then. */
 const roundTicksMax = 4
 /** A follower that lacks more committed entries than this gets no confirmation, because forwarding is faster. */
@@ -85,7 +85,7 @@ export class ReadRounds {
   }
 
   get isAvailable(): boolean {
-    return !this.rounds.isFull && this.options.level() >= roundsLevel
+    return !this.rounds.isFull && this.options.level() >= featureLevels.readRounds
   }
 
   /** Takes the replica's queued reads. They join the round of this turn, never one that has already been sent. */

@@ -1,6 +1,6 @@
-import { effectsLevel } from '../commands/effects/job.ts'
 import type { ReadResult, StateMachine } from '../commands/machine/machine.ts'
 import { RoundhouseError } from '../errors.ts'
+import { featureLevels } from '../feature-levels.ts'
 import { fromLatin1 } from '../lib/bytes.ts'
 import { ChurnMap } from '../lib/churn-map.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -330,7 +330,8 @@ export class Reads {
   private run(read: Read, wallNowMs: number): ReadResult | { readonly kind: 'outlasted' } {
     const { command, args, database } = read
     const { machine, level } = this.options
-    if (command.mayBeLarge === true && level() >= effectsLevel) return this.runSupervised(read, wallNowMs)
+    if (command.mayBeLarge === true && level() >= featureLevels.effects)
+      return this.runSupervised(read, wallNowMs)
     return machine.read(command, args, { wallNowMs, database })
   }
 

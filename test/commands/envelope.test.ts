@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { decodeEntry, type Envelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { isError } from '../../src/errors.ts'
+import { supportedLevel } from '../../src/feature-levels.ts'
 import { fromLatin1 } from '../../src/lib/bytes.ts'
 import { rejection } from './shard.ts'
 
@@ -16,7 +17,7 @@ const envelopes: fc.Arbitrary<Envelope> = fc.record(
     timestampMs: fc.maxSafeNat(),
     session: fc.option(session),
     operations: fc.array(operation, { maxLength: 5 }),
-    level: fc.constantFrom(1, 3, 4, 5, 6),
+    level: fc.constantFrom(1, 3, 4, 5, 6, 7),
     isIndependent: fc.boolean(),
   },
   plain,
@@ -38,6 +39,13 @@ describe('an envelope', () => {
     fc.assert(
       fc.property(envelopes, envelope => assert.deepEqual(decodeEntry(encodeEnvelope(envelope)), [envelope])),
     ))
+
+  it('records a feature level above 6 as its version, at which an earlier release stops', () => {
+    const bytes = encodeEnvelope({ timestampMs: 1, session: null, operations: [], level: 7 })
+    assert.deepEqual([...bytes], [7, 0b1100_1010, 1, 0])
+    assert.throws(() => decodeEntry(bytes.with(0, supportedLevel + 1)), rejection('UNSUPPORTED_ENTRY'))
+    assert.throws(() => decodeEntry(bytes.with(1, 0b0100_1010)), rejection('CORRUPT'))
+  })
 
   it('matches its documented byte layout', () => {
     const id = Uint8Array.from({ length: 16 }, (_, i) => i)

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { levelOf, supportedLevel, thisRelease } from '../../src/commands/machine/release.ts'
+import { levelOf, thisRelease } from '../../src/commands/machine/release.ts'
+import { supportedLevel } from '../../src/feature-levels.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
 import { metaCommands } from '../../src/metadata/commands.ts'
 import { rejectAbove } from '../../src/metadata/feature-level.ts'

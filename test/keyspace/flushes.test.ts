@@ -4,7 +4,7 @@ import { dump } from '../../src/backup/dump/dump.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
 import { isError } from '../../src/errors.ts'
-import { flushLevel } from '../../src/keyspace/flushes.ts'
+import { featureLevels } from '../../src/feature-levels.ts'
 import { reportedKeysMax } from '../../src/keyspace/keyspace.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { systemRows } from '../../src/keyspace/rows/rows.ts'
@@ -12,7 +12,7 @@ import { ChangeRing } from '../../src/keyspace/watch/changes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { type Plain, plain, rejection, Shard } from '../commands/shard.ts'
 
-function shardAt(level = flushLevel, database = 0): Shard {
+function shardAt(level: number = featureLevels.flushes, database = 0): Shard {
   const shard = new Shard()
   shard.level = level
   shard.database = database
@@ -46,7 +46,7 @@ describe('a flush', () => {
   it('has the same replies and leaves the same rows as deleting each key', () => {
     for (let seed = 1; seed <= 12; seed++) {
       const random = new Prng(seed)
-      const shards = [flushLevel, flushLevel - 1].map(level => shardAt(level, seed % 2))
+      const shards = [featureLevels.flushes, featureLevels.flushes - 1].map(level => shardAt(level, seed % 2))
       const [instant, keyByKey] = shards as [Shard, Shard]
       for (let step = 0; step < 300; step++) {
         const line = templates[random.below(templates.length)]!.replace(/\b[KN](?![A-Z])/g, letter =>

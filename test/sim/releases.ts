@@ -7,8 +7,9 @@
  */
 
 import type { StateMachine } from '../../src/commands/machine/machine.ts'
-import { type Release, supportedLevel, thisRelease } from '../../src/commands/machine/release.ts'
+import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
 import { incr } from '../../src/commands/strings/strings.ts'
+import { supportedLevel } from '../../src/feature-levels.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import type { Node } from '../../src/node/node.ts'

@@ -8,6 +8,7 @@
  * moves them into place in increments. The replica serves no read and starts no checkpoint until the last one.
  */
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RecordWriter, RowStore } from '../../keyspace/rows/row-store.ts'
@@ -21,8 +22,7 @@ import type { Applied } from '../machine/operations.ts'
 import { decodeResult } from '../shared/entry-result.ts'
 import { ChangeReader, type ChangeVisitor, isGeoObjectRow } from './changes.ts'
 import { type ComputedWrite, type EntryHead, readHead, readWrites } from './entry.ts'
-import { effectsLevel } from './job.ts'
-import { mayPass, passingLevel } from './passing.ts'
+import { mayPass } from './passing.ts'
 import type { WatchedChanges } from './watched-changes.ts'
 
 /** The private parts of a state machine. */
@@ -75,7 +75,11 @@ export class EffectsApplier implements ChangeVisitor {
 
   /** Must be called before any other kind of entry is applied. `only` is its write, if it has exactly one. */
   interrupt(only: Envelope | null | undefined): void {
-    if (this.chunks === 0 || (only != null && (only.level ?? 1) >= passingLevel && mayPass(only))) return
+    if (
+      this.chunks === 0 ||
+      (only != null && (only.level ?? 1) >= featureLevels.passingEntries && mayPass(only))
+    )
+      return
     this.dropChunks()
   }
 
@@ -138,7 +142,7 @@ export class EffectsApplier implements ChangeVisitor {
   private checkSession({ session }: ComputedWrite, revision: number): Applied | null {
     if (session === null) return null
     const { sessions, nowMs } = this.options.keyspace
-    const check = sessions.check(session, nowMs, effectsLevel)
+    const check = sessions.check(session, nowMs, featureLevels.effects)
     if (check.kind === 'new') return null
     if (check.kind === 'repeated') return { ...decodeResult(check.result), isDuplicate: true }
     return { kind: 'rejected', error: check.error, operation: 0, revision, isDuplicate: false }
@@ -165,7 +169,7 @@ export class EffectsApplier implements ChangeVisitor {
     const { keyspace, rows, watched, noteRow } = this.options
     watched.record(revision, keyspace.nowMs)
     if (session === null) return
-    keyspace.sessions.keep(session, keyspace.nowMs, effectsLevel, this.wholeResult(result))
+    keyspace.sessions.keep(session, keyspace.nowMs, featureLevels.effects, this.wholeResult(result))
     rows.commit(noteRow)
   }
 

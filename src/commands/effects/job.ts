@@ -4,9 +4,6 @@ import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import type { Operation } from '../machine/envelope.ts'
 import { encodeResult } from '../shared/entry-result.ts'
 
-/** From this feature level on, the leader runs a script once and replicates its effects. */
-export const effectsLevel = 5
-
 export interface Job {
   /** `Command.prepare` has been applied to them. */
   readonly operations: readonly Operation[]

@@ -3,9 +3,6 @@ import type { Envelope } from '../machine/envelope.ts'
 import { verify } from '../server/verify.ts'
 import { resolve } from '../transactions/commands.ts'
 
-/** From this feature level on, such an entry keeps the chunks that precede it, and a stalled shard rejects steps. */
-export const passingLevel = 6
-
 /** How many may pass one long job. Each takes a revision. At ten per second, they last longer than any script. */
 export const passedMax = 61_440
 

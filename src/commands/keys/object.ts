@@ -1,3 +1,4 @@
+import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { encodingOf } from '../shared/encoding.ts'
@@ -30,7 +31,8 @@ export const object = read({
     if (name === 'FREQ')
       rejectOptions('An LFU maxmemory policy is not selected, access frequency not tracked.')
     // Inside a transaction the reply is part of a log entry's result, which must not change below feature level 4.
-    if (name === 'IDLETIME' && keyspace.level >= 4) rejectOptions('idle time is not tracked')
+    if (name === 'IDLETIME' && keyspace.level >= featureLevels.idleTimeRejected)
+      rejectOptions('idle time is not tracked')
     return count(name === 'REFCOUNT' ? 1 : 0)
   },
 })

@@ -1,5 +1,6 @@
 import { isDatabase } from '../../api/databases.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels, supportedLevel } from '../../feature-levels.ts'
 import { commandLimits } from '../../keyspace/limits.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import { assert } from '../../lib/assert.ts'
@@ -13,7 +14,7 @@ import type { Command, PrepareContext } from '../command.ts'
  * encodes it once, and the same bytes go to the journal, the followers and the state machine.
  *
  * ```
- *  version  1 byte, 1
+ *  version  1 byte: 1 up to feature level 6, and from 7 on the feature level itself, with the flags of level 6
  *  flags    1 byte, bit 0: a session follows; bit 1: the limits of feature level 3 apply;
  *           bit 2: operations are independent; bit 3 (only with bit 1): feature level 4;
  *           bit 4 (only with bit 3): a database follows; bit 6 (only with bit 3): feature level 5;
@@ -40,7 +41,7 @@ export interface Envelope {
   readonly session: SessionUse | null
   readonly operations: readonly Operation[]
   /**
-   * The cluster's feature level when the entry was proposed, which decides how it is applied (release.ts). Absent: 1.
+   * The cluster's feature level when the entry was proposed, which decides how it is applied (feature-levels.ts). Absent: 1.
    * Level 2 changed nothing in that respect and is decoded as 1.
    */
   readonly level?: number
@@ -66,6 +67,8 @@ export function prepareOperation(
 }
 
 const version = 1
+/** The flags have no bit for a later level. Every release stops at a version that it does not know. */
+const flaggedLevelMax = 6
 const flagSession = 1
 const flagLevel3 = 2
 const flagIndependent = 4
@@ -79,7 +82,6 @@ const effectsFlags = flagBatch | 128
 const imageFlags = flagBatch | 64
 export const imageHeader = [version, imageFlags]
 export const sessionIdBytes = 16
-export const batchLevel = 4
 export const batchHeaderBytes = 2
 
 export function writeBatchHeader(writer: ByteWriter): void {
@@ -109,7 +111,7 @@ export function encodeEnvelope(envelope: Envelope): Bytes {
 export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   const { session, operations, level = 1, isIndependent = false, database = 0 } = envelope
   assert(operations.length <= commandLimits.operationsMax, 'too many operations for one entry')
-  writer.byte(version)
+  writer.byte(level > flaggedLevelMax ? Math.min(level, supportedLevel) : version)
   const levelFlags =
     (level >= 3 ? flagLevel3 : 0) |
     (level >= 4 ? flagLevel4 : 0) |
@@ -123,7 +125,7 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   )
   writer.varint(envelope.timestampMs)
   if (database !== 0) {
-    assert(level >= 4, 'a database in an entry below feature level 4')
+    assert(level >= featureLevels.databases, 'a database in an entry below feature level 4')
     writer.byte(database)
   }
   if (session !== null) {
@@ -152,7 +154,8 @@ export function envelopeBytes(envelope: Envelope): number {
 
 /** Returns the first command of a single envelope without a session, without decoding its arguments; otherwise null. */
 export function sessionlessCommandOf(bytes: Bytes): string | null {
-  if (bytes.length < 2 || bytes[0] !== version || (bytes[1]! & (flagSession | flagBatch)) !== 0) return null
+  if (bytes.length < 2 || !isKnownVersion(bytes[0]!) || (bytes[1]! & (flagSession | flagBatch)) !== 0)
+    return null
   try {
     const reader = new ByteReader(bytes)
     reader.byte()
@@ -179,8 +182,8 @@ export function decodeEntry(bytes: Bytes): Envelope[] {
     if (isBatch) {
       do envelopes.push(readEnvelope(reader))
       while (!reader.isAtEnd)
-      if (envelopes.some(({ level = 1 }) => level < batchLevel))
-        throw new Malformed(`a batch has an envelope below feature level ${batchLevel}`)
+      if (envelopes.some(({ level = 1 }) => level < featureLevels.batches))
+        throw new Malformed(`a batch has an envelope below feature level ${featureLevels.batches}`)
     }
     reader.end()
     return envelopes
@@ -193,7 +196,8 @@ export function decodeEntry(bytes: Bytes): Envelope[] {
 
 function readEnvelope(reader: ByteReader): Envelope {
   const seen = reader.byte()
-  if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
+  if (!isKnownVersion(seen))
+    throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
   const flags = reader.byte()
   const hasLevel3Limits = (flags & flagLevel3) !== 0
   const level4Flags =
@@ -201,6 +205,8 @@ function readEnvelope(reader: ByteReader): Envelope {
   const level5Flags = (flags & level4Flags & flagLevel5) !== 0 ? flagLevel6 : 0
   if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags | level5Flags)) !== 0)
     throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
+  if (seen !== version && (flags & flagLevel6) === 0)
+    throw new Malformed(`flags ${flags} at feature level ${seen}`)
   const timestampMs = reader.varint()
   const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
   const session =
@@ -215,11 +221,15 @@ function readEnvelope(reader: ByteReader): Envelope {
     for (let k = 0; k < args.length; k++) args[k] = reader.sized()
     operations[i] = { command, args }
   }
-  const level = levelOfFlags(flags)
+  const level = seen === version ? levelOfFlags(flags) : seen
   const isIndependent = (flags & flagIndependent) !== 0
   return database === 0
     ? { timestampMs, session, operations, level, isIndependent }
     : { timestampMs, session, operations, level, isIndependent, database }
+}
+
+function isKnownVersion(seen: number): boolean {
+  return seen === version || (seen > flaggedLevelMax && seen <= supportedLevel)
 }
 
 function levelOfFlags(flags: number): number {

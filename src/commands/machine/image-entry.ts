@@ -20,8 +20,6 @@ import { endOf, prefixes, systemRows, writeCount } from '../../keyspace/rows/row
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { imageHeader } from './envelope.ts'
 
-export const imageLevel = 6
-
 export interface ImageEntry {
   readonly timestampMs: number
   readonly image: Image

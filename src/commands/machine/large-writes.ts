@@ -1,5 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import { largestLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { featureLevels } from '../../feature-levels.ts'
+import { limits } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 
@@ -11,7 +12,7 @@ export const packedWrite = write({
   name: 'KEY.PACKED',
   summary: 'Runs a large write whose arguments are packed into one',
   usage: 'key command arguments',
-  since: largestLimitsLevel,
+  since: featureLevels.largestLimits,
   isInternal: true,
   isRouted: true,
   isPacked: true,

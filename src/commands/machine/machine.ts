@@ -1,4 +1,5 @@
 import { isError, type RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -25,12 +26,10 @@ import type { Pausable } from '../../lib/pausable.ts'
 import { indexIn } from '../../lib/short-list.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { EffectsApplier } from '../effects/applier.ts'
-import { effectsLevel } from '../effects/job.ts'
-import { passingLevel } from '../effects/passing.ts'
 import { WatchedChanges } from '../effects/watched-changes.ts'
 import type { Supervisor } from '../scripts/supervision.ts'
 import { clock } from '../server/clock.ts'
-import { skipLockedLevel, sweep } from '../server/sweep.ts'
+import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { decodeResult, encodeResult, isPlainSuccess } from '../shared/entry-result.ts'
 import { integerBytes } from '../shared/integer.ts'
@@ -311,13 +310,13 @@ export class StateMachine {
 
   private startEffects(revision: number, timestampMs: number, term: number): void {
     this.clockMs = Math.max(this.clockMs, timestampMs)
-    this.keyspace.startEntry(revision, this.clockMs, term, effectsLevel)
+    this.keyspace.startEntry(revision, this.clockMs, term, featureLevels.effects)
     this.participant.start('entry')
   }
 
   /** What the session of a write would say to it at this time. It changes nothing. */
   checkSession(session: SessionUse, nowMs: number): SessionCheck {
-    return this.keyspace.sessions.check(session, nowMs, effectsLevel)
+    return this.keyspace.sessions.check(session, nowMs, featureLevels.effects)
   }
 
   /** Returns the time of the write. */
@@ -479,7 +478,7 @@ const isSweepEnvelope = (envelope: Envelope | null) => envelope?.operations[0]?.
 
 /** The entry to propose when `nextExpiry()` has passed. */
 export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax, level = 1): Envelope {
-  const args = (level >= skipLockedLevel ? [rows, 1] : [rows]).map(each => integerBytes(each))
+  const args = (level >= featureLevels.sweepsSkipLocked ? [rows, 1] : [rows]).map(each => integerBytes(each))
   return { timestampMs, session: null, operations: [{ command: sweep.name, args }] }
 }
 
@@ -491,5 +490,5 @@ export function clockEnvelope(timestampMs: number): Envelope {
 /** The entry that makes replicas compute a digest of their rows for comparison. */
 export function verifyEnvelope(timestampMs: number, level = 1): Envelope {
   const operations = [{ command: verify.name, args: [] }]
-  return { timestampMs, session: null, operations, level: level >= passingLevel ? level : 1 }
+  return { timestampMs, session: null, operations, level: level >= featureLevels.passingEntries ? level : 1 }
 }

@@ -1,14 +1,15 @@
 /** Runs the operations of one write: while its entry is applied, or at the leader before there is one (effects/runner.ts). */
 import { isError, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { largeLimitsLevel, largestLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { limits } from '../../keyspace/limits.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, CommandTable, Reply } from '../command.ts'
 import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { rejectedReply } from '../server/exec.ts'
-import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
+import { isLimitError } from '../server/limit-errors.ts'
 import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import type { EntryResult } from '../shared/entry-result.ts'
@@ -92,7 +93,7 @@ export class OperationRunner {
         const max = keyspace.keys.limits.replyBytesMax
         const hint = 'read outside of it'
         if (bytes > max) throw new RoundhouseError('REPLY_TOO_LARGE', { max, hint })
-        if (keyspace.level >= largestLimitsLevel) checkReplyElements(elements, max, hint)
+        if (keyspace.level >= featureLevels.largestLimits) checkReplyElements(elements, max, hint)
       }
     } catch (error) {
       this.rows.discard()
@@ -125,7 +126,7 @@ export class OperationRunner {
       return reply
     } catch (error) {
       if (!(isRejection(error) || isContention(error)) || command.isGuard === true) throw error
-      if (keyspace.level >= limitsRejectAllLevel && isLimitError(error)) throw error
+      if (keyspace.level >= featureLevels.limitsRejectAll && isLimitError(error)) throw error
       this.rows.rollBack(savepoint)
       this.events.discard(position)
       return rejectedReply(error)
@@ -144,8 +145,8 @@ export function storedBytesMax(operations: readonly Operation[], table: CommandT
     const command = table.get(name)
     return command?.takes === true || command?.takesOf?.(args) === true
   }
-  if (level < largeLimitsLevel || !operations.some(isTaking)) return limits.sessionReplyBytesMax
-  return level < largestLimitsLevel ? Number.POSITIVE_INFINITY : limits.takenReplyBytesMax
+  if (level < featureLevels.largeLimits || !operations.some(isTaking)) return limits.sessionReplyBytesMax
+  return level < featureLevels.largestLimits ? Number.POSITIVE_INFINITY : limits.takenReplyBytesMax
 }
 
 /** A transaction's piece has an unknown command. Other replicas apply it, so this one must stop instead of rejecting it. */

@@ -1,8 +1,9 @@
 /** Commands on keys of Redis's stream type. The partitioned streams are in ../streams. */
 
+import { featureLevels } from '../../feature-levels.ts'
 import { StreamGroup } from '../../keyspace/redis-streams/group.ts'
 import { type EntryId, minId } from '../../keyspace/redis-streams/ids.ts'
-import { countersLevel, limitEntriesRead } from '../../keyspace/redis-streams/progress.ts'
+import { limitEntriesRead } from '../../keyspace/redis-streams/progress.ts'
 import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
@@ -119,7 +120,7 @@ const xsetid = write({
     const { id, entriesAdded, maxDeletedId } = parseSetId(args)
     const stream = Stream.find(keys, args[0]!) ?? rejectNoSuchKey(args[0]!)
     const { header } = stream
-    if (keys.level >= countersLevel && id < header.maxDeletedId)
+    if (keys.level >= featureLevels.streamKeyCounters && id < header.maxDeletedId)
       rejectState('The ID specified in XSETID is smaller than current max_deleted_entry_id')
     if (id < (stream.topId ?? minId))
       rejectState('The ID specified in XSETID is smaller than the target stream top item')
@@ -127,7 +128,9 @@ const xsetid = write({
       rejectState('The entries_added specified in XSETID is smaller than the target stream length')
     header.lastId = id
     const isLowered =
-      keys.level >= countersLevel && entriesAdded !== null && entriesAdded < header.entriesAdded
+      keys.level >= featureLevels.streamKeyCounters &&
+      entriesAdded !== null &&
+      entriesAdded < header.entriesAdded
     header.entriesAdded = entriesAdded ?? header.entriesAdded
     if (isLowered)
       for (const group of [...StreamGroup.all(stream)]) if (limitEntriesRead(stream, group)) group.flush()

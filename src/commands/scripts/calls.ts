@@ -5,6 +5,7 @@
 
 import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import type { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, toLatin1, toUpperName } from '../../lib/bytes.ts'
 import { LimitExceeded } from '../../lua/budget.ts'
@@ -13,7 +14,7 @@ import { redisError } from '../redis/error.ts'
 import { redisValue } from '../redis/reply.ts'
 import { lacksSubcommand } from '../redis/subcommands.ts'
 import type { RedisValue } from '../redis/value.ts'
-import { isLimitError, limitsRejectAllLevel } from '../server/limit-errors.ts'
+import { isLimitError } from '../server/limit-errors.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { withoutLongKeys } from '../shared/long-keys.ts'
 import { cursorIndexes, positionOf, withDecimalCursor } from './cursors.ts'
@@ -90,7 +91,7 @@ export class ScriptCalls implements ScriptHost {
     const command = this.find(name, args)
     if (command === undefined) return this.callOther(name, args, meter)
     const { min, max } = command.redis!.arity ?? command.arity
-    const isCurrent = this.backend.level >= 5
+    const isCurrent = this.backend.level >= featureLevels.scriptErrors
     if (args.length < min || args.length > max) return isCurrent ? arityErrorOf(command, args) : wrongArity
     if (command.redis!.group === 'scripting') return notFromScript
     if (wouldBlock(name, args))
@@ -117,7 +118,7 @@ export class ScriptCalls implements ScriptHost {
       return redisValue(command, args, cursorAt === undefined ? reply : withDecimalCursor(reply))
     meter.spend(callCosts.error)
     const text = redisError(reply)
-    if (this.backend.level >= limitsRejectAllLevel && isLimitError(reply))
+    if (this.backend.level >= featureLevels.limitsRejectAll && isLimitError(reply))
       this.overLimit = { error: reply, text }
     return { kind: 'error', text }
   }

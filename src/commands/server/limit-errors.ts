@@ -6,9 +6,6 @@ import { type ErrorCode, isError, LimitError, RoundhouseError } from '../../erro
 import type { Reply } from '../command.ts'
 import { rejectedReply, rejectionIn } from './exec.ts'
 
-/** From this feature level on, a shard rejects the whole entry or piece. */
-export const limitsRejectAllLevel = 5
-
 const limitCodes: ReadonlySet<ErrorCode> = new Set([
   'SCRIPT_LIMIT',
   'REPLY_TOO_LARGE',

@@ -1,6 +1,6 @@
 /** Commands that have no key, and the list of all server and transaction commands. */
 
-import { flushLevel } from '../../keyspace/flushes.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { countExpiring, randomKey } from '../../keyspace/scan.ts'
 import { assert } from '../../lib/assert.ts'
@@ -152,7 +152,7 @@ const flushall = write({
   },
   run(keyspace) {
     const filled = keyspace.everyDatabase().filter(({ keyCount }) => keyCount > 0)
-    for (const each of keyspace.level >= flushLevel ? filled : filled.slice(0, 1)) each.flush()
+    for (const each of keyspace.level >= featureLevels.flushes ? filled : filled.slice(0, 1)) each.flush()
     return count(filled.reduce((sum, { keyCount }) => sum + keyCount, 0))
   },
 })

@@ -2,9 +2,6 @@ import { assert } from '../../lib/assert.ts'
 import { write } from '../command.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
 
-/** The feature level from which sweeps pass over locked keys. */
-export const skipLockedLevel = 5
-
 /**
  * Removes expired rows and the elements of deleted collections. The row limit is in the entry, so that replicas of
  * different releases remove the same rows. From feature level 5, a second argument makes it pass over locked keys.

@@ -1,4 +1,6 @@
 /** The encoding that Redis 7.0 would choose for a key by default. It does not describe our rows. */
+
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { parseInt64 } from './integer.ts'
@@ -18,7 +20,9 @@ export function encodingOf(keyspace: Keyspace, key: Bytes): string {
     case 'hash':
       if (keyspace.hashes.count(key) > defaults.entries) return 'hashtable'
       // A script pays for the rows that it reads, and entries below feature level 5 read all of them.
-      for (const pair of keyspace.level >= 5 ? keyspace.hashes.all(key) : [...keyspace.hashes.all(key)])
+      for (const pair of keyspace.level >= featureLevels.lazyEncoding
+        ? keyspace.hashes.all(key)
+        : [...keyspace.hashes.all(key)])
         if (!isShort(pair)) return 'hashtable'
       return 'listpack'
     case 'zset': {

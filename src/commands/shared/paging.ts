@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { ValueType } from '../../keyspace/keys.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
@@ -121,9 +122,6 @@ export function elementScan(
   })
 }
 
-/** From this feature level on, a scan ignores COUNT only where Redis does: in a collection with a flat encoding. */
-const countLevel = 5
-
 function rowsToVisit(
   keyspace: Keyspace,
   key: Bytes,
@@ -131,7 +129,7 @@ function rowsToVisit(
   after: Bytes | null,
   count: number,
 ): number {
-  if (keyspace.level < countLevel) return Math.max(count, keyspace.limits.listedMax)
+  if (keyspace.level < featureLevels.scanCount) return Math.max(count, keyspace.limits.listedMax)
   const isWhole =
     after === null && count < flatElementsMax && keyspace.type(key) === type && isFlat(keyspace, key)
   return isWhole ? flatElementsMax : count

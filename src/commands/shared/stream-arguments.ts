@@ -1,7 +1,8 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { PartitionId } from '../../keyspace/streams/partitions.ts'
 import { validateRecord } from '../../keyspace/streams/record.ts'
-import { extensionsLevel, hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
+import { hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
 import { type Bytes, fromLatin1, quote } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { parseSafeInteger } from './integer.ts'
@@ -49,7 +50,8 @@ export function checkRecord(bytes: Bytes, from = 0, to = bytes.length): void {
 
 /** Returns the feature level that records need. The arguments at `from`, `from + step` and so on are the records. */
 export function levelOfRecords(args: readonly Bytes[], from: number, step: number): number {
-  for (let i = from; i < args.length; i += step) if (hasExtensionsAt(args[i]!, 0)) return extensionsLevel
+  for (let i = from; i < args.length; i += step)
+    if (hasExtensionsAt(args[i]!, 0)) return featureLevels.recordExtensions
   return 1
 }
 

@@ -1,13 +1,9 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
-import {
-  asPackedRecords,
-  batchAt,
-  compressionLevel,
-  isBatchAt,
-} from '../../keyspace/streams/compressed-batch.ts'
+import { asPackedRecords, batchAt, isBatchAt } from '../../keyspace/streams/compressed-batch.ts'
 import { checkChecksum } from '../../keyspace/streams/record.ts'
-import { extensionsLevel, hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
+import { hasExtensionsAt } from '../../keyspace/streams/record-positions.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Packed, PackedWalk } from '../../lib/packed.ts'
@@ -23,7 +19,7 @@ export const streamBatch = write({
   usage: `${partitionUsage} records [records …]`,
   rights: produces,
   since: 2,
-  sinceOf: args => (args.some((arg, i) => i >= 3 && hasExtensions(arg)) ? extensionsLevel : 1),
+  sinceOf: args => (args.some((arg, i) => i >= 3 && hasExtensions(arg)) ? featureLevels.recordExtensions : 1),
   mayBeAtomic: false,
   isPacked: true,
   check(args) {
@@ -42,7 +38,7 @@ export const streamCompressed = write({
   name: 'STREAM.COMPRESSED',
   summary: 'Appends packed records and compressed batches to a partition and returns the offset of the first',
   usage: `${partitionUsage} records`,
-  since: compressionLevel,
+  since: featureLevels.compressedBatches,
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,

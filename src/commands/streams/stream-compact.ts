@@ -1,6 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
-import { extensionsLevel, RecordPositions } from '../../keyspace/streams/record-positions.ts'
+import { RecordPositions } from '../../keyspace/streams/record-positions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
@@ -20,7 +21,9 @@ export const streamCompact = write({
   usage,
   since: 3,
   sinceOf: args =>
-    args.some((arg, i) => i > 6 && i % 2 === 1 && positions.of(arg).hasExtensions) ? extensionsLevel : 1,
+    args.some((arg, i) => i > 6 && i % 2 === 1 && positions.of(arg).hasExtensions)
+      ? featureLevels.recordExtensions
+      : 1,
   mayBeAtomic: false,
   check(args) {
     if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.COMPACT', usage })

@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
-import { compressionLevel } from '../../keyspace/streams/compressed-batch.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Packed, pack } from '../../lib/packed.ts'
 import { type Command, write } from '../command.ts'
@@ -33,7 +33,7 @@ export const streamCopyCompressed = write({
   name: 'STREAM.COPY.COMPRESSED',
   summary: 'Like STREAM.COPY, for records that are compressed',
   usage,
-  since: compressionLevel,
+  since: featureLevels.compressedBatches,
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,

@@ -2,9 +2,11 @@
  * The appends of Kafka producers. Both commands return the offset of the first record, the partition's start and, if the
  * batch is the partition's last, the time of its append.
  */
+
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
-import { compressionLevel, hasBatch } from '../../keyspace/streams/compressed-batch.ts'
+import { hasBatch } from '../../keyspace/streams/compressed-batch.ts'
 import type { BatchSequence } from '../../keyspace/streams/producers.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Reply, write } from '../command.ts'
@@ -14,11 +16,9 @@ import { checkPacked, packedOf } from './stream-batch.ts'
 /** A producer's batch cannot be divided. This is more than fits in the 1 MiB that Kafka allows by default. */
 export const producedRecordsMax = 200_000
 
-const appendTimeLevel = 6
-
 const shared = {
   since: 5,
-  sinceOf: (args: readonly Bytes[]) => (hasBatch(args[3]!) ? compressionLevel : 1),
+  sinceOf: (args: readonly Bytes[]) => (hasBatch(args[3]!) ? featureLevels.compressedBatches : 1),
   isInternal: true,
   isRouted: true,
   mayBeAtomic: false,
@@ -73,7 +73,7 @@ function produce(
   const offset =
     batch === null || isDeleted ? append() : producers.appendOnce(id, batch, records.count, append)
   const { start, end, timestampMs } = partitions.find(id)!
-  return level >= appendTimeLevel && end === offset + records.count
+  return level >= featureLevels.appendTime && end === offset + records.count
     ? texts(offset, start, timestampMs)
     : texts(offset, start)
 }

@@ -1,7 +1,7 @@
 /** Commands on one partition of a stream. */
 
+import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
-import { compressionLevel } from '../../keyspace/streams/compressed-batch.ts'
 import { recordCount } from '../../keyspace/streams/partitions.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
 import { pack } from '../../lib/packed.ts'
@@ -65,7 +65,7 @@ const streamRead = read({
 const streamFetch = read({
   name: 'STREAM.FETCH',
   summary: 'Like STREAM.READ, but returns compressed batches as they are stored',
-  since: compressionLevel,
+  since: featureLevels.compressedBatches,
   isInternal: true,
   isRouted: true,
   ...reading(true),

@@ -1,5 +1,6 @@
 /** The steps of transactions across shards. Only nodes send them; participant.ts implements them. */
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+
+import { featureLevels } from '../../feature-levels.ts'
 import { transactionIdBytes } from '../../keyspace/transactions/rows.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { runToEnd } from '../../lib/pausable.ts'
@@ -19,7 +20,7 @@ import { dumpKey, putKey } from './transfer.ts'
 const step = {
   usage: 'request',
   keys: 'none',
-  since: transactionLevel,
+  since: featureLevels.transactions,
   isInternal: true,
   isIdempotent: true,
 } as const

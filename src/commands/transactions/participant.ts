@@ -1,10 +1,11 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { readLimits } from '../../keyspace/limits.ts'
 import type { Overlay } from '../../keyspace/rows/overlay.ts'
 import { prefixes, systemRows, writeCount } from '../../keyspace/rows/rows.ts'
 import { ExpiryWindow } from '../../keyspace/transactions/expiry-window.ts'
-import { exactConflictsLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { Locks } from '../../keyspace/transactions/locks.ts'
 import {
   deadlineOf,
@@ -267,7 +268,7 @@ export class Participant {
     const timeMs = piece?.timeMs ?? logNowMs
     const afterMs = Math.min(timeMs, logNowMs)
     const untilMs = Math.max(timeMs, logNowMs)
-    const isExact = piece !== null && piece.level >= exactConflictsLevel && afterMs < untilMs
+    const isExact = piece !== null && piece.level >= featureLevels.exactConflicts && afterMs < untilMs
     const window = isExact ? new ExpiryWindow(afterMs, untilMs, rejectExpired) : null
     runner.expiryObserver = window
     runner.onLock = (key, isExclusive, isFirst) => {

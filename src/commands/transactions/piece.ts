@@ -1,11 +1,12 @@
 import { isError, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
-import { largestLimitsLevel, limits, limitsOf } from '../../keyspace/limits.ts'
+import { limits, limitsOf } from '../../keyspace/limits.ts'
 import { Overlay, type RowMeter } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { lockOf } from '../../keyspace/streams/partitions.ts'
 import type { ExpiryObserver } from '../../keyspace/transactions/expiry-window.ts'
-import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { type KeyLocks, transactionArena } from '../../keyspace/transactions/rows.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
@@ -17,7 +18,7 @@ import type { Operation } from '../machine/envelope.ts'
 import type { KeyEvents } from '../machine/key-events.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { rejectedReply } from '../server/exec.ts'
-import { checkNoLimitError, errorReply, limitsRejectAllLevel } from '../server/limit-errors.ts'
+import { checkNoLimitError, errorReply } from '../server/limit-errors.ts'
 import { checkReplyElements, elementsOf } from '../shared/replies.ts'
 import type { ResolvedCall } from '../shared/resolved-call.ts'
 import { keysOf } from '../shared/scatter.ts'
@@ -57,7 +58,7 @@ export interface PieceOperation extends Operation {
 export const emptyPiece: Piece = {
   timeMs: 0,
   seed: 0,
-  level: transactionLevel,
+  level: featureLevels.transactions,
   isIndependent: true,
   operations: [],
 }
@@ -72,7 +73,7 @@ export function writePiece(
 ): void {
   writer.varint(timeMs)
   writer.varint(seed)
-  const levelFlags = level > transactionLevel ? flagLevel | (isTried === true ? flagTried : 0) : 0
+  const levelFlags = level > featureLevels.transactions ? flagLevel | (isTried === true ? flagTried : 0) : 0
   writer.byte((isIndependent ? flagIndependent : 0) | levelFlags)
   if (levelFlags !== 0) writer.varint(level)
   writer.varint(operations.length)
@@ -89,7 +90,7 @@ export function readPiece(reader: ByteReader): Piece {
   const timeMs = reader.varint()
   const seed = reader.varint()
   const flags = reader.byte()
-  const level = (flags & flagLevel) === 0 ? transactionLevel : reader.varint()
+  const level = (flags & flagLevel) === 0 ? featureLevels.transactions : reader.varint()
   const operations = new Array<PieceOperation>(reader.count())
   for (let at = 0; at < operations.length; at++) {
     const position = reader.varint()
@@ -184,7 +185,7 @@ export class PieceRunner {
     const rows = new Overlay(base)
     const keyspace = new Keyspace(rows)
     keyspace.keys.arena = transactionArena
-    keyspace.startEntry(revision, nowMs, 0, transactionLevel)
+    keyspace.startEntry(revision, nowMs, 0, featureLevels.transactions)
     return new PieceRunner(keyspace, rows, table, null)
   }
 
@@ -199,7 +200,7 @@ export class PieceRunner {
     let elements = 0
     for (const operation of piece.operations) {
       const reply = this.run(piece, operation)
-      if (piece.level >= limitsRejectAllLevel && piece.isTried !== true) checkNoLimitError(reply)
+      if (piece.level >= featureLevels.limitsRejectAll && piece.isTried !== true) checkNoLimitError(reply)
       writeReply(writer, reply)
       // The margin covers the framing of a reply that a single command may return.
       if (writer.written > max + 512 * 1024)
@@ -208,7 +209,8 @@ export class PieceRunner {
           hint: 'read less in one transaction',
         })
       elements += elementsOf(reply)
-      if (piece.level >= largestLimitsLevel) checkReplyElements(elements, max, 'read less in one transaction')
+      if (piece.level >= featureLevels.largestLimits)
+        checkReplyElements(elements, max, 'read less in one transaction')
       if (this.endsIncrement(operation)) yield
     }
     return writer.finish()
@@ -250,7 +252,7 @@ export class PieceRunner {
       if (!isRejection(error) || command.isGuard === true || !piece.isIndependent) throw error
       this.rows.rollBack(savepoint)
       this.events?.discard()
-      return piece.level >= limitsRejectAllLevel ? errorReply(error) : rejectedReply(error)
+      return piece.level >= featureLevels.limitsRejectAll ? errorReply(error) : rejectedReply(error)
     } finally {
       this.rows.meter = null
       keys.logNowMs = logNowMs

@@ -6,6 +6,7 @@
  * ```
  */
 import { LimitError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keys } from '../../keyspace/keys.ts'
 import { limits } from '../../keyspace/limits.ts'
 import {
@@ -20,7 +21,6 @@ import {
   numberKey,
   prefixes,
 } from '../../keyspace/rows/rows.ts'
-import { exactConflictsLevel, transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
@@ -31,7 +31,7 @@ export const dumpKey = read({
   name: 'TXN.DUMP',
   summary: 'Returns the rows of a key',
   usage: 'key',
-  since: transactionLevel,
+  since: featureLevels.transactions,
   isInternal: true,
   run({ keys }, [key]) {
     const header = keys.find(toLatin1(key!))
@@ -44,7 +44,7 @@ export const putKey = write({
   summary: 'Replaces a key with dumped rows, or deletes it',
   usage: 'key event [rows]',
   events: args => toLatin1(args[1]!),
-  since: transactionLevel,
+  since: featureLevels.transactions,
   isInternal: true,
   run({ keys }, [key, , dumped]) {
     const name = toLatin1(key!)
@@ -60,7 +60,7 @@ const noGeneration = generationOf(0, 0)
 function dump(keys: Keys, header: Header): Bytes {
   const writer = new ByteWriter()
   // Equal values must have equal dumps. The generation of a new collection is a revision too, which differs in each run.
-  const isPlain = header.type === 'string' || keys.level < exactConflictsLevel
+  const isPlain = header.type === 'string' || keys.level < featureLevels.exactConflicts
   writer.sized(
     encodeHeader(isPlain ? { ...header, revision: 0 } : { ...header, revision: 0, generation: noGeneration }),
   )

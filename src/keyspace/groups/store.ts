@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { assert } from '../../lib/assert.ts'
 import { equalBytes } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
@@ -59,7 +60,7 @@ export class GroupStore {
   }
 
   private get isLarge(): boolean {
-    return this.keys.level >= largeGroupLimits.level
+    return this.keys.level >= featureLevels.largeGroups
   }
 
   /** Throws GROUP_FULL, GROUPS_FULL. */

@@ -2,25 +2,27 @@
  * The `entries-read` and `lag` of a consumer group, by the rules in Redis's documentation of XINFO GROUPS. Both count
  * in terms of all entries ever added, so they are unknown where a deleted entry may be among those counted.
  */
+
+import { featureLevels } from '../../feature-levels.ts'
 import type { StreamGroup } from './group.ts'
 import { type EntryId, minId } from './ids.ts'
 import type { Stream } from './stream.ts'
-
-/** From this feature level on, writes keep the counters as Redis 8 does. Below it, they follow Redis 7.0. */
-export const countersLevel = 5
 
 /** Moves a group past the next entry. */
 export function advance(stream: Stream, group: StreamGroup, id: EntryId): void {
   const { entriesRead } = group
   const mayHaveSkipped =
-    stream.keys.level >= countersLevel ? mayHaveLostEntries(stream, group) : hasGapFrom(stream, id)
+    stream.keys.level >= featureLevels.streamKeyCounters
+      ? mayHaveLostEntries(stream, group)
+      : hasGapFrom(stream, id)
   group.entriesRead = entriesRead === null || mayHaveSkipped ? addedThrough(stream, id) : entriesRead + 1
   group.lastId = id
 }
 
 /** A group cannot have read more entries than were ever added. Returns true if its counter was lowered. */
 export function limitEntriesRead({ keys, header }: Stream, group: StreamGroup): boolean {
-  if (keys.level < countersLevel || (group.entriesRead ?? 0) <= header.entriesAdded) return false
+  if (keys.level < featureLevels.streamKeyCounters || (group.entriesRead ?? 0) <= header.entriesAdded)
+    return false
   group.entriesRead = header.entriesAdded
   return true
 }
@@ -29,13 +31,13 @@ export function lagOf(stream: Stream, group: StreamGroup): number | null {
   const { entriesRead, lastId } = group
   const { entriesAdded, length } = stream.header
   if (entriesAdded === 0) return 0
-  const isCurrent = stream.keys.level >= countersLevel
+  const isCurrent = stream.keys.level >= featureLevels.streamKeyCounters
   if (isCurrent && length === 0) return 0
   const isStale = isCurrent ? mayHaveLostEntries(stream, group) : hasGapFrom(stream, lastId)
   const read = entriesRead === null || isStale ? addedThrough(stream, lastId) : entriesRead
   if (read === null) return null
   const lag = entriesAdded - read
-  // An impossible lag comes from a counter that a client has set, or that missed a trim below `countersLevel`.
+  // An impossible lag comes from a counter that a client has set, or that missed a trim below `featureLevels.streamKeyCounters`.
   return isCurrent && (lag < 0 || lag > length) ? stream.countAfter(lastId) : lag
 }
 

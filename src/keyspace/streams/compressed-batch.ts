@@ -24,9 +24,6 @@ import { varintBytes, writeVarint } from '../../lib/varint.ts'
 import { stampEndAt } from './record.ts'
 import { sumBytes } from './record-positions.ts'
 
-/** The first feature level at which a partition can hold compressed batches. */
-export const compressionLevel = 6
-
 const batchFlags = 32
 
 export interface CompressedBatch {

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, readUint32, writeUint32 } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
 import {
@@ -42,8 +43,6 @@ export const producerLimits = {
   /** No row of a younger producer can have expired. The rest of `idleMs` allows for the shards' different clocks. */
   youngMs: 6 * 24 * 3_600_000,
 } as const
-
-const leastRecentLevel = 6
 
 /** Sequence numbers wrap around to 0. */
 export const sequenceCount = 2 ** 31
@@ -111,7 +110,7 @@ export class Producers {
     const bytes = new Uint8Array(at + batchBytes)
     const usedMs = row === undefined || isExpiring(row) ? null : timeOf(row)
     // A new leader can still propose an entry of a lower level, which must not take a row out of the order of use.
-    if (level >= leastRecentLevel || usedMs !== null) {
+    if (level >= featureLevels.producerEviction || usedMs !== null) {
       writeNumber(bytes, 0, this.noteUse(name, usedMs))
       bytes[0] = 1
     } else {
@@ -135,7 +134,7 @@ export class Producers {
     const { rows, logNowMs, level } = this.keys
     const createdMs = producerCreatedMs(producer)
     const mayHaveExpired = logNowMs - createdMs >= producerLimits.youngMs
-    if (mayHaveExpired && level < leastRecentLevel) return
+    if (mayHaveExpired && level < featureLevels.producerEviction) return
     // A removed row was last used before every row that remains.
     const isFull = readCount(rows, countKey) >= this.rowsMax
     const mayBeRemoved = isFull && createdMs <= this.leastRecent().timeMs + producerLimits.precisionMs

@@ -19,8 +19,6 @@ export const recordFlags = {
 const allFlags = 31
 const valueFlags = recordFlags.nullValue | recordFlags.emptyValue
 
-/** The first feature level at which a record may have a flag other than `key`. */
-export const extensionsLevel = 5
 /** Twice the difference of two such timestamps is a safe integer, as Kafka's batches require. */
 export const producerTimestampMsMax = 2 ** 52 - 1
 

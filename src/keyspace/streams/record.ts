@@ -96,7 +96,7 @@ function flagsOf({ value, key, headers, producerTimestampMs, isNull }: RecordBod
   return headers.some(isNullHeader) ? flags | recordFlags.nullHeaders : flags
 }
 
-/** Whether the record needs `extensionsLevel`. */
+/** Whether the record needs `featureLevels.recordExtensions`. */
 export const hasExtensions = (record: RecordBody): boolean => flagsOf(record) > recordFlags.key
 
 function nullBitsOf(headers: readonly RecordHeader[]): Bytes {

@@ -32,9 +32,3 @@ export const transactionLimits = {
   /** The interval between removals of old outcomes. */
   forgetMs: 5_000,
 }
-
-/** The feature level that introduced transactions across shards. */
-export const transactionLevel = 4
-
-/** From this feature level on, a piece conflicts only with changes of what it has observed. */
-export const exactConflictsLevel = 5

@@ -7,6 +7,7 @@
  */
 import { clusterEventsMax, type EventFacts, isClusterEventKind } from '../../api/event-log/cluster-event.ts'
 import type { Command } from '../../commands/command.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { define, fits, flag, id, json, list, load, optional, store, text } from '../rows.ts'
 import {
@@ -16,7 +17,6 @@ import {
   type EventRow,
   eventKey,
   eventLimits,
-  eventLogLevel,
   indexKey,
   type Queue,
   queueOf,
@@ -31,7 +31,7 @@ const neighborsMax = 32
 
 /** Records an event at the time of the current entry. Below feature level 6, it does nothing. */
 export function appendEvent(keyspace: Keyspace, event: (EventFacts & Pick<EventReport, 'key'>) | null): void {
-  if (event !== null && keyspace.level >= eventLogLevel)
+  if (event !== null && keyspace.level >= featureLevels.eventLog)
     appendAll(keyspace, [{ ...event, atMs: keyspace.nowMs }])
 }
 
@@ -109,5 +109,5 @@ export const reportEvents: Command = {
       return json({})
     },
   ),
-  since: eventLogLevel,
+  since: featureLevels.eventLog,
 }

@@ -13,8 +13,6 @@ import {
 } from '../../api/event-log/cluster-event.ts'
 import { fromUtf8 } from '../../lib/bytes.ts'
 
-export const eventLogLevel = 6
-
 /** An event before it is in the log. */
 export interface EventReport extends EventFacts {
   readonly atMs: number

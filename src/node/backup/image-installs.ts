@@ -1,5 +1,5 @@
-import { imageLevel } from '../../commands/machine/image-entry.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { type Image, isImageId } from '../../keyspace/rows/image.ts'
 import { sleep } from '../../lib/clock.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
@@ -65,7 +65,7 @@ export class ImageInstalls implements ImageService {
 
   private start(id: string): void {
     const { host, metadata, clock } = this.options
-    requireLevel(requireJoined(metadata()), 'installing an image', imageLevel)
+    requireLevel(requireJoined(metadata()), 'installing an image', featureLevels.images)
     if (this.uploads.size >= uploadsMax)
       throw new RoundhouseError('OVERLOADED', { what: 'uploads of images', max: uploadsMax })
     const files = host.images.store.upload(checkedId(id))
@@ -123,7 +123,7 @@ export class ImageInstalls implements ImageService {
     const count = requireJoined(shardCount())
     if (shard >= count)
       throw new RoundhouseError('INVALID_ARGUMENT', { what: `shard ${shard}`, accepted: `0 to ${count - 1}` })
-    requireLevel(metadata(), 'installing an image', imageLevel)
+    requireLevel(metadata(), 'installing an image', featureLevels.images)
     if (request.bytes === 0) {
       const image = { id: checkedId(id), parts: [], revision: 0, keys: [], streams: [], lastRecordMs: 0 }
       return (await this.callLeader({ shard, image, source: nodeId })).outcome
@@ -184,7 +184,7 @@ export class ImageInstalls implements ImageService {
     const { shard, image } = request
     const replica = host.group(shard)
     if (replica === undefined) throw new RoundhouseError('NO_LEADER', { shard })
-    requireLevel(metadata(), 'installing an image', imageLevel)
+    requireLevel(metadata(), 'installing an image', featureLevels.images)
     const known = this.outcomeAt(replica, image)
     if (known !== 'vacant' || image.parts.length === 0) return { outcome: known }
     // The replica may have proposed the entry for another request meanwhile.

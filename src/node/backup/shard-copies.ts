@@ -1,6 +1,6 @@
 import { get } from '../../commands/strings/strings.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RestoreRequest } from '../../metadata/backups.ts'
@@ -108,7 +108,7 @@ export class ShardCopies implements CopyService {
     const marks = await (async () => {
       try {
         // At a lower level there are no transactions, and a node may not know these steps.
-        if ((metadata()?.level ?? 0) >= transactionLevel) {
+        if ((metadata()?.level ?? 0) >= featureLevels.transactions) {
           await all('pause')
           await all('drain')
         }

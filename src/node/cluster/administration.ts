@@ -1,4 +1,5 @@
 import { isTransient, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { ReplaceRequest } from '../../metadata/commands.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
@@ -79,7 +80,10 @@ export class Administration {
     if (dead === replacement) {
       const lost = nodes.find(each => each.nodeId === dead)!
       const request: ReplaceRequest = { nodeId: dead }
-      await this.execute('META.REPLACE', metadata.level < 3 ? request : { ...request, storeId: lost.storeId })
+      await this.execute(
+        'META.REPLACE',
+        metadata.level < featureLevels.replacedStores ? request : { ...request, storeId: lost.storeId },
+      )
       return
     }
     if (nodes.find(each => each.nodeId === replacement)?.state !== 'member' || this.nodes.isDown(replacement))

@@ -1,4 +1,5 @@
 import { hasCode, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import {
@@ -536,7 +537,8 @@ export class Controller {
         const operations = [{ command, args }]
         rejectAbove(this.known, operations, metaCommands)
         // Before level 4, metadata entries did not record the level.
-        const level = this.known !== null && this.known.level >= 4 ? this.known.level : 1
+        const level =
+          this.known !== null && this.known.level >= featureLevels.metadataLevels ? this.known.level : 1
         replica.enqueueWrite({ operations, session: null, level, deadline, settle })
       }
       this.options.host.touch(replica)

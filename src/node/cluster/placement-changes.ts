@@ -1,5 +1,6 @@
 /** Serves an operator's changes to the placement, and previews of them. */
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { sleep } from '../../lib/clock.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../metadata/metadata.ts'
@@ -10,7 +11,6 @@ import {
   type PinsRequest,
   type PinsResponse,
   pinsOf,
-  placementLevel,
   rejection,
 } from '../../metadata/placement.ts'
 import type { MetricsService } from '../ports.ts'
@@ -98,7 +98,7 @@ export class PlacementChanges implements PlacementService {
 
   async unpin(shard: number | null): Promise<void> {
     const metadata = requireJoined(this.options.metadata())
-    requireLevel(metadata, 'unpinning a shard', placementLevel)
+    requireLevel(metadata, 'unpinning a shard', featureLevels.placement)
     if (shard !== null) checkShard(metadata, shard)
     await this.reach(await this.options.meta<Epoch>('META.UNPIN', { shard }))
   }
@@ -106,14 +106,14 @@ export class PlacementChanges implements PlacementService {
   async catchUp(): Promise<void> {
     const { metadata, meta } = this.options
     // Below this level, there are no such changes, and the meta leader may not know the command.
-    if (requireJoined(metadata()).level < placementLevel) return
+    if (requireJoined(metadata()).level < featureLevels.placement) return
     if (!(await this.reach(await meta<Epoch>('META.EPOCH', {}))))
       throw new RoundhouseError('NOT_READY', { why: 'its copy of the cluster metadata is behind' })
   }
 
   private async current(description: string): Promise<ClusterMetadata> {
     const { metadata } = this.options
-    requireLevel(requireJoined(metadata()), description, placementLevel)
+    requireLevel(requireJoined(metadata()), description, featureLevels.placement)
     await this.catchUp()
     return requireJoined(metadata())
   }

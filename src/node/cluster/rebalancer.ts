@@ -1,6 +1,6 @@
+import { featureLevels } from '../../feature-levels.ts'
 import type { OpenRequest } from '../../metadata/commands.ts'
 import { type ClusterMetadata, membersOf, metaGroup, type ShardRecord } from '../../metadata/metadata.ts'
-import { placementLevel } from '../../metadata/placement.ts'
 import {
   computePlacement,
   type PlacementMember,
@@ -277,7 +277,7 @@ function planMeta(
   const nodes = metadata.nodes.filter(node => node.state !== 'left')
   const mayVote = nodes.filter(node => held.has(node.nodeId))
   // Earlier releases always choose five, and would undo the change whenever they lead.
-  const factor = metadata.level < placementLevel ? 1 : metadata.settings.replicationFactor
+  const factor = metadata.level < featureLevels.placement ? 1 : metadata.settings.replicationFactor
   const voterCount = votersFor(Math.max(metaVotersUsual, factor), mayVote.length)
   const votes = new Set(record.voters.map(member => member.node))
   const ranked = [...mayVote].sort(

@@ -1,6 +1,7 @@
 /** Measures this node's replicas. On the meta leader, it also collects the measurements of all nodes and records them. */
+
+import { featureLevels } from '../../feature-levels.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
-import { placementLevel } from '../../metadata/placement.ts'
 import type { SizesRequest } from '../../metadata/sizes.ts'
 import type { ReplicaState } from '../../shard/ports.ts'
 import { callPeer, type SizeReport } from '../peer-methods.ts'
@@ -63,7 +64,7 @@ export class SizeSurvey {
   get isNeeded(): boolean {
     const { metadata, fullestBytes, bytesMin } = this.options
     const { level = 0, sizes } = metadata() ?? {}
-    return level >= placementLevel && (sizes !== undefined || fullestBytes() >= bytesMin)
+    return level >= featureLevels.placement && (sizes !== undefined || fullestBytes() >= bytesMin)
   }
 
   async collect(): Promise<Survey> {

@@ -1,4 +1,5 @@
 import { slotsOfShard } from '../../api/slot.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Detector } from '../../gossip/detector.ts'
 import type { MemberRecord, MemberState, MoveProgress, ReplicaLag } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -10,7 +11,6 @@ import {
   type NodeRecord,
   storeExpected,
 } from '../../metadata/metadata.ts'
-import { placementLevel } from '../../metadata/placement.ts'
 import { type Configuration, nodesOf } from '../../shard/configuration.ts'
 import type { Host } from '../../shard/host.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../ports.ts'
@@ -27,8 +27,6 @@ const silentHeartbeatsMax = 3
 const lateHeartbeatsMax = 3
 /** A node that serves no more than this has only probes and idle consumers as clients. */
 const quietOperationsPerSecondMax = 10
-/** Releases before this feature level report no operations, however busy they are. */
-const operationsLevel = 6
 /** The limit of the fields that carry durations. */
 const uint32Max = 2 ** 32 - 1
 
@@ -177,7 +175,8 @@ export class ClusterView {
     const isBusy = ({ state, load }: MemberRecord) =>
       !isGone(state) && load.operationsPerSecond > quietOperationsPerSecondMax
     return (
-      (this.controller.metadata?.level ?? 0) < operationsLevel || this.detector.view.records().some(isBusy)
+      (this.controller.metadata?.level ?? 0) < featureLevels.operationCounts ||
+      this.detector.view.records().some(isBusy)
     )
   }
 
@@ -340,6 +339,6 @@ const idle: RebalanceStatus = {
 /** A member that has not been heard from has an empty load, and earlier releases leave out the records of streams. */
 function bytesOf({ load, releaseLevel }: MemberRecord, node: NodeRecord): Pick<NodeStatus, 'bytes'> {
   const isKnown =
-    load.storedBytes + load.freeBytes > 0 && (releaseLevel ?? levelOfNode(node)) >= placementLevel
+    load.storedBytes + load.freeBytes > 0 && (releaseLevel ?? levelOfNode(node)) >= featureLevels.placement
   return isKnown ? { bytes: { data: load.storedBytes, free: load.freeBytes } } : {}
 }

@@ -5,11 +5,13 @@
  * and waits in a bounded backlog that survives restarts. The node sends the backlog until the meta shard has confirmed it.
  * The key makes a repeated report harmless, whichever leader receives it.
  */
+
+import { featureLevels } from '../../feature-levels.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { type Deferred, deferred } from '../../lib/deferred.ts'
 import type { Logger } from '../../lib/logger.ts'
 import { reportsPerEntryMax } from '../../metadata/event-log/append.ts'
-import { bounded, clipped, type EventReport, eventLogLevel, queueOf } from '../../metadata/event-log/rows.ts'
+import { bounded, clipped, type EventReport, queueOf } from '../../metadata/event-log/rows.ts'
 import type { BacklogStore, EventLogService, EventPage, EventQuery, NewEvent } from './ports.ts'
 import { type MetaRows, readEvents, readIndex } from './read-events.ts'
 
@@ -114,7 +116,7 @@ export class EventLog implements EventLogService {
   }
 
   private get canSend(): boolean {
-    return this.options.level() >= eventLogLevel && this.options.hasLeader()
+    return this.options.level() >= featureLevels.eventLog && this.options.hasLeader()
   }
 
   private get isSending(): boolean {

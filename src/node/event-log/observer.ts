@@ -3,11 +3,11 @@
  * Every node reports what it sees of the others, because any single observer could fail with them. The log keeps one report.
  */
 import type { EventFacts } from '../../api/event-log/cluster-event.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Detector } from '../../gossip/detector.ts'
 import type { DiskState, MemberRecord } from '../../gossip/member.ts'
 import { bytesText } from '../../lib/units.ts'
 import { durationText } from '../../metadata/event-log/changes.ts'
-import { eventLogLevel } from '../../metadata/event-log/rows.ts'
 import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
 import type { EventLog } from './event-log.ts'
@@ -61,7 +61,11 @@ export class Observer {
     this.note({ kind: 'node_up', message, cause })
     if (clusterId === null || version === undefined || previous?.version === version) return
     // Releases without an event log save no backlog. Otherwise a missing one says nothing about the version.
-    if (previous === null && (this.options.metadata()?.level ?? eventLogLevel) >= eventLogLevel) return
+    if (
+      previous === null &&
+      (this.options.metadata()?.level ?? featureLevels.eventLog) >= featureLevels.eventLog
+    )
+      return
     const before = previous === null ? 'an earlier release' : `version ${previous.version}`
     this.note({
       kind: 'upgrade',

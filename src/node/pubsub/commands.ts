@@ -13,7 +13,7 @@ import { slotOf } from '../../api/slot.ts'
 import { checkOneSlot } from '../../commands/shared/one-slot.ts'
 import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall, type Service } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
@@ -47,7 +47,7 @@ export function checkedPop(name: string, args: readonly Bytes[], database = 0): 
 export function checkMove(service: Pick<Service, 'status'>, plain: BlockingPop['plain'], database = 0): void {
   if (database !== 0 || commands.get(plain.command)?.keys !== 'pair') return
   const [source, destination] = plain.args as readonly [Bytes, Bytes]
-  if (slotOf(source) !== slotOf(destination) && service.status().level < transactionLevel)
+  if (slotOf(source) !== slotOf(destination) && service.status().level < featureLevels.transactions)
     checkOneSlot(source, destination)
 }
 

@@ -9,10 +9,10 @@ import { checkSlots, parseCall, parseSpanningCall } from '../../commands/table.t
 import { unwrapCommitted } from '../../commands/transactions/messages.ts'
 import { keysByShard, Split } from '../../commands/transactions/split.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
-import { largestLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { limits } from '../../keyspace/limits.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
@@ -179,7 +179,7 @@ export class Router {
     for (const { length } of call.args) bytes += length
     // A node of an earlier release would close the stream that forwards such a call.
     if (call.args.length > limits.argumentsMax || bytes > limits.argumentBytesMax)
-      requireLevel(this.options.metadata(), `a ${command.name} of this size`, largestLimitsLevel)
+      requireLevel(this.options.metadata(), `a ${command.name} of this size`, featureLevels.largestLimits)
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
     if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
@@ -273,7 +273,7 @@ export class Router {
 
   /** Geo objects and restores are written shard by shard, and a stale read promises no single instant. */
   private isTransactional(command: Command, call: Call): boolean {
-    if ((this.options.metadata()?.level ?? 1) < transactionLevel) return false
+    if ((this.options.metadata()?.level ?? 1) < featureLevels.transactions) return false
     if (command.access === 'read' && (call.read === 'stale' || call.shards !== undefined)) return false
     return command.redis !== undefined || command.operations !== undefined
   }
@@ -289,7 +289,7 @@ export class Router {
   private runInShard(shard: number, parsed: ResolvedCall, call: Call): Promise<CallResult> {
     const { command, args } = parsed
     if (!needsPacking(parsed, call)) return this.shards.run({ shard, command, args }, call)
-    requireLevel(this.options.metadata(), `a ${command.name} of this size`, largestLimitsLevel)
+    requireLevel(this.options.metadata(), `a ${command.name} of this size`, featureLevels.largestLimits)
     return runPacked(this.shards, this.options.clock, shard, parsed, call)
   }
 

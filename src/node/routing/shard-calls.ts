@@ -1,4 +1,3 @@
-import { databasesLevel } from '../../api/databases.ts'
 import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { levelOf } from '../../commands/machine/release.ts'
@@ -7,7 +6,7 @@ import { internalNames } from '../../commands/scripts/run.ts'
 import { atomicReply } from '../../commands/server/atomic.ts'
 import { parseSpanningCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.ts'
-import { largeLimitsLevel } from '../../keyspace/limits.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { rejectAbove, rejectEarlyDatabase } from '../../metadata/feature-level.ts'
@@ -291,7 +290,7 @@ export class ShardCalls {
     if (!hasCode(error, 'LEVEL_TOO_LOW')) return false
     const operations = command.operations?.(args) ?? [{ command: command.name, args }]
     const needed = levelOf(neededBy(command, operations), this.options.commands)
-    return this.level >= Math.max(needed, (call.database ?? 0) === 0 ? 1 : databasesLevel)
+    return this.level >= Math.max(needed, (call.database ?? 0) === 0 ? 1 : featureLevels.databases)
   }
 
   leadsLocally(shard: number): boolean {
@@ -335,7 +334,7 @@ export class ShardCalls {
       return applied({ reply, revision: index, lagMs })
     }
     const batch =
-      ticket !== null && this.level >= largeLimitsLevel
+      ticket !== null && this.level >= featureLevels.largeLimits
         ? batchOf(located, ticket, each => this.isOver(each))
         : [located]
     if (replica !== null && (replica.isLeader || located.isAtFollower))

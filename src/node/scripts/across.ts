@@ -1,12 +1,12 @@
 /** Builds the interactive transaction that runs a call whose scripts use keys of several shards. */
 import type { Reply } from '../../commands/command.ts'
-import { effectsLevel } from '../../commands/effects/job.ts'
 import { Budget, compile, type Program, scriptError } from '../../commands/scripts/engine.ts'
 import { finishedReply } from '../../commands/scripts/outcome.ts'
 import type { Evaluation } from '../../commands/scripts/scripts.ts'
 import type { ScriptSource } from '../../commands/scripts/source.ts'
 import { rejectedReply } from '../../commands/server/exec.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Procedure } from '../transactions/coordinator.ts'
 import { runStatements } from '../transactions/transactions.ts'
@@ -39,7 +39,7 @@ export function procedureOf(
   }
   const evaluate = async (trial: Trial, script: Evaluation): Promise<Reply> => {
     const budget =
-      budgets.get(trial) ?? new Budget(null, trial.level >= effectsLevel ? 'supervised' : 'replayed')
+      budgets.get(trial) ?? new Budget(null, trial.level >= featureLevels.effects ? 'supervised' : 'replayed')
     budgets.set(trial, budget)
     const program = programOf(sources.get(script.sha) ?? null, budget)
     if (program instanceof Error) return rejectedReply(program)

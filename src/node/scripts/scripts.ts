@@ -11,7 +11,6 @@ import { LRUCache } from 'lru-cache'
 import { shardOfDatabase } from '../../api/databases.ts'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
-import { effectsLevel } from '../../commands/effects/job.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import { scriptError } from '../../commands/scripts/engine.ts'
 import type { Grants } from '../../commands/scripts/grants.ts'
@@ -24,6 +23,7 @@ import { atomicArgs } from '../../commands/server/atomic.ts'
 import { rejectedReply, rejectionIn } from '../../commands/server/exec.ts'
 import { count, nested, nil, valueOrNil } from '../../commands/shared/replies.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
@@ -322,7 +322,7 @@ export class Scripts {
           args,
           isReadOnly,
           isAllOrNothing,
-          isOnlyCopy: isOnlyCopy && (this.options.metadata()?.level ?? 1) >= effectsLevel,
+          isOnlyCopy: isOnlyCopy && (this.options.metadata()?.level ?? 1) >= featureLevels.effects,
           shardCount,
           caller,
           grants,

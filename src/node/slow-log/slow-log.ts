@@ -5,6 +5,7 @@
 import { partsOf } from '../../api/slow-calls.ts'
 import { type Outcome, withReport } from '../../commands/machine/packed-calls.ts'
 import { hasCode } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { type Delays, floorMsMax } from '../../shard/delays.ts'
 import type { Call } from '../ports.ts'
@@ -23,8 +24,6 @@ export const slowLogLimits = {
   spikesMax: 160,
 } as const
 
-/** A node below this feature level would close the stream on which it gets a report. */
-export const reportsLevel = 6
 /** A call may need several rounds of replication, so a wait matters once it takes this share of the threshold. */
 const floorShare = 1 / 5
 
@@ -112,7 +111,7 @@ export class SlowLog {
     if (trace === undefined) return outcome
     if (call.hops > 0) {
       const { delays, level } = this.options
-      if (toMs - fromMs < delays.floorMs || level() < reportsLevel) return outcome
+      if (toMs - fromMs < delays.floorMs || level() < featureLevels.slowLogReports) return outcome
       return withReport(outcome, reportOf(this.timelineOf(trace, fromMs, toMs)))
     }
     if (trace.protocol === null || !this.isSlow(fromMs, toMs)) return outcome

@@ -1,11 +1,11 @@
 /** Creates and changes streams through the meta shard. */
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import { chooseSlots, partitionIn, slotsByName, slotsInAllShards } from '../../metadata/partition-slots.ts'
 import {
-  alterationLevel,
   type ChangeStreamRequest,
   type CreateStreamRequest,
   checkCompactAfter,
@@ -14,8 +14,6 @@ import {
   checkStreamName,
   type ExtendStreamRequest,
   type PlaceStreamRequest,
-  partitionerLevel,
-  recordedSlotsLevel,
   revisionOf,
 } from '../../metadata/streams.ts'
 import { checkConfigs, configsField, withCompression } from '../../metadata/topic-configs.ts'
@@ -49,7 +47,7 @@ export class CatalogChanges {
     const hashing = partitionerField(options.partitioner)
     // A metadata leader of an earlier release would ignore the setting instead of rejecting it.
     if ('partitioner' in hashing)
-      requireLevel(requireJoined(this.options.metadata()), 'a partitioner', partitionerLevel)
+      requireLevel(requireJoined(this.options.metadata()), 'a partitioner', featureLevels.partitioners)
     const configured = configsField(options.configs)
     if ('configs' in configured) this.requireAlteration('a stream with compression or Kafka configs')
     const hasMore =
@@ -116,7 +114,7 @@ export class CatalogChanges {
   private slotsFor(name: string, partitions: number, existing?: readonly number[]): readonly number[] | null {
     const { metadata, leaderOf, random } = this.options
     const known = metadata()
-    if (known === null || known.level < recordedSlotsLevel) return null
+    if (known === null || known.level < featureLevels.recordedSlots) return null
     const { streams, settings } = known
     const around = { streams: streams.values(), shardCount: settings.shardCount, leaderOf, random }
     return chooseSlots(name, partitions, around, existing)
@@ -176,6 +174,6 @@ export class CatalogChanges {
 
   /** A metadata leader of an earlier release would ignore the new fields of a request instead of rejecting them. */
   private requireAlteration(description: string): void {
-    requireLevel(requireJoined(this.options.metadata()), description, alterationLevel)
+    requireLevel(requireJoined(this.options.metadata()), description, featureLevels.streamAlteration)
   }
 }

@@ -4,9 +4,9 @@ import { recordsIn } from '../../commands/streams/records-reply.ts'
 import { streamBatch, streamCompressed } from '../../commands/streams/stream-batch.ts'
 import { streamProduce, streamProduceOnce } from '../../commands/streams/stream-produce.ts'
 import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
-import { compressionLevel, hasBatch } from '../../keyspace/streams/compressed-batch.ts'
+import { featureLevels } from '../../feature-levels.ts'
+import { hasBatch } from '../../keyspace/streams/compressed-batch.ts'
 import { hasExtensions } from '../../keyspace/streams/record.ts'
-import { extensionsLevel } from '../../keyspace/streams/record-positions.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
@@ -364,7 +364,7 @@ export class Streams implements StreamService {
   }
 
   private get storesBatches(): boolean {
-    return (this.options.metadata()?.level ?? 1) >= compressionLevel
+    return (this.options.metadata()?.level ?? 1) >= featureLevels.compressedBatches
   }
 
   /** The codec with which this node compresses the records that arrive uncompressed. */
@@ -382,13 +382,13 @@ export class Streams implements StreamService {
    */
   private storable(records: readonly ProducedRecord[]): readonly ProducedRecord[] {
     const metadata = this.options.metadata()
-    if ((metadata?.level ?? 1) >= extensionsLevel) return records
+    if ((metadata?.level ?? 1) >= featureLevels.recordExtensions) return records
     const plain = records.map(each => (each.isNull === true ? { ...each, isNull: undefined } : each))
     if (plain.some(hasExtensions))
       requireLevel(
         metadata,
         "a record with a producer's timestamp, an empty value or a null header",
-        extensionsLevel,
+        featureLevels.recordExtensions,
       )
     return plain
   }

@@ -18,13 +18,15 @@ import { destinationOf } from '../../commands/shared/across.ts'
 import type { ResolvedCall } from '../../commands/shared/resolved-call.ts'
 import { committedIn } from '../../commands/transactions/messages.ts'
 import type { Split } from '../../commands/transactions/split.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { CallResult } from '../ports.ts'
 import { partlyFailed } from '../routing/call-outcome.ts'
 import { type SplitResult, storedResultOf } from './coordinator.ts'
 
 export function isScatteredWrite({ access, redis, gather, since = 1 }: Command): boolean {
-  return access === 'write' && redis !== undefined && gather !== undefined && since < transactionLevel
+  return (
+    access === 'write' && redis !== undefined && gather !== undefined && since < featureLevels.transactions
+  )
 }
 
 /** Returns the shard that a STORE command writes, or null for any other command. */

@@ -23,7 +23,7 @@ import {
 } from '../../commands/transactions/messages.ts'
 import { dumpKey, putKey } from '../../commands/transactions/transfer.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
-import { transactionLevel } from '../../keyspace/transactions/limits.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { decodeOutcome, type Outcome } from '../../keyspace/transactions/rows.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
@@ -91,7 +91,7 @@ export class Steps {
 
   /** The feature level of new pieces. */
   get level(): number {
-    return Math.max(transactionLevel, this.options.metadata()?.level ?? 1)
+    return Math.max(featureLevels.transactions, this.options.metadata()?.level ?? 1)
   }
 
   /** Without a scope, the step gets the time of a whole call. */

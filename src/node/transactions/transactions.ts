@@ -9,7 +9,8 @@ import { checkSize } from '../../commands/table.ts'
 import { addLocksOfCall, checkCondition, isWriting } from '../../commands/transactions/piece.ts'
 import { Split, type Statement } from '../../commands/transactions/split.ts'
 import { LimitError, RoundhouseError } from '../../errors.ts'
-import { transactionLevel, transactionLimits } from '../../keyspace/transactions/limits.ts'
+import { featureLevels } from '../../feature-levels.ts'
+import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { noLocks } from '../../keyspace/transactions/rows.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { rejectAbove } from '../../metadata/feature-level.ts'
@@ -160,7 +161,7 @@ export class Transactions {
     deadline: number,
   ): Promise<CallOutcome<SplitResult>> {
     const { clock, metadata } = this.options
-    if ((metadata()?.level ?? 1) >= transactionLevel) {
+    if ((metadata()?.level ?? 1) >= featureLevels.transactions) {
       const outcome = await this.runSplit(command, split, call, deadline, false)
       if (outcome.status === 'applied' || !(outcome.error instanceof AppliedInPart)) return outcome
     }

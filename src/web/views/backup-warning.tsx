@@ -1,14 +1,12 @@
 import type { Overview } from '../../api/json/cluster-view.ts'
-
-/** The cluster records manual backups from this feature level on. */
-const eventLogLevel = 6
+import { featureLevels } from '../../feature-levels.ts'
 
 /** Warns until a backup has succeeded. The verdict reports a scheduled one that fails. */
 export function BackupWarning({ overview: { cluster } }: { readonly overview: Overview }) {
   if (cluster.backupMs !== null) return null
   return (
     <p class="notice" role="note">
-      <b>No {cluster.level < eventLogLevel && 'scheduled '}backup has been taken.</b> Run{' '}
+      <b>No {cluster.level < featureLevels.eventLog && 'scheduled '}backup has been taken.</b> Run{' '}
       <code>roundhouse backup</code>, or start the nodes with <code>--backup-dir</code>.
     </p>
   )

@@ -1,6 +1,7 @@
 /** The nodes as Kafka brokers. Every node serves every request, so a stale leader costs only a forwarded call. */
 import { createHash } from 'node:crypto'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus } from '../../node/ports.ts'
 
@@ -101,9 +102,10 @@ export class BrokerView {
   }
 }
 
-/** A node of a release without this protocol would close the connection. */
-const kafkaLevel = 5
-
 function isUp({ state, isUnreachable, level, releaseLevel = level }: NodeStatus): boolean {
-  return (state === 'alive' || state === 'leaving') && isUnreachable !== true && releaseLevel >= kafkaLevel
+  return (
+    (state === 'alive' || state === 'leaving') &&
+    isUnreachable !== true &&
+    releaseLevel >= featureLevels.kafka
+  )
 }

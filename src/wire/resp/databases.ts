@@ -1,9 +1,10 @@
 /** The numbered databases on the Redis ports. */
-import { databasesLevel, isDatabase } from '../../api/databases.ts'
+import { isDatabase } from '../../api/databases.ts'
 import { databaseSizes, sizesIn } from '../../commands/server/databases.ts'
 import { expiring } from '../../commands/server/server.ts'
 import { integerBytes, parseSafeInteger } from '../../commands/shared/integer.ts'
 import { hasCode } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { plainCall, type Service } from '../../node/ports.ts'
@@ -46,9 +47,12 @@ export function selectable({ mode, dispatcher }: RespClient, index: Bytes): numb
   if (!isDatabase(database)) throw new RespError('ERR DB index is out of range')
   // Clients do not repeat a failed SELECT, so it succeeds if the level is about to rise.
   const { level, nodes } = dispatcher.options.node.status()
-  if (level < databasesLevel && nodes.some(node => node.state !== 'left' && node.level < databasesLevel))
+  if (
+    level < featureLevels.databases &&
+    nodes.some(node => node.state !== 'left' && node.level < featureLevels.databases)
+  )
     throw new RespError(
-      `ERR DB index is out of range: databases 1 to 15 need feature level ${databasesLevel}; upgrade all nodes`,
+      `ERR DB index is out of range: databases 1 to 15 need feature level ${featureLevels.databases}; upgrade all nodes`,
     )
   return database
 }

@@ -12,7 +12,7 @@ import { requestArgs } from '../../../src/commands/scripts/request.ts'
 import { atomicArgs, repliesOf } from '../../../src/commands/server/atomic.ts'
 import { decodeResult } from '../../../src/commands/shared/entry-result.ts'
 import { commands, parseCall } from '../../../src/commands/table.ts'
-import { flushLevel } from '../../../src/keyspace/flushes.ts'
+import { featureLevels } from '../../../src/feature-levels.ts'
 import { MovementRing } from '../../../src/keyspace/geo/movements.ts'
 import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { prefixes, systemRows } from '../../../src/keyspace/rows/rows.ts'
@@ -154,7 +154,7 @@ describe('effects', () => {
     it(`of a script that flushes many keys ${name} equal those of the commands`, () => {
       const [running, storing] = [new Replica(), new Replica()]
       for (const each of [running, storing]) {
-        each.level = flushLevel
+        each.level = featureLevels.flushes
         each.run([script("for i = 1, 300 do redis.call('set', 'k' .. i, i) end")])
       }
       running.run([script(body)], 0, session)

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
+import { featureLevels } from '../../../src/feature-levels.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { membersOf } from '../../../src/metadata/metadata.ts'
-import { type PinsResponse, pinsOf, placementLevel } from '../../../src/metadata/placement.ts'
+import { type PinsResponse, pinsOf } from '../../../src/metadata/placement.ts'
 import { nextSizes, type Survey } from '../../../src/node/cluster/next-sizes.ts'
 import { pinsAfterMove } from '../../../src/node/cluster/pins.ts'
 import type { MoveRequest } from '../../../src/node/cluster/ports.ts'
@@ -27,10 +28,13 @@ export class PlannedCluster {
   constructor(nodes: string, { replicationFactor = 3, shardCount = 16, seed = 1 } = {}) {
     const [first, ...others] = nodes.split(' ') as [string, ...string[]]
     this.random = new Prng(seed)
-    this.meta.level = placementLevel
+    this.meta.level = featureLevels.placement
     this.meta.found({
       settings: { ...settings, shardCount, replicationFactor },
-      node: { ...joinRequest(first, { zone: zoneOf(first), level: placementLevel }), metaReplica: 1 },
+      node: {
+        ...joinRequest(first, { zone: zoneOf(first), level: featureLevels.placement }),
+        metaReplica: 1,
+      },
     })
     for (const node of others) this.add(node).settle()
   }
@@ -68,7 +72,7 @@ export class PlannedCluster {
   }
 
   add(nodeId: string): this {
-    this.meta.join(nodeId, { zone: zoneOf(nodeId), level: placementLevel })
+    this.meta.join(nodeId, { zone: zoneOf(nodeId), level: featureLevels.placement })
     this.measure(true)
     this.meta.run('META.STATE', { nodeId, state: 'member' })
     return this

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { sessionId } from '../../../src/api/sessions.ts'
-import { effectsLevel } from '../../../src/commands/effects/job.ts'
 import { isEffectsEntry } from '../../../src/commands/machine/envelope.ts'
+import { featureLevels } from '../../../src/feature-levels.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { Call } from '../../../src/node/ports.ts'
 import { callOf, type Sent, send, settle } from '../scripted-calls.ts'
@@ -31,10 +31,10 @@ describe('scripts that are retried while the feature level rises to 5', () => {
     const random = new Prng(seed)
     // The bootstrap node sets the first level, and one member is enough to hold it.
     const hold = (machine: { featureLevelMax: number }, i: number) => {
-      if (i === 0) machine.featureLevelMax = effectsLevel - 1
+      if (i === 0) machine.featureLevelMax = featureLevels.effects - 1
     }
     assert.ok(await cluster.boot(3, hold))
-    assert.equal(cluster.level, effectsLevel - 1)
+    assert.equal(cluster.level, featureLevels.effects - 1)
     const kinds = new Set<string>()
     const { onSend } = network
     network.onSend = (from, messages) => {
@@ -66,9 +66,9 @@ describe('scripts that are retried while the feature level rises to 5', () => {
     network.faults.delayMeanMs = intervalMs / 2
     await load(300)
     holder!.crash()
-    holder!.featureLevelMax = effectsLevel
+    holder!.featureLevelMax = featureLevels.effects
     void holder!.start({ seeds: machines.map(({ address }) => address) })
-    await load(30_000, () => cluster.levelEverywhere === effectsLevel)
+    await load(30_000, () => cluster.levelEverywhere === featureLevels.effects)
     await load(300)
     await world.run(world.nowMs + 1_000)
     await settle(
@@ -77,7 +77,11 @@ describe('scripts that are retried while the feature level rises to 5', () => {
     )
 
     assert.deepEqual([...kinds], ['script', 'effects'])
-    assert.ok(scripts.some(({ levels }) => levels.has(effectsLevel - 1) && levels.has(effectsLevel)))
+    assert.ok(
+      scripts.some(
+        ({ levels }) => levels.has(featureLevels.effects - 1) && levels.has(featureLevels.effects),
+      ),
+    )
     const read = send(holder!, callOf('GET', 'names'))
     await settle(cluster, [read])
     const applied = read.text.match(new RegExp(`.{${nameChars}}`, 'g'))!

@@ -1,5 +1,6 @@
 /** Validates the JSON requests of the GROUP.KAFKA commands. Any client can send them, so nothing in them is trusted. */
 import { RoundhouseError } from '../../../errors.ts'
+import { featureLevels } from '../../../feature-levels.ts'
 import type {
   CommitRequest,
   DeleteOffsetsRequest,
@@ -116,7 +117,7 @@ export function levelOfRequest(bytes: Bytes): number {
   const hasManyStreams = [reads, allowed, streams, ...assigned].some(each =>
     isLong(each, limits.kafkaStreamsMax),
   )
-  return hasManyStreams || isLong(offsets, limits.groupOffsetsMax) ? largeGroupLimits.level : 1
+  return hasManyStreams || isLong(offsets, limits.groupOffsetsMax) ? featureLevels.largeGroups : 1
 }
 
 /** Returns the request, or a description of what is wrong with it. */

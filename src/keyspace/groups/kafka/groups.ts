@@ -14,6 +14,7 @@
  * - The time for which requests wait for a stalled shard does not count toward any timeout (`noteRequest`).
  */
 import { RoundhouseError } from '../../../errors.ts'
+import { featureLevels } from '../../../feature-levels.ts'
 import { type Bytes, quote, toLatin1 } from '../../../lib/bytes.ts'
 import type { Keys } from '../../keys.ts'
 import { limits } from '../../limits.ts'
@@ -42,9 +43,6 @@ import {
 import { KafkaGroupReads } from './reads.ts'
 import { type KafkaGroupRow, type KafkaMember, kafkaRows, newKafkaGroup, noAssignment } from './rows.ts'
 
-/** The feature level from which stalls extend the timeouts. */
-const stallLevel = 6
-
 export class KafkaGroups {
   readonly reads: KafkaGroupReads
   private readonly keys: Keys
@@ -64,7 +62,7 @@ export class KafkaGroups {
   noteRequest(groupName: Bytes, receivedMs: number): void {
     const { level, logNowMs: nowMs } = this.keys
     const name = toLatin1(groupName)
-    const row = level < stallLevel ? undefined : this.reads.row(name)
+    const row = level < featureLevels.groupStalls ? undefined : this.reads.row(name)
     if (row === undefined) return
     const { stalledUntilMs = 0, isGraced } = row
     // The requests that waited together report the same stall.
@@ -253,7 +251,7 @@ export class KafkaGroups {
     if ((kafkaExpiryMs(shared, row) ?? Infinity) <= nowMs) return this.store.drop(name, shared)
     const group = this.open(name, shared, row)
     const count = group.members.size
-    // A sweep records no feature level. The field exists only once the group has seen a request of `stallLevel`.
+    // A sweep records no feature level. The field exists only once the group has seen a request of `featureLevels.groupStalls`.
     if (row.isGraced !== undefined) row.isGraced = mayOvertake && !row.isGraced && group.isOverdue
     if (row.isGraced !== true) group.expire()
     group.save()

@@ -1,4 +1,5 @@
-import { alterationLevel, streamLimits } from '../../../metadata/streams.ts'
+import { featureLevels } from '../../../feature-levels.ts'
+import { streamLimits } from '../../../metadata/streams.ts'
 import { usesAppendTime } from '../../../metadata/topic-configs.ts'
 import { kafkaSettings } from '../../shared/options.ts'
 import { defineApi, type RequestContext } from '../api.ts'
@@ -104,7 +105,7 @@ async function create(
     numPartitions === -1 ? (context.options.kafka ?? kafkaSettings).defaultPartitions : numPartitions
   const { configs = {}, ...rest } = settingsOf(parseConfigs(topic.configs))
   // Until the cluster can store configs, only their retention and compaction apply.
-  const isStored = brokers.status.level >= alterationLevel || usesAppendTime({ configs })
+  const isStored = brokers.status.level >= featureLevels.streamAlteration || usesAppendTime({ configs })
   const settings = isStored ? { ...rest, configs } : rest
   const { voters } = brokers
   const result = {

@@ -1,0 +1,95 @@
+/**
+ * Feature levels. Log entries are permanent, and a replica stops at an entry that it does not understand, so nothing new
+ * may be written before every member can read it. A release supports all levels up to its own. The cluster's level is in
+ * the cluster metadata, rises when every member supports a higher one, and never falls (`META.LEVEL`).
+ *
+ * There are four ways to depend on a level:
+ * - A new command sets `since`. Below that level the leader rejects it with LEVEL_TOO_LOW and proposes nothing.
+ * - A new option of an existing command sets `sinceOf`, with the same effect.
+ * - A change in how an existing command is applied tests `keyspace.level`. That is the level recorded in the entry, so
+ *   all replicas decide alike, also on replay. Entries that a replica proposes by itself (sweeps, clock, verification)
+ *   may record level 1; reads always run at the newest level. The piece of a transaction carries a level of its own.
+ * - Code outside the state machine tests `metadata.level`. A stale copy reports a lower level, never a higher one.
+ */
+export const supportedLevel = 7
+
+/** The level that introduced each feature. A command that is a feature by itself states its level in `since`. */
+export const featureLevels = {
+  /** `largeLimits`, long element names and more than 20,001 arguments. */
+  largeLimits: 3,
+  /** The stream catalog records the slots of partitions. */
+  recordedSlots: 3,
+  /** META.REPLACE names the store that is lost. */
+  replacedStores: 3,
+
+  /** Several envelopes in one entry. */
+  batches: 4,
+  /** The databases other than 0. */
+  databases: 4,
+  /** Transactions across shards, and of more than 1,000 commands. */
+  transactions: 4,
+  /** Sessions have receipts and origins. */
+  sessionReceipts: 4,
+  /** Reads on followers. An earlier release closes a stream that carries a round. */
+  readRounds: 4,
+  /** Entries of the meta shard record the level. */
+  metadataLevels: 4,
+  /** A small collection is deleted at once instead of by a sweep. */
+  smallDeletions: 4,
+  /** OBJECT IDLETIME is rejected. */
+  idleTimeRejected: 4,
+
+  /** The leader runs a script once and replicates its effects. */
+  effects: 5,
+  /** `commandLimits` and `largestLimits`. */
+  largestLimits: 5,
+  /** A limit rejects the whole entry or piece. */
+  limitsRejectAll: 5,
+  /** A piece conflicts only with changes of what it has observed. */
+  exactConflicts: 5,
+  /** Sweeps pass over locked keys. */
+  sweepsSkipLocked: 5,
+  /** The receipts that a new row adopts count toward the session's limit of replies. */
+  adoptionLimit: 5,
+  /** A scan ignores COUNT only where Redis does: in a collection with a flat encoding. */
+  scanCount: 5,
+  /** OBJECT ENCODING reads only the rows that it needs. */
+  lazyEncoding: 5,
+  /** The calls of a script get the errors of Redis 7.4. */
+  scriptErrors: 5,
+  /** Writes keep the counters of a stream key's groups as Redis 8 does, instead of Redis 7.0. */
+  streamKeyCounters: 5,
+  /** A record may have a flag other than `key`. */
+  recordExtensions: 5,
+  /** A stream can have a partitioner other than the default. */
+  partitioners: 5,
+  /** An earlier release would close a Kafka connection. */
+  kafka: 5,
+
+  /** VERIFY and TXN.RESOLVE keep the chunks of effects that precede them, and a stalled shard rejects steps. */
+  passingEntries: 6,
+  /** An entry can load an image. */
+  images: 6,
+  /** FLUSHDB and FLUSHALL take one entry. */
+  flushes: 6,
+  /** STREAM.PRODUCE reports the time of the append. */
+  appendTime: 6,
+  /** A partition can hold compressed batches. */
+  compressedBatches: 6,
+  /** An idempotent producer is remembered until its shard needs the space. */
+  producerEviction: 6,
+  /** `largeGroupLimits`: a group can read every stream of a cluster, and empty groups give way to new ones. */
+  largeGroups: 6,
+  /** Stalls extend the timeouts of Kafka groups. */
+  groupStalls: 6,
+  pagedCatalog: 6,
+  /** A stream has Kafka configs, and its partitions and compaction can change. */
+  streamAlteration: 6,
+  /** Changes of the replication factor, pins, and recorded sizes and targets. */
+  placement: 6,
+  eventLog: 6,
+  /** An earlier release reports no operations, however busy it is. */
+  operationCounts: 6,
+  /** An earlier release would close the stream on which it gets a report for the slow log. */
+  slowLogReports: 6,
+} as const
