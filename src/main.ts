@@ -32,9 +32,9 @@ const parts: Parts = {
     (await import('./server/start-node.ts')).startNodeProcess(settings, log),
   openSurvivors: async (...open) => (await import('./server/recover-node.ts')).openSurvivors(...open),
   openCopies: async directory => {
-    const { LmdbStateStore } = await import('./storage/state/lmdb-state.ts')
+    const { LmdbStateStore } = await import('./storage/state/lmdb/lmdb-state.ts')
     // Lowers this process's priority in favor of nodes on the same machine.
-    ;(await import('./storage/state/throttle.ts')).stepBack()
+    ;(await import('./storage/state/lmdb/throttle.ts')).stepBack()
     return new LmdbStateStore({ directory, isTemporary: true })
   },
   loadBench: async () => (await import('./bench/bench.ts')).runBench,

@@ -21,14 +21,15 @@ const allowedImports: Record<string, readonly string[]> = {
   lua: base,
   keyspace: ['geometry', ...base],
   commands: ['lua', 'keyspace', 'geometry', 'api', ...base],
-  log: base,
-  storage: ['log', 'raft', 'keyspace', ...base],
+  system: base,
+  log: ['system', ...base],
+  storage: ['log', 'system', 'raft', 'keyspace', ...base],
   shard: ['raft', 'commands', 'keyspace', ...base],
   metadata: ['shard', 'commands', 'keyspace', 'api', ...base],
   node: ['metadata', 'shard', 'raft', 'ring', 'gossip', 'commands', 'keyspace', 'geometry', 'api', ...base],
   auth: ['api', 'node', 'metadata', 'commands', 'net', ...base],
   peer: ['auth', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
-  backup: ['metadata', 'shard', 'storage', 'log', 'commands', 'keyspace', 'api', 'net', ...base],
+  backup: ['metadata', 'shard', 'storage', 'log', 'system', 'commands', 'keyspace', 'api', 'net', ...base],
   wire: [
     'auth',
     'node',
@@ -70,6 +71,7 @@ const allowedImports: Record<string, readonly string[]> = {
     'peer',
     'storage',
     'log',
+    'system',
     'commands',
     'keyspace',
     'api',
@@ -190,7 +192,7 @@ describe('architecture', () => {
   it('keeps koffi in one file', () => {
     const users = files.filter(name => /from 'koffi'/.test(readFileSync(join(src, name), 'utf8')))
     assert.deepEqual(
-      users.filter(name => name !== 'log/libc.ts'),
+      users.filter(name => name !== 'system/libc.ts'),
       [],
     )
   })

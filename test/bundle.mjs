@@ -20,9 +20,9 @@ const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
 const unusedMsMax = 6 * 3_600_000
 /** The program starts these by name, from its own directory. */
 const threads = [
-  'src/log/file-loader-worker.ts',
-  'src/storage/state/state-worker.ts',
-  'src/storage/state/state-scrub-child.ts',
+  'src/system/file-loader-worker.ts',
+  'src/storage/state/lmdb/state-worker.ts',
+  'src/storage/state/upkeep/state-scrub-child.ts',
   'src/server/script-threads/script-worker.ts',
 ]
 

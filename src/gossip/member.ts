@@ -42,10 +42,10 @@ export interface OverdueLocks {
   readonly primary: number
 }
 
-/** What a replica that is behind is doing (shard/follower-lag.ts). Gossip carries the position in this list. */
+/** What a replica that is behind is doing (shard/catch-up/follower-lag.ts). Gossip carries the position in this list. */
 export const lagStates = ['absent', 'waiting', 'snapshot', 'log'] as const
 
-/** A replica that is not in sync, as its leader reports it (`Lag` in shard/catch-up.ts). */
+/** A replica that is not in sync, as its leader reports it (`Lag` in shard/catch-up/catch-up.ts). */
 export interface ReplicaLag {
   readonly shard: number
   readonly node: string

@@ -25,7 +25,7 @@ import type { Hashes } from './types/hashes.ts'
  * trimmed lists and streams. Readers see no difference, except in the key count. A sweep also removes silent members from
  * consumer groups.
  *
- * A sweep is a log entry, limited by rows and by bytes read. `shard/sweep-scheduler.ts` decides its time and size.
+ * A sweep is a log entry, limited by rows and by bytes read. `shard/upkeep/sweep-scheduler.ts` decides its time and size.
  */
 export class Sweeper {
   private readonly keys: Keys

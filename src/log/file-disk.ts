@@ -35,7 +35,7 @@ import {
 import { join } from 'node:path'
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import { freeBytes } from './free-bytes.ts'
+import { freeBytes } from '../system/free-bytes.ts'
 import type { Disk, File } from './ports.ts'
 
 /** The most buffers that one writev accepts (IOV_MAX on Linux and macOS). */

@@ -18,7 +18,7 @@ import { closeSync, fstatSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import { assert } from '../lib/assert.ts'
 import { type Bytes, emptyBytes } from '../lib/bytes.ts'
-import { type Address, libc } from './libc.ts'
+import { type Address, libc } from '../system/libc.ts'
 import type { Disk } from './ports.ts'
 
 export interface MappedFile {

@@ -1,5 +1,5 @@
 import type { Bytes } from '../lib/bytes.ts'
-import type { Extent } from './page-cache.ts'
+import type { Extent } from '../system/page-cache.ts'
 
 /**
  * The disk interface of the logs. `log/file-disk.ts` is the production implementation. The simulated one can fail,

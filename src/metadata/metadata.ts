@@ -1,7 +1,7 @@
 import type { PinRole } from '../api/placement.ts'
 import type { Partitioner } from '../api/streams/partitioner.ts'
 import type { FenceRequest } from '../commands/geo/fence-request.ts'
-import type { Member } from '../shard/configuration.ts'
+import type { Member } from '../shard/replica/configuration.ts'
 import type { TopicConfigs } from './topic-configs.ts'
 
 /**
@@ -103,7 +103,7 @@ export interface ShardRecord {
    * again.
    */
   readonly unfit: readonly number[]
-  /** When an operator last forced the configuration, if ever (shard/forced.ts). */
+  /** When an operator last forced the configuration, if ever (shard/replica/forced.ts). */
   readonly forcedAt?: number
 }
 

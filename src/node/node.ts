@@ -9,7 +9,7 @@ import { Intervals } from '../lib/intervals.ts'
 import { rejectWhileRestoring } from '../metadata/backups.ts'
 import { metaCommands } from '../metadata/commands.ts'
 import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
-import { Host } from '../shard/host.ts'
+import { Host } from '../shard/loop/host.ts'
 import type { PeerMessage, RoundFrame } from '../shard/ports.ts'
 import { ImageInstalls } from './backup/image-installs.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
@@ -644,7 +644,7 @@ export class Node implements Service, PeerService {
     return this.heartbeats.heartbeat()
   }
 
-  /** Waits as long as a journal write takes now, so that receivers pull more slowly from a busy disk (shard/pull-pace.ts). */
+  /** Waits as long as a journal write takes now, so that receivers pull more slowly from a busy disk (shard/catch-up/pull-pace.ts). */
   async readChunk({ shard, snapshot, part, position, length }: Transfer): Promise<Bytes> {
     const image = this.host.images.read(shard, snapshot, part, position, length)
     if (image !== null) return image

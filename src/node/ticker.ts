@@ -5,9 +5,9 @@
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Intervals } from '../lib/intervals.ts'
-import { spanOf } from '../shard/delays.ts'
-import type { Host } from '../shard/host.ts'
-import type { TickSource } from '../shard/host-options.ts'
+import { spanOf } from '../shard/loop/delays.ts'
+import type { Host } from '../shard/loop/host.ts'
+import type { TickSource } from '../shard/loop/host-options.ts'
 
 export interface TickerOptions {
   readonly clock: Clock

@@ -1,5 +1,5 @@
 /**
- * Encodes and decodes the frames of read rounds (shard/read-rounds.ts). Each is a roundhouse.v1.Frame with only its
+ * Encodes and decodes the frames of read rounds (shard/reads/read-rounds.ts). Each is a roundhouse.v1.Frame with only its
  * `round` field. The input is untrusted.
  *
  *   Frame { 3 round: Round { 1 epoch · 2 number · 3 cells, packed · 4 agreed, in responses only } }

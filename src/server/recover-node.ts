@@ -4,12 +4,12 @@ import { systemClock } from '../lib/clock.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { FileDisk } from '../log/file-disk.ts'
 import { metaGroup } from '../metadata/metadata.ts'
-import { decodeConfiguration, encodeConfiguration, startOf } from '../shard/configuration.ts'
-import { configurationAtEnd, forceConfiguration } from '../shard/forced.ts'
+import { decodeConfiguration, encodeConfiguration, startOf } from '../shard/replica/configuration.ts'
+import { configurationAtEnd, forceConfiguration } from '../shard/replica/forced.ts'
 import { openDataDirectory } from '../storage/data-directory.ts'
 import { Journal } from '../storage/journal/journal.ts'
-import { examineCrash } from '../storage/state/crash-examination.ts'
-import { LmdbStateStore } from '../storage/state/lmdb-state.ts'
+import { LmdbStateStore } from '../storage/state/lmdb/lmdb-state.ts'
+import { examineCrash } from '../storage/state/upkeep/crash-examination.ts'
 
 /**
  * Opens a stopped node's directory to find the groups that have lost their majority, and to force those with a

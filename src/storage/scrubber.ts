@@ -1,6 +1,6 @@
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
-import { type ScrubFinding, type ScrubOptions, scrubState } from './state/state-scrub.ts'
+import { type ScrubFinding, type ScrubOptions, scrubState } from './state/upkeep/state-scrub.ts'
 
 /**
  * Finds latent corruption by slowly and repeatedly reading everything that the node has on disk.

@@ -5,7 +5,7 @@
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
-import type { PunchResult, StateUsage } from './state/state-space.ts'
+import type { PunchResult, StateUsage } from './state/upkeep/state-space.ts'
 
 export interface ReclaimedState {
   measure(): Promise<StateUsage>

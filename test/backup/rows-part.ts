@@ -1,6 +1,6 @@
 import type { Bytes } from '../../src/lib/bytes.ts'
 import { packedBytes, packRow, RowDigest } from '../../src/storage/state/row-codec.ts'
-import { SnapshotWriter } from '../../src/storage/state/snapshot-format.ts'
+import { SnapshotWriter } from '../../src/storage/state/snapshots/snapshot-format.ts'
 
 /** Encodes sorted rows as one rows part of a snapshot. Its totals are not set. */
 export function rowsPartOf(rows: readonly (readonly [string, Bytes])[], rowsPerBlock: number): Buffer {

@@ -10,7 +10,7 @@ import { silentLogger } from '../../src/lib/logger.ts'
 import { framePrefixBytes } from '../../src/net/grpc/frame.ts'
 import type { GrpcPeers } from '../../src/peer/transport.ts'
 import type { startNode } from '../../src/server/start-node.ts'
-import type { Checkpointer } from '../../src/shard/checkpointer.ts'
+import type { Checkpointer } from '../../src/shard/upkeep/checkpointer.ts'
 import { grpcConnection, grpcRequest, respConnection, responseTo, respRequest } from './clients.ts'
 import { diskCounters, simulateDisk } from './disk.ts'
 import { simulateMachine } from './machine.ts'
@@ -43,8 +43,8 @@ export async function startCluster(checkout: string, directory: string): Promise
   const config = await load<{ readSettings: typeof readSettings }>('config.js')
   const server = await load<{ startNode: typeof startNode }>('server/start-node.js')
   const transport = await load<{ GrpcPeers: typeof GrpcPeers }>('peer/transport.js')
-  const shard = await load<{ Checkpointer: typeof Checkpointer }>('shard/checkpointer.js')
-  const statePath = ['storage/state/lmdb-state.js', 'storage/lmdb-state.js'].find(path =>
+  const shard = await load<{ Checkpointer: typeof Checkpointer }>('shard/upkeep/checkpointer.js')
+  const statePath = ['storage/state/lmdb/lmdb-state.js', 'storage/lmdb-state.js'].find(path =>
     existsSync(join(checkout, 'dist', path)),
   )!
   holdDuringLmdbThread(

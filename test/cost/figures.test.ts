@@ -44,10 +44,10 @@ describe('a Callgrind dump', () => {
   it("is attributed to JavaScript functions through V8's list of generated code", () => {
     assert.equal(instructionsIn(dump), 60)
     assert.deepEqual(
-      instructionsByFunction(dump, '1000 20 JS:*turn file:///app/dist/shard/host.js:295:9\n'),
+      instructionsByFunction(dump, '1000 20 JS:*turn file:///app/dist/shard/loop/host.js:295:9\n'),
       {
-        'turn shard/host.js:295': 10,
-        'turn shard/host.js:295 → Builtins_FindOrderedHashMapEntry': 45,
+        'turn shard/loop/host.js:295': 10,
+        'turn shard/loop/host.js:295 → Builtins_FindOrderedHashMapEntry': 45,
         '0x0000000000001000': 5,
         Builtins_FindOrderedHashMapEntry: 45,
       },

@@ -21,7 +21,7 @@ import {
   encodeChange,
   encodeConfiguration,
   initialConfiguration,
-} from '../../src/shard/configuration.ts'
+} from '../../src/shard/replica/configuration.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { decodes, type Family, settles } from './family.ts'
 import { damagedJson, Mutator } from './mutate.ts'

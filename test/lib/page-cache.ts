@@ -1,6 +1,6 @@
 import { closeSync, fdatasyncSync, openSync, readFileSync } from 'node:fs'
-import { libc } from '../../src/log/libc.ts'
-import { CachedPages } from '../../src/log/page-cache.ts'
+import { libc } from '../../src/system/libc.ts'
+import { CachedPages } from '../../src/system/page-cache.ts'
 
 const FADV_DONTNEED = 4
 const MADV_DONTNEED = 4

@@ -6,7 +6,7 @@ export const catchUpMutations: readonly Mutation[] = [
     name: 'nothing-retained-for-absent',
     reason:
       'The journal drops entries that an absent member needs although it has room, so a short outage costs a snapshot.',
-    file: 'src/shard/compactor.ts',
+    file: 'src/shard/upkeep/compactor.ts',
     find: 'checkpointOf(replica) - this.limits.neededEntriesMax',
     replace: 'checkpointOf(replica)',
   },
@@ -21,7 +21,7 @@ export const catchUpMutations: readonly Mutation[] = [
     name: 'pin-ends-with-snapshot',
     reason:
       'The entries after a snapshot are retained only until it is installed, so steady writes cause another one.',
-    file: 'src/shard/catch-up.ts',
+    file: 'src/shard/catch-up/catch-up.ts',
     find: 'if (follower.isCatchingUp && (',
     replace: 'if (follower.snapshotBytesLeft > 0 && (',
   },
@@ -29,14 +29,14 @@ export const catchUpMutations: readonly Mutation[] = [
     name: 'writers-never-slowed',
     reason:
       'Writers that outrun a follower are not slowed, so it never catches up and the journal grows without a limit.',
-    file: 'src/shard/catch-up.ts',
+    file: 'src/shard/catch-up/catch-up.ts',
     find: 'return throttle ?? this.nodeBudget',
     replace: 'return this.nodeBudget',
   },
   {
     name: 'own-records-not-reused',
     reason: 'A snapshot sends the records that the receiver already has.',
-    file: 'src/shard/snapshot-receiver.ts',
+    file: 'src/shard/catch-up/snapshot-receiver.ts',
     find: 'await staged.reuse()',
     replace: '0',
   },

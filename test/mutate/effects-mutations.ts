@@ -2,9 +2,9 @@
 import type { Mutation } from './mutations.ts'
 
 const applier = 'src/commands/effects/applier.ts'
-const batch = 'src/shard/computed-batch.ts'
-const phases = 'src/shard/phases.ts'
-const runs = 'src/shard/leader-runs.ts'
+const batch = 'src/shard/jobs/computed-batch.ts'
+const phases = 'src/shard/replica/phases.ts'
+const runs = 'src/shard/jobs/leader-runs.ts'
 
 export const effectsMutations: readonly Mutation[] = [
   {
@@ -39,7 +39,7 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'batch-forgets-earlier-writes',
     reason: 'A script does not see the writes of the scripts before it in its batch.',
-    file: 'src/shard/batch-runner.ts',
+    file: 'src/shard/jobs/batch-runner.ts',
     find: 'runner.keep()',
     replace: '',
   },
@@ -96,35 +96,35 @@ export const effectsMutations: readonly Mutation[] = [
   {
     name: 'read-sees-partial-effects',
     reason: 'A read is served while a large write is only partly applied.',
-    file: 'src/shard/reads.ts',
+    file: 'src/shard/reads/reads.ts',
     find: "if (this.replica.rules.read !== 'go') return true",
     replace: '',
   },
   {
     name: 'checkpoint-of-partial-effects',
     reason: 'A checkpoint holds a part of a large write, and has lost the chunks that were already moved.',
-    file: 'src/shard/checkpointer.ts',
+    file: 'src/shard/upkeep/checkpointer.ts',
     find: "if (replica.rules.checkpoint !== 'go') return false",
     replace: 'if (replica.halted !== null || replica.isInstalling) return false',
   },
   {
     name: 'passing-entry-advances-clock',
     reason: 'A read sees a key expire because of a VERIFY entry, and a long script then renews it.',
-    file: 'src/shard/writes.ts',
+    file: 'src/shard/writes/writes.ts',
     find: '{ ...envelope, timestampMs: this.options.machine.logClockMs }',
     replace: 'envelope',
   },
   {
     name: 'heartbeat-hides-running-script',
     reason: 'A stale read at a follower sees a key expire, and a long script then renews it.',
-    file: 'src/shard/stale-reads.ts',
+    file: 'src/shard/reads/stale-reads.ts',
     find: ' && !isUnsettled',
     replace: '',
   },
   {
     name: 'leader-settled-during-script',
     reason: 'A stale read at the leader sees a key expire, and a long script then renews it.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: ' && !hasBatch(this.phase)',
     replace: '',
   },

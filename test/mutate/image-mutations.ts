@@ -6,14 +6,14 @@ export const imageMutations: readonly Mutation[] = [
     name: 'entry-without-image',
     reason:
       'A follower acknowledges an image entry without having the image, so a commit proves nothing about it.',
-    file: 'src/shard/images.ts',
+    file: 'src/shard/catch-up/images.ts',
     find: 'entry.index)\n        return false',
     replace: 'entry.index)\n        return true',
   },
   {
     name: 'image-forgotten-at-restart',
     reason: 'A restarted node deletes an image that an entry in its log still needs.',
-    file: 'src/shard/host.ts',
+    file: 'src/shard/loop/host.ts',
     find: 'this.images.recovered(replica)',
     replace: '',
   },
@@ -27,7 +27,7 @@ export const imageMutations: readonly Mutation[] = [
   {
     name: 'deleted-image-awaited',
     reason: 'A leader keeps sending an entry whose image it has deleted, instead of a snapshot.',
-    file: 'src/shard/images.ts',
+    file: 'src/shard/catch-up/images.ts',
     find: 'this.compactor.compactThrough(replica, Number(index))',
     replace: 'void 0',
   },

@@ -173,7 +173,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'vote-not-persisted',
     reason: 'A voter that crashed votes again in the same term: two leaders (Raft §5.2).',
-    file: 'src/shard/ready.ts',
+    file: 'src/shard/loop/ready.ts',
     find: 'message.term === 0 ? null : { term: message.term, vote: message.vote, commit: message.commit }',
     replace: 'message.term === 0 ? null : { term: message.term, vote: 0, commit: message.commit }',
   },
@@ -346,7 +346,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'answer-before-write-ends',
     reason: 'A duplicate append is acknowledged immediately, while its entries are still being written.',
-    file: 'src/shard/ready.ts',
+    file: 'src/shard/loop/ready.ts',
     find: 'const isDurable = !isUpdate && !journal.isPending(replica.id)',
     replace: 'const isDurable = !isUpdate && !journal.isQueued(replica.id)',
   },
@@ -362,14 +362,14 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'configuration-applied-twice',
     reason: 'A committed change takes effect twice: a joint configuration is entered from itself.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: 'const confState = this.raft.applyConfChange(change)',
     replace: 'this.raft.applyConfChange(change); const confState = this.raft.applyConfChange(change)',
   },
   {
     name: 'old-configuration-after-restart',
     reason: 'A restarted replica uses its initial configuration instead of the one in its checkpoint.',
-    file: 'src/shard/configuration.ts',
+    file: 'src/shard/replica/configuration.ts',
     find: 'const configuration = isForced ? noted : saved',
     replace: 'const configuration = noted',
   },
@@ -399,7 +399,7 @@ export const mutations: readonly Mutation[] = [
     name: 'waiting-write-overtakes',
     reason:
       'A write that waits at the leader is applied before the retry of an earlier one that Raft has dropped.',
-    file: 'src/shard/writes.ts',
+    file: 'src/shard/writes/writes.ts',
     find: 'this.rejectQueued(this.replica.notLeader())',
     replace: '',
   },
@@ -429,7 +429,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'install-keeps-configuration',
     reason: 'A replica keeps its old configuration after it installs a snapshot.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: '    this.configuration = decodeConfiguration(meta.configuration)\n    this.appliedIndex',
     replace: '    this.appliedIndex',
   },
@@ -508,7 +508,7 @@ export const mutations: readonly Mutation[] = [
     name: 'batch-forgets-first-hard-state',
     reason:
       'When a batch holds two Readies and the second has no vote change, it erases the vote of the first.',
-    file: 'src/shard/journal-batch.ts',
+    file: 'src/shard/loop/journal-batch.ts',
     find: 'hardState: later.hardState ?? earlier.hardState,',
     replace: 'hardState: later.hardState,',
   },
@@ -517,7 +517,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'journal-dropped-before-checkpoint',
     reason: 'The journal drops applied entries before a checkpoint has them.',
-    file: 'src/shard/compactor.ts',
+    file: 'src/shard/upkeep/compactor.ts',
     find: 'return replica.state.checkpointed?.index ?? 0',
     replace: 'return replica.appliedIndex',
   },
@@ -553,7 +553,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'full-key-index-stays-complete',
     reason: 'A key that did not fit in the index is taken for missing.',
-    file: 'src/storage/state/key-index.ts',
+    file: 'src/storage/state/caches/key-index.ts',
     find: 'this.scannedTo = null\n      const {',
     replace: 'const {',
   },
@@ -568,28 +568,28 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'snapshot-forgets-sessions',
     reason: 'A snapshot lacks the sessions: a retried write is applied again after it.',
-    file: 'src/storage/state/snapshot-format.ts',
+    file: 'src/storage/state/snapshots/snapshot-format.ts',
     find: 'const needed = this.blockLength + packedBytes(key, value)',
     replace: "if (key[0] === 's') return; const needed = this.blockLength + packedBytes(key, value)",
   },
   {
     name: 'snapshot-stepped-before-pulled',
     reason: 'Raft treats a snapshot as installed before its rows have arrived.',
-    file: 'src/shard/snapshot-receiver.ts',
+    file: 'src/shard/catch-up/snapshot-receiver.ts',
     find: 'void this.pull(replica, offer.node, incoming)',
     replace: 'void this.pull(replica, offer.node, incoming); replica.step(message)',
   },
   {
     name: 'install-keeps-clock',
     reason: 'A replica keeps its old log clock and revision after it installs a snapshot.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: '    this.machine.reload()\n',
     replace: '',
   },
   {
     name: 'applied-over-snapshot',
     reason: 'Entries that were queued for apply are applied on top of a newer snapshot.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: 'of this.applyQueue.splice(0))',
     replace: 'of this.applyQueue.splice(0, 0))',
   },
@@ -597,7 +597,7 @@ export const mutations: readonly Mutation[] = [
     name: 'entries-before-reset',
     reason:
       'Entries that arrive while a snapshot is installed are written before the log is reset, and the reset deletes them.',
-    file: 'src/shard/ready.ts',
+    file: 'src/shard/loop/ready.ts',
     find: "const isForStorage = message.kind === 'MsgStorageAppend' || message.kind === 'MsgStorageApply'",
     replace: "const isForStorage = message.kind === 'MsgStorageApply'",
   },
@@ -605,7 +605,7 @@ export const mutations: readonly Mutation[] = [
     name: 'passed-over-is-refused',
     reason:
       'A write whose entry was replaced by a snapshot is reported as rejected, although the snapshot may contain it.',
-    file: 'src/shard/writes.ts',
+    file: 'src/shard/writes/writes.ts',
     find: '      abandon(entry.writes, reason)',
     replace:
       "if (reason.includes('snapshot')) reject(entry.writes, this.replica.notLeader()); else abandon(entry.writes, reason)",
@@ -615,14 +615,14 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'damaged-replica-speaks',
     reason: 'A replica that may have lost acknowledged entries continues to vote and to acknowledge.',
-    file: 'src/shard/recovery.ts',
+    file: 'src/shard/loop/recovery.ts',
     find: 'if (damaged !== null && damaged.to > applied.index + 1)',
     replace: 'if (damaged !== null && damaged.to < 0)',
   },
   {
     name: 'quarantine-forgotten',
     reason: 'A restart lifts the quarantine: the replica responds to heartbeats, votes and confirms reads.',
-    file: 'src/shard/recovery.ts',
+    file: 'src/shard/loop/recovery.ts',
     find: 'if (noted?.quarantined !== undefined) return noted.quarantined',
     replace: '',
   },
@@ -660,21 +660,21 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'round-ignores-terms',
     reason: 'A replica confirms a term that it has left, so a deposed leader serves reads.',
-    file: 'src/shard/read-rounds.ts',
+    file: 'src/shard/reads/read-rounds.ts',
     find: 'raft.term !== queries[at + 2] || raft.lead === 0',
     replace: 'raft.lead === 0',
   },
   {
     name: 'round-numbers-repeat',
     reason: 'A late response to a round of an earlier process confirms reads of this one.',
-    file: 'src/shard/read-rounds.ts',
+    file: 'src/shard/reads/read-rounds.ts',
     find: 'epoch === this.epoch ? this.rounds.get(number) : undefined',
     replace: 'this.rounds.get(number)',
   },
   {
     name: 'round-confirms-later-reads',
     reason: 'A round confirms reads that arrived after it had started.',
-    file: 'src/shard/read-rounds.ts',
+    file: 'src/shard/reads/read-rounds.ts',
     find: 'replica.reads.confirm(batch, index,',
     replace: 'replica.reads.confirm(replica.reads.lastBatch, index,',
   },
@@ -696,42 +696,42 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'follower-counts-own-configuration',
     reason: 'A follower counts a quorum of a configuration that its leader has replaced.',
-    file: 'src/shard/read-rounds.ts',
+    file: 'src/shard/reads/read-rounds.ts',
     find: 'if (confirmation !== null && confirmation.configurationIndex !== configuration.index) return false',
     replace: '',
   },
   {
     name: 'follower-reads-at-own-commit',
     reason: 'A follower serves a read at the commit index that it knows instead of that of the leader.',
-    file: 'src/shard/read-rounds.ts',
+    file: 'src/shard/reads/read-rounds.ts',
     find: 'query.index = confirmation.commit',
     replace: 'query.index = query.replica.raft.raft.log.committed',
   },
   {
     name: 'follower-ignores-leaders-clock',
     reason: 'A follower returns keys that have expired by the clock of the leader.',
-    file: 'src/shard/reads.ts',
+    file: 'src/shard/reads/reads.ts',
     find: 'Math.max(leaderMs, machine.logClockMs)',
     replace: 'machine.logClockMs',
   },
   {
     name: 'read-before-applied',
     reason: 'A confirmed read is served before its index is applied.',
-    file: 'src/shard/reads.ts',
+    file: 'src/shard/reads/reads.ts',
     find: 'this.confirmed[0]!.index <= appliedIndex',
     replace: 'true',
   },
   {
     name: 'stale-read-after-restart',
     reason: 'After a restart, a replica serves stale reads from older rows than before.',
-    file: 'src/shard/stale-reads.ts',
+    file: 'src/shard/reads/stale-reads.ts',
     find: 'return isReplayed && this.freshFrom !== null && appliedIndex >= this.freshFrom',
     replace: 'return true',
   },
   {
     name: 'wrong-entry-acknowledged',
     reason: 'A write is reported as successful when another leader’s entry is applied at its index.',
-    file: 'src/shard/writes.ts',
+    file: 'src/shard/writes/writes.ts',
     find: 'waiting.term !== entry.term || ',
     replace: '',
   },
@@ -754,14 +754,14 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'batch-shares-result',
     reason: 'All writes of one entry get the result of the first.',
-    file: 'src/shard/writes.ts',
+    file: 'src/shard/writes/writes.ts',
     find: 'settledOf(results[i]!)',
     replace: 'settledOf(results[0]!)',
   },
   {
     name: 'batch-overtakes-large-write',
     reason: 'A small write joins the batch in front of a large write that was sent before it.',
-    file: 'src/shard/entry-writer.ts',
+    file: 'src/shard/writes/entry-writer.ts',
     find: 'this.open = null\n      return data.length',
     replace: 'return data.length',
   },
@@ -777,7 +777,7 @@ export const mutations: readonly Mutation[] = [
     name: 'checkpoint-without-cached-sessions',
     reason:
       'A checkpoint lacks the sessions that changed in memory, so a retry is applied again after a restart.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: '    this.machine.flush()\n',
     replace: '',
   },
@@ -807,7 +807,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'expire-by-own-clock',
     reason: 'Each replica decides expiry by its own clock, so the replicas diverge.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: 'results = this.machine.applyEntry(entry.index, entry.data, entry.term)',
     replace:
       '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); results = this.machine.applyEntry(entry.index, entry.data, entry.term) }',
@@ -815,7 +815,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'stamp-by-any-clock',
     reason: 'One clock that is years ahead expires all keys.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: 'return Number.isNaN(clusterMs) ? null : Math.max(this.machine.logClockMs, Math.floor(clusterMs))',
     replace:
       'return Number.isNaN(clusterMs) ? null : Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall()))',
@@ -846,7 +846,7 @@ export const mutations: readonly Mutation[] = [
     name: 'stale-read-of-expired',
     reason:
       'A replica of an idle shard returns long-expired keys to stale reads, because no entry has advanced its clock.',
-    file: 'src/shard/stale-reads.ts',
+    file: 'src/shard/reads/stale-reads.ts',
     find: 'let result = machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs, database })',
     replace: 'let result = machine.read(command, args, { nowMs: 0, wallNowMs: null, database })',
   },
@@ -862,7 +862,7 @@ export const mutations: readonly Mutation[] = [
     name: 'tick-burst-after-stall',
     reason:
       'A stalled process runs all missed ticks at once, so it campaigns against a live leader or steps down.',
-    file: 'src/shard/host.ts',
+    file: 'src/shard/loop/host.ts',
     find: 'if (isTick) this.tickAll()',
     replace:
       'if (isTick) { const me = this as { lastTickMs?: number }; const nowMs = this.options.clock.now(); for (let n = Math.max(1, Math.round((nowMs - (me.lastTickMs ?? nowMs)) / 50)); n > 0; n--) this.tickAll(); me.lastTickMs = nowMs }',
@@ -974,7 +974,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'node-uncommitted-unbounded',
     reason: 'Each group limits its uncommitted bytes, but the node has no overall limit.',
-    file: 'src/shard/host.ts',
+    file: 'src/shard/loop/host.ts',
     find: 'bytesLeft -= replica.raft.uncommittedBytes',
     replace: 'bytesLeft -= 0',
   },
@@ -988,7 +988,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'inbox-unbounded',
     reason: 'Messages to a stalled process accumulate without a limit.',
-    file: 'src/shard/host.ts',
+    file: 'src/shard/loop/host.ts',
     find: 'if (this.inbox.length >= this.limits.inboxMax) {',
     replace: 'if (this.inbox.length < 0) {',
   },
@@ -1046,7 +1046,7 @@ export const mutations: readonly Mutation[] = [
     name: 'memtable-unbounded',
     reason:
       'Checkpoints are due by age and number of entries only: with large values, the memtable grows without a limit.',
-    file: 'src/shard/checkpointer.ts',
+    file: 'src/shard/upkeep/checkpointer.ts',
     find: 'Math.max(state.memtableBytes / memtableBytesMax, entries',
     replace: 'Math.max(0, entries',
   },
@@ -1091,7 +1091,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'unknown-entry-skipped',
     reason: 'A replica skips an entry that its release does not support, and diverges from the others.',
-    file: 'src/shard/replica.ts',
+    file: 'src/shard/replica/replica.ts',
     find: "this.halt(error.message, error.code !== 'UNSUPPORTED_ENTRY')\n      return",
     replace: "if (error.code !== 'UNSUPPORTED_ENTRY') return this.halt(error.message)",
   },
@@ -1176,7 +1176,7 @@ export const mutations: readonly Mutation[] = [
     name: 'late-write-is-refused',
     reason:
       'A write that is still in progress is reported as rejected, and its client sends it again as a new write.',
-    file: 'src/shard/writes.ts',
+    file: 'src/shard/writes/writes.ts',
     find: 'abandon([write], ',
     replace: 'reject([write], this.replica.notLeader()); void (',
   },

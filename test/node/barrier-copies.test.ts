@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BarrierCopies, barrierLimits } from '../../src/node/backup/barrier-copies.ts'
 import type { Snapshot } from '../../src/shard/ports.ts'
-import type { Replica } from '../../src/shard/replica.ts'
+import type { Replica } from '../../src/shard/replica/replica.ts'
 import { ProcessClock, World } from '../sim/world.ts'
 
 const index = 7

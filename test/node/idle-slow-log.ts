@@ -1,6 +1,6 @@
 import { type Clock, systemClock } from '../../src/lib/clock.ts'
 import { SlowLog } from '../../src/node/slow-log/slow-log.ts'
-import { Delays } from '../../src/shard/delays.ts'
+import { Delays } from '../../src/shard/loop/delays.ts'
 
 /** The slow log of a fake node, whose shards never report a wait. */
 export function idleSlowLog(clock: Clock = systemClock): SlowLog {

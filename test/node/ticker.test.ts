@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Intervals } from '../../src/lib/intervals.ts'
 import { Ticker } from '../../src/node/ticker.ts'
-import { Delays } from '../../src/shard/delays.ts'
+import { Delays } from '../../src/shard/loop/delays.ts'
 import { ManualClock } from '../lib/manual-clock.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 

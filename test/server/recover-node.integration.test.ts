@@ -8,11 +8,11 @@ import { systemClock } from '../../src/lib/clock.ts'
 import { systemRandom } from '../../src/lib/prng.ts'
 import { FileDisk } from '../../src/log/file-disk.ts'
 import { openSurvivors } from '../../src/server/recover-node.ts'
-import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
+import { encodeConfiguration, noConfState } from '../../src/shard/replica/configuration.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { Journal } from '../../src/storage/journal/journal.ts'
-import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
-import { ReadMarks } from '../../src/storage/state/read-marks.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
+import { ReadMarks } from '../../src/storage/state/upkeep/read-marks.ts'
 
 const path = mkdtempSync(join(tmpdir(), 'recover-node-'))
 after(() => rmSync(path, { recursive: true }))

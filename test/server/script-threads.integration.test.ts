@@ -20,7 +20,7 @@ import { silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { poolLimits, ThreadPool } from '../../src/server/script-threads/pool.ts'
 import { threadLimits } from '../../src/server/script-threads/thread.ts'
-import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 const timeoutMs = 12_345

@@ -2,7 +2,7 @@
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
 import { databaseMax, databasePrefix, usedDatabases } from '../../src/keyspace/rows/database-rows.ts'
-import type { Replica } from '../../src/shard/replica.ts'
+import type { Replica } from '../../src/shard/replica/replica.ts'
 
 const machineOf = (replica: Replica) => (replica as unknown as { readonly machine: StateMachine }).machine
 

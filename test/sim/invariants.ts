@@ -15,9 +15,9 @@
  */
 import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { Node } from '../../src/node/node.ts'
-import type { Configuration } from '../../src/shard/configuration.ts'
 import type { PeerMessage } from '../../src/shard/ports.ts'
-import type { Replica } from '../../src/shard/replica.ts'
+import type { Configuration } from '../../src/shard/replica/configuration.ts'
+import type { Replica } from '../../src/shard/replica/replica.ts'
 import { Bounds } from './bounds.ts'
 import { JournalRules } from './journal-rules.ts'
 import { doIntersect, type GroupTruth, isQuorum, type ReplicaLedger } from './ledger.ts'

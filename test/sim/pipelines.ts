@@ -9,7 +9,7 @@ import type { Node } from '../../src/node/node.ts'
 import { type Call, type CallResult, plainCall } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
 import { failureOf } from '../../src/node/routing/call-outcome.ts'
-import { entryLimits } from '../../src/shard/entry-writer.ts'
+import { entryLimits } from '../../src/shard/writes/entry-writer.ts'
 import { type Client, textOf } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 

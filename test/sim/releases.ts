@@ -13,7 +13,7 @@ import { supportedLevel } from '../../src/feature-levels.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import type { Node } from '../../src/node/node.ts'
-import type { Replica } from '../../src/shard/replica.ts'
+import type { Replica } from '../../src/shard/replica/replica.ts'
 
 /** A counter like INCR that needs the next feature level. */
 export const nextCommand = 'NEXT.INCR'

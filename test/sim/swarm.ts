@@ -4,7 +4,7 @@
  * testing, Groce et al. 2012). Limits are shrunk so far that a run of seconds hits what production hits in months.
  */
 import type { Prng } from '../../src/lib/prng.ts'
-import type { HostLimits } from '../../src/shard/host-options.ts'
+import type { HostLimits } from '../../src/shard/loop/host-options.ts'
 import type { SimSettings } from './sim-cluster.ts'
 
 /** Faults that start and end at scheduled times. */

@@ -11,7 +11,7 @@ import type { SessionTable } from '../../src/keyspace/sessions.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import { crc32 } from '../../src/lib/crc.ts'
 import type { Journal, JournalRecord, ReplicaState, StateStore } from '../../src/shard/ports.ts'
-import type { Replica } from '../../src/shard/replica.ts'
+import type { Replica } from '../../src/shard/replica/replica.ts'
 import { mix } from './ledger.ts'
 
 export interface JournalWatcher {

@@ -13,8 +13,8 @@ import { systemRandom } from '../../src/lib/prng.ts'
 import { FileDisk } from '../../src/log/file-disk.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { Journal } from '../../src/storage/journal/journal.ts'
-import { examineCrash } from '../../src/storage/state/crash-examination.ts'
-import { LmdbStateStore } from '../../src/storage/state/lmdb-state.ts'
+import { LmdbStateStore } from '../../src/storage/state/lmdb/lmdb-state.ts'
+import { examineCrash } from '../../src/storage/state/upkeep/crash-examination.ts'
 import { extractArchive } from '../lib/archive.ts'
 
 const path = mkdtempSync(join(tmpdir(), 'earlier-release-'))

@@ -2,8 +2,8 @@ import { rm } from 'node:fs/promises'
 import type { Bytes } from '../../lib/bytes.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { systemClock } from '../../lib/clock.ts'
+import { PullPace } from '../../shard/catch-up/pull-pace.ts'
 import type { ReplicaState, SnapshotPart, StateStore } from '../../shard/ports.ts'
-import { PullPace } from '../../shard/pull-pace.ts'
 
 /** A copy of a shard that a node holds for this backup. */
 export interface CopyOfShard {

@@ -6,7 +6,7 @@ import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { dispose } from '../../lib/disposable.ts'
 import type { SnapshotPart } from '../../shard/ports.ts'
-import { isRowsPart } from '../../storage/state/snapshot-format.ts'
+import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import { FrameEncoder, frameBytesMax } from '../format/frames.ts'
 import {
   type FileEntry,

@@ -1,13 +1,13 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { bufferOf } from '../../storage/state/row-codec.ts'
-import { blockBytesMax, blockHeadBytes, headerBytes } from '../../storage/state/snapshot-format.ts'
+import { blockBytesMax, blockHeadBytes, headerBytes } from '../../storage/state/snapshots/snapshot-format.ts'
 
 const header = { kind: 'header', bytes: headerBytes } as const
 const head = { kind: 'head', bytes: blockHeadBytes } as const
 
 /**
- * Splits the rows parts of a snapshot (storage/state/snapshot-format.ts) into blocks of packed rows. It takes chunks of any
+ * Splits the rows parts of a snapshot (storage/state/snapshots/snapshot-format.ts) into blocks of packed rows. It takes chunks of any
  * size, and leaves the checksum of each part to its caller. Its methods throw CORRUPT.
  */
 export class BlockSplitter {

@@ -6,7 +6,7 @@
  */
 import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
-import { isRowsPart } from '../../storage/state/snapshot-format.ts'
+import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
 import { BlockSplitter } from './block-splitter.ts'
 import { readFrame } from './frames.ts'
 import type { PartEntry, ShardEntry } from './manifest.ts'

@@ -123,7 +123,7 @@ export class BackupReader {
 
 async function openPuller(): Promise<Puller> {
   // LMDB is loaded on demand, because most restores do not need it.
-  const { LmdbStateStore } = await import('../../storage/state/lmdb-state.ts')
+  const { LmdbStateStore } = await import('../../storage/state/lmdb/lmdb-state.ts')
   const directory = await mkdtemp(join(tmpdir(), 'roundhouse-unpack-'))
   return new Puller(new LmdbStateStore({ directory, isTemporary: true }), directory)
 }

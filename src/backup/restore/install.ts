@@ -51,7 +51,7 @@ export interface InstalledShard {
 const attemptsMax = 5
 const generationEnd = 13
 
-/** Restores the shards of a physical backup into a cluster with as many shards, each as one image (shard/images.ts). */
+/** Restores the shards of a physical backup into a cluster with as many shards, each as one image (shard/catch-up/images.ts). */
 export class Installer {
   private readonly target: InstallTarget
   private readonly options: InstallOptions

@@ -1,5 +1,5 @@
 /**
- * Restores the keys of a physical backup into a cluster with another shard count, as one image (shard/images.ts) per new shard.
+ * Restores the keys of a physical backup into a cluster with another shard count, as one image (shard/catch-up/images.ts) per new shard.
  * Shard counts are powers of two and shards are ranges of slots, so an old shard is split, or several are merged. Either keeps
  * the rows sorted.
  *

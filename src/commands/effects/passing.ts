@@ -1,4 +1,4 @@
-/** The entries that may come between a job's run and its effects without outdating them (shard/phases.ts). */
+/** The entries that may come between a job's run and its effects without outdating them (shard/replica/phases.ts). */
 import type { Envelope } from '../machine/envelope.ts'
 import { verify } from '../server/verify.ts'
 import { resolve } from '../transactions/commands.ts'

@@ -1,6 +1,6 @@
 /**
  * The entry that adds an image (keyspace/rows/image.ts) to a shard that has no keys and no partitions. In any other shard
- * it has no effect. It only describes the files; shard/images.ts makes sure that every replica has them.
+ * it has no effect. It only describes the files; shard/catch-up/images.ts makes sure that every replica has them.
  *
  * ```
  *  header   envelope.ts

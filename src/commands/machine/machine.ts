@@ -106,7 +106,7 @@ export class StateMachine {
   private usedDatabase = 0
   /** Cache for `nextExpiry`. Undefined after a write to one of `expiryCodes`. */
   private knownExpiry: number | null | undefined
-  /** An upper bound on the sweeping that the writes applied so far can cause, in rows (shard/sweep-debt.ts). */
+  /** An upper bound on the sweeping that the writes applied so far can cause, in rows (shard/upkeep/sweep-debt.ts). */
   rowsWritten = 0
   private readonly beforeCommit = (row: string, value: Bytes | null) => this.noteWrite(row, value)
 

@@ -1,6 +1,6 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { Snapshot } from '../../shard/ports.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 
 interface Marked {
   readonly replica: Replica

@@ -4,7 +4,7 @@ import { type Image, isImageId } from '../../keyspace/rows/image.ts'
 import { sleep } from '../../lib/clock.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { ImageUpload } from '../../shard/ports.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
 import type { ImageChunk, ImageService, InstallOutcome, InstallRequest } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
@@ -34,7 +34,7 @@ const pollMs = 20
 const callMsMax = 3_000
 
 /**
- * Installs images (shard/images.ts) for `restore`. A client uploads an image to any node, and then asks that node to install
+ * Installs images (shard/catch-up/images.ts) for `restore`. A client uploads an image to any node, and then asks that node to install
  * it until there is an outcome. The shard's leader has all members download the image before it proposes the entry, so
  * that a full disk is reported while nothing is in the log. That is only a courtesy: safety does not depend on it.
  *

@@ -6,10 +6,10 @@ import { sleep } from '../../lib/clock.ts'
 import type { RestoreRequest } from '../../metadata/backups.ts'
 import type { BackupRecord, RestoreRecord } from '../../metadata/metadata.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
-import { noSpaceRetryMs } from '../../shard/host-options.ts'
+import { noSpaceRetryMs } from '../../shard/loop/host-options.ts'
 import type { Snapshot } from '../../shard/ports.ts'
-import type { Settled } from '../../shard/proposal.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { Settled } from '../../shard/writes/proposal.ts'
 import {
   type BarrierStep,
   callPeer,

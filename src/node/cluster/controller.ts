@@ -19,9 +19,9 @@ import {
   metaGroup,
   type ShardRecord,
 } from '../../metadata/metadata.ts'
-import { encodeChange } from '../../shard/configuration.ts'
-import type { Settled } from '../../shard/proposal.ts'
-import type { Replica } from '../../shard/replica.ts'
+import { encodeChange } from '../../shard/replica/configuration.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { Settled } from '../../shard/writes/proposal.ts'
 import { causeOfMove } from '../event-log/move-cause.ts'
 import type { NewEvent } from '../event-log/ports.ts'
 import { callPeer } from '../peer-methods.ts'

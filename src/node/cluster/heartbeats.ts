@@ -8,7 +8,7 @@ import {
   type OverdueLocks,
 } from '../../gossip/member.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
-import type { Host } from '../../shard/host.ts'
+import type { Host } from '../../shard/loop/host.ts'
 import type { NodeOptions } from '../node-options.ts'
 import type { Heartbeat } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'

@@ -5,9 +5,9 @@
  */
 import type { MoveProgress } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { initialIndex } from '../../shard/configuration.ts'
-import type { Host } from '../../shard/host.ts'
+import type { Host } from '../../shard/loop/host.ts'
 import type { Journal } from '../../shard/ports.ts'
+import { initialIndex } from '../../shard/replica/configuration.ts'
 import type { Move } from './rebalancer.ts'
 
 /** The rate is the average over this period. */

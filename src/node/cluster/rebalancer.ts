@@ -9,7 +9,7 @@ import {
 } from '../../ring/placement.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import { votersAcrossZones } from '../../ring/zones.ts'
-import type { Member } from '../../shard/configuration.ts'
+import type { Member } from '../../shard/replica/configuration.ts'
 import { SpaceLeft, sizedTarget, type Target } from './sized-target.ts'
 
 /**

@@ -11,8 +11,8 @@ import {
   type NodeRecord,
   storeExpected,
 } from '../../metadata/metadata.ts'
-import { type Configuration, nodesOf } from '../../shard/configuration.ts'
-import type { Host } from '../../shard/host.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'

@@ -1,12 +1,12 @@
 /**
- * Decides whether a node can stop without a shard losing its majority of in-sync voters (shard/follower-lag.ts).
+ * Decides whether a node can stop without a shard losing its majority of in-sync voters (shard/catch-up/follower-lag.ts).
  *
  * Gossip is seconds old, and the previous node of a rolling restart has typically returned within those seconds. The check
  * therefore queries all live nodes. It reserves nothing: two nodes that are checked at the same time can both pass.
  */
 import { hasCode, RoundhouseError } from '../../errors.ts'
-import { nodesOf } from '../../shard/configuration.ts'
-import type { Replica } from '../../shard/replica.ts'
+import { nodesOf } from '../../shard/replica/configuration.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type ShardSync, type SyncReport } from '../peer-methods.ts'
 import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'

@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RowsDigest } from '../../shard/ports.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
 import type { ReplicaDigest, VerifyResult } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'

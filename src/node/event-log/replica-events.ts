@@ -1,6 +1,6 @@
 import { bytesText } from '../../lib/units.ts'
 import { durationText, shardName } from '../../metadata/event-log/changes.ts'
-import type { ReplicaNotice } from '../../shard/notices.ts'
+import type { ReplicaNotice } from '../../shard/loop/notices.ts'
 import type { NewEvent } from './ports.ts'
 
 /** Describes what happened to a replica of `node`. */

@@ -1,4 +1,4 @@
-import { busyMs } from '../../shard/replica.ts'
+import { busyMs } from '../../shard/replica/replica.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { ShardContext } from './context.ts'
 

@@ -4,7 +4,7 @@ import type { Logger } from '../../lib/logger.ts'
 import type { Random } from '../../lib/prng.ts'
 import type { ClusterMetadata } from '../../metadata/metadata.ts'
 import type { Hash64 } from '../../ring/ring.ts'
-import type { Host } from '../../shard/host.ts'
+import type { Host } from '../../shard/loop/host.ts'
 import type { Peers } from '../ports.ts'
 
 /** The dependencies for running a call on a shard, locally or on another node. */

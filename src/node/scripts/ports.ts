@@ -1,6 +1,6 @@
 import type { Grant, Grants, ScriptNeed } from '../../commands/scripts/grants.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { LongRunner } from '../../shard/long-runner.ts'
+import type { LongRunner } from '../../shard/jobs/long-runner.ts'
 
 /** The access rules of a script's caller, in the call's database. */
 export interface ScriptAccess {

@@ -1,5 +1,5 @@
 import type { SlowPart } from '../../api/slow-calls.ts'
-import type { Cause } from '../../shard/delays.ts'
+import type { Cause } from '../../shard/loop/delays.ts'
 
 /** The part that each cause counts toward, and what it means on a node. */
 export const causeFacts: Readonly<Record<Cause, readonly [SlowPart, (node: string) => string]>> = {

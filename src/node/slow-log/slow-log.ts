@@ -7,7 +7,7 @@ import { type Outcome, withReport } from '../../commands/machine/packed-calls.ts
 import { hasCode } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { type Delays, floorMsMax } from '../../shard/delays.ts'
+import { type Delays, floorMsMax } from '../../shard/loop/delays.ts'
 import type { Call } from '../ports.ts'
 import { causeFacts } from './causes.ts'
 import type { SlowCall, Subject } from './ports.ts'

@@ -2,7 +2,7 @@
  * Assigns each instant of a call to exactly one cause, so that the parts add up to its duration. Spans overlap: a call waits for
  * several shards at once, and a leader reports what happened during a round trip. `rankOf` decides between them.
  */
-import { type Cause, causes, type Span, spanOf } from '../../shard/delays.ts'
+import { type Cause, causes, type Span, spanOf } from '../../shard/loop/delays.ts'
 
 export interface Timeline {
   readonly fromMs: number

@@ -1,11 +1,11 @@
-import type { Span, SpanSink } from '../../shard/delays.ts'
+import type { Span, SpanSink } from '../../shard/loop/delays.ts'
 
 export type ProtocolName = 'grpc' | 'http' | 'redis' | 'kafka' | 'loggerhead'
 
 /** The most spans of one call. Beyond it, the shortest is dropped. */
 export const spansMax = 64
 
-/** What one call has waited for (shard/delays.ts). It travels with the call, and stays empty if the call is fast. */
+/** What one call has waited for (shard/loop/delays.ts). It travels with the call, and stays empty if the call is fast. */
 export class Trace implements SpanSink {
   /** If null, the router does not log the call, because the creator of the trace has a larger unit of work. */
   readonly protocol: ProtocolName | null

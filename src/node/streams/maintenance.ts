@@ -16,7 +16,7 @@ export interface MaintenanceOptions extends Pick<NodeContext, 'timeMs' | 'log' |
   /** Shards that this node leads. */
   readonly led: () => readonly number[]
   readonly shardOf: (key: Uint8Array) => number
-  /** Runs the call within the node's budget for background work (shard/background.ts). */
+  /** Runs the call within the node's budget for background work (shard/upkeep/background.ts). */
   readonly execute: (call: Call) => Promise<CallResult>
 }
 

@@ -8,9 +8,9 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
-import type { Host } from '../../shard/host.ts'
-import type { Settled } from '../../shard/proposal.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Host } from '../../shard/loop/host.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
+import type { Settled } from '../../shard/writes/proposal.ts'
 import type { PartitionWatch, WatchedPartition } from '../ports.ts'
 import { emptyRead, type PartitionRange, rangeAt, type StreamTails, type TailListener } from './tails.ts'
 
@@ -133,7 +133,7 @@ export class ShardedWatch implements PartitionWatch {
         }
         if (replica === null) settle(null)
         else {
-          // The reads of one turn share one round of messages (shard/read-rounds.ts).
+          // The reads of one turn share one round of messages (shard/reads/read-rounds.ts).
           replica.enqueueRead({
             command: emptyRead,
             args: [],

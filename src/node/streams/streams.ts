@@ -19,7 +19,7 @@ import { argsOf, partitionKey } from '../../metadata/partition-slots.ts'
 import { newProducerId } from '../../metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../metadata/topic-configs.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 import type { WaitRequest } from '../peer-methods.ts'
 import {
   type Batch,

@@ -1,5 +1,5 @@
 import type { Clock } from '../../lib/clock.ts'
-import { type SpanSink, spanOf } from '../../shard/delays.ts'
+import { type SpanSink, spanOf } from '../../shard/loop/delays.ts'
 
 /** Lets a backup's barrier pause the transactions that this node coordinates (backup/shard-copies.ts). */
 export class Admission {

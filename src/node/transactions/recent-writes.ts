@@ -1,5 +1,5 @@
 import type { Piece } from '../../commands/transactions/piece.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 
 interface RecentWrite {
   readonly id: string

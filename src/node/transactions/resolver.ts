@@ -5,7 +5,7 @@ import { transactionLimits } from '../../keyspace/transactions/limits.ts'
 import { deadlineOf, outcomesIn } from '../../keyspace/transactions/rows.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 import { renewalMs } from './leases.ts'
 import type { Steps } from './steps.ts'
 

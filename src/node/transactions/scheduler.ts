@@ -1,7 +1,7 @@
 /**
  * Runs the transactions that the queue releases (queue.ts), alone or as a batch, each within its own deadline.
  *
- * A transaction that needs a stalled shard (shard/stalls.ts) is *parked*: it holds no locks and leaves the queue, so that it
+ * A transaction that needs a stalled shard (shard/jobs/stalls.ts) is *parked*: it holds no locks and leaves the queue, so that it
  * delays no other. It runs again when the shard accepts writes.
  */
 import type { Reply } from '../../commands/command.ts'
@@ -9,8 +9,8 @@ import { atomicReply, repliesOf } from '../../commands/server/atomic.ts'
 import { nil } from '../../commands/shared/replies.ts'
 import { Split } from '../../commands/transactions/split.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
-import { spanOf } from '../../shard/delays.ts'
-import { stalledError } from '../../shard/stalls.ts'
+import { stalledError } from '../../shard/jobs/stalls.ts'
+import { spanOf } from '../../shard/loop/delays.ts'
 import type { Call } from '../ports.ts'
 import { applied, type CallOutcome, type Failure, failureOf, notSent } from '../routing/call-outcome.ts'
 import type { ShardContext } from '../routing/context.ts'

@@ -1,5 +1,5 @@
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
-import type { Replica } from '../../shard/replica.ts'
+import type { Replica } from '../../shard/replica/replica.ts'
 
 /** A kind of change: the ring in which a replica records it, and the peer method that reads it. */
 export interface WatchedChanges {

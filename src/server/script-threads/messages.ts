@@ -4,8 +4,8 @@ import type { FactsOf } from '../../errors.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { ViewSource } from '../../storage/state/read-view.ts'
-import type { Environment } from '../../storage/state/state-worker-port.ts'
+import type { ViewSource } from '../../storage/state/lmdb/read-view.ts'
+import type { Environment } from '../../storage/state/lmdb/state-worker-port.ts'
 
 export interface ThreadData {
   readonly environment: Environment

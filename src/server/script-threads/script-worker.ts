@@ -5,7 +5,7 @@ import { parentPort, workerData } from 'node:worker_threads'
 import { runLongJob } from '../../commands/effects/long-job.ts'
 import { commands } from '../../commands/table.ts'
 import { isError } from '../../errors.ts'
-import { ViewReader } from '../../storage/state/read-view.ts'
+import { ViewReader } from '../../storage/state/lmdb/read-view.ts'
 import {
   type RunOutcome,
   type ThreadData,

@@ -7,7 +7,7 @@ import { isNoSpace } from '../no-space.ts'
 import { imageDirectory, imagesDirectory } from './image-blocks.ts'
 import { CheckedUpload, type CheckRecords } from './image-upload.ts'
 
-/** The files of images: images/<id>/<part>. Nothing on disk says whether an image is complete; shard/images.ts knows. */
+/** The files of images: images/<id>/<part>. Nothing on disk says whether an image is complete; shard/catch-up/images.ts knows. */
 export class ImageFiles implements ImageStore {
   private readonly disk: Disk
   private readonly checkRecords: CheckRecords

@@ -1,6 +1,6 @@
 /** Reads ranges of checkpointed rows in chunks, so that no cursor is open while the caller runs. */
 import type { Bytes } from '../../lib/bytes.ts'
-import { checkedValue, type Rows } from './lmdb-env.ts'
+import { checkedValue, type Rows } from './lmdb/lmdb-env.ts'
 import { keyBytesMax } from './row-codec.ts'
 
 /** The size of a range's first chunk. Most ranges are short, so chunks start small and grow to the limits below. */

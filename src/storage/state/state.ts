@@ -28,12 +28,19 @@ import {
   removeOlderLogs,
   removeOrphanedLogs,
 } from '../records/record-logs.ts'
-import type { CheckpointRecord } from './checkpoint-record.ts'
-import { headersEndOf, type IndexBudget, isHeaderRow, KeyIndex, keyIndexLimits, shapes } from './key-index.ts'
-import { LastRows } from './last-rows.ts'
-import { LongRows } from './long-rows.ts'
+import {
+  headersEndOf,
+  type IndexBudget,
+  isHeaderRow,
+  KeyIndex,
+  keyIndexLimits,
+  shapes,
+} from './caches/key-index.ts'
+import { LastRows } from './caches/last-rows.ts'
+import { LongRows } from './caches/long-rows.ts'
+import type { CheckpointRecord } from './lmdb/checkpoint-record.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
-import { type BaseCache, ProbedRows, probeEnded } from './probed-rows.ts'
+import { type BaseCache, ProbedRows, probeEnded } from './pages/probed-rows.ts'
 import { keyBytesMax } from './row-codec.ts'
 
 /**

@@ -18,7 +18,7 @@ import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cl
 import { AdminClient, WriteImageRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import type { ImageChunk } from '../../../src/node/ports.ts'
-import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { CertificateDirectory } from '../../tls/certificates.ts'

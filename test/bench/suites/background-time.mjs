@@ -1,6 +1,6 @@
 /**
  * Preloaded into the nodes of the expiry suite. It publishes the CPU time that the main thread has spent in background steps
- * (src/shard/background.ts), in a file that the suite can read without calling the node.
+ * (src/shard/upkeep/background.ts), in a file that the suite can read without calling the node.
  */
 import { openSync, readSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { isMainThread } from 'node:worker_threads'
 
 if (isMainThread && process.argv.includes('serve')) {
   const { BackgroundBudget } = await import(
-    new URL('shard/background.js', pathToFileURL(process.argv[1])).href
+    new URL('shard/upkeep/background.js', pathToFileURL(process.argv[1])).href
   )
   const schedule = openSync(`/proc/self/task/${process.pid}/schedstat`, 'r')
   const output = openSync(join(process.env.BACKGROUND_DIRECTORY, String(process.pid)), 'w')

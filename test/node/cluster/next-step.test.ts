@@ -13,7 +13,7 @@ import {
   type Member,
   nextConfiguration,
   noConfState,
-} from '../../../src/shard/configuration.ts'
+} from '../../../src/shard/replica/configuration.ts'
 
 /** Replica i lives on node i. */
 const on = (...replicas: number[]): Member[] => replicas.map(replica => ({ replica, node: `n${replica}` }))

@@ -13,7 +13,7 @@ import { slotsInAllShards } from '../../../src/metadata/partition-slots.ts'
 import type { PlaceStreamRequest } from '../../../src/metadata/streams.ts'
 import { Fences } from '../../../src/node/geo/fences.ts'
 import type { Call } from '../../../src/node/ports.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
 import { MetaShard, settings } from '../meta-shard.ts'
 
 const { shardCount } = settings

@@ -14,11 +14,11 @@ import { type Call, type CallResult, type Peers, plainCall } from '../../../src/
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { Router } from '../../../src/node/routing/router.ts'
 import { batchCommand, batchLimits } from '../../../src/node/routing/write-batch.ts'
-import { Delays } from '../../../src/shard/delays.ts'
-import type { Host } from '../../../src/shard/host.ts'
-import type { Prefetcher } from '../../../src/shard/prefetcher.ts'
-import { type Read, type Settled, type Write, withdraw } from '../../../src/shard/proposal.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import { Delays } from '../../../src/shard/loop/delays.ts'
+import type { Host } from '../../../src/shard/loop/host.ts'
+import type { Prefetcher } from '../../../src/shard/loop/prefetcher.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
+import { type Read, type Settled, type Write, withdraw } from '../../../src/shard/writes/proposal.ts'
 import { idleSlowLog } from '../idle-slow-log.ts'
 
 const shardCount = 4

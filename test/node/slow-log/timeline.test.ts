@@ -13,8 +13,8 @@ import type { Clock } from '../../../src/lib/clock.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { durationUsOf, segmentsOf, spansOfReport } from '../../../src/node/slow-log/timeline.ts'
 import { spansMax, Trace } from '../../../src/node/slow-log/trace.ts'
-import { causes, Delays, type Span, spanOf } from '../../../src/shard/delays.ts'
-import { EntryTimes } from '../../../src/shard/entry-times.ts'
+import { causes, Delays, type Span, spanOf } from '../../../src/shard/loop/delays.ts'
+import { EntryTimes } from '../../../src/shard/writes/entry-times.ts'
 
 const textOf = (own: readonly Span[], shared: readonly Span[] = []) =>
   segmentsOf({ fromMs: 0, toMs: 100, own, shared })

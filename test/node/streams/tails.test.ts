@@ -6,7 +6,7 @@ import type { Keyspace } from '../../../src/keyspace/keyspace.ts'
 import { partitionRow } from '../../../src/keyspace/streams/partitions.ts'
 import { parsePeerRequest, type WaitRequest } from '../../../src/node/peer-methods.ts'
 import { StreamTails, tailLimits } from '../../../src/node/streams/tails.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
 import { ManualClock, settle } from '../../lib/manual-clock.ts'
 
 /** A node whose replica end offsets and peer responses the test controls. */

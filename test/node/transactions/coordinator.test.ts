@@ -17,7 +17,7 @@ import type { Part } from '../../../src/node/routing/located-call.ts'
 import type { ShardCalls } from '../../../src/node/routing/shard-calls.ts'
 import type { TransactionOptions } from '../../../src/node/transactions/steps.ts'
 import { Transactions } from '../../../src/node/transactions/transactions.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
 import { Shard, sessionId } from '../../commands/shard.ts'
 
 /** One key in each of two shards. */

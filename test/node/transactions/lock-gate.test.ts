@@ -11,7 +11,7 @@ import { type Call, plainCall } from '../../../src/node/ports.ts'
 import { applied, type CallOutcome } from '../../../src/node/routing/call-outcome.ts'
 import { locate } from '../../../src/node/routing/located-call.ts'
 import { LockGate } from '../../../src/node/transactions/lock-gate.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
 
 const timeoutMs = 1_000
 

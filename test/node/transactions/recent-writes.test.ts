@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { emptyPiece } from '../../../src/commands/transactions/piece.ts'
 import { RecentWrites } from '../../../src/node/transactions/recent-writes.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
 
 it('recent writes stay within their bytes, and regain the space of those that they drop', () => {
   const recent = new RecentWrites(100_000)

@@ -10,7 +10,7 @@ import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import { parsePeerRequest } from '../../../src/node/peer-methods.ts'
 import type { OpenWatch, WatchOptions } from '../../../src/node/watch/ports.ts'
 import { Watches, watchLimits } from '../../../src/node/watch/watches.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
 import { ManualClock, settle } from '../../lib/manual-clock.ts'
 
 const rows = new MemoryRows()

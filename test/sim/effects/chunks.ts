@@ -3,7 +3,7 @@ import type { Reply } from '../../../src/commands/command.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { systemRows } from '../../../src/keyspace/rows/rows.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import type { Replica } from '../../../src/shard/replica.ts'
+import type { Replica } from '../../../src/shard/replica/replica.ts'
 import { type Sent, send } from '../scripted-calls.ts'
 import { evalOf, type Scene, withLongRuns } from './scene.ts'
 

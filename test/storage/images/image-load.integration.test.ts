@@ -11,7 +11,7 @@ import { encodeRecord } from '../../../src/keyspace/streams/record.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import { pack } from '../../../src/lib/packed.ts'
-import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { RowDigest, rowChecksum } from '../../../src/storage/state/row-codec.ts'
 import { packedRows } from '../../backup/rows-part.ts'
 

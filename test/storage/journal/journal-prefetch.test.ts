@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Prng } from '../../../src/lib/prng.ts'
-import type { Extent } from '../../../src/log/page-cache.ts'
 import { Journal } from '../../../src/storage/journal/journal.ts'
+import type { Extent } from '../../../src/system/page-cache.ts'
 import { SimDisk } from '../../lib/sim-disk.ts'
 import { ProcessClock, World } from '../../sim/world.ts'
 

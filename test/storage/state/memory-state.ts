@@ -23,9 +23,9 @@ import {
   recordPartName,
 } from '../../../src/storage/records/record-logs.ts'
 import { filesOfLog, reuseRecords, type SourceFiles } from '../../../src/storage/records/record-reuse.ts'
-import type { CheckpointRecord } from '../../../src/storage/state/checkpoint-record.ts'
+import type { CheckpointRecord } from '../../../src/storage/state/lmdb/checkpoint-record.ts'
 import { compareKeys, type Memtable } from '../../../src/storage/state/memtable.ts'
-import type { BaseCache } from '../../../src/storage/state/probed-rows.ts'
+import type { BaseCache } from '../../../src/storage/state/pages/probed-rows.ts'
 import { RowDigest, rowChecksum, unpackRows } from '../../../src/storage/state/row-codec.ts'
 import {
   isRowsPart,
@@ -33,8 +33,8 @@ import {
   readPartBlocks,
   readPartTotals,
   SnapshotWriter,
-} from '../../../src/storage/state/snapshot-format.ts'
-import { StagingProgress } from '../../../src/storage/state/staging.ts'
+} from '../../../src/storage/state/snapshots/snapshot-format.ts'
+import { StagingProgress } from '../../../src/storage/state/snapshots/staging.ts'
 import {
   type BaseLoad,
   type BaseStaged,

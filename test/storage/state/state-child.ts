@@ -1,7 +1,7 @@
 import { writeFileSync, writeSync } from 'node:fs'
 import { isError } from '../../../src/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
-import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 
 /**
  * A child process of state-process.integration.test.ts, which kills it, makes it fail or gives it a corrupt file.

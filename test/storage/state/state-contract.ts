@@ -6,7 +6,7 @@ import { encodeHeader, isPlainString, prefixes } from '../../../src/keyspace/row
 import { BrokenInvariant } from '../../../src/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../../src/shard/ports.ts'
-import { longRowLimits } from '../../../src/storage/state/long-rows.ts'
+import { longRowLimits } from '../../../src/storage/state/caches/long-rows.ts'
 
 /** A state store on a medium that outlives it. */
 export interface StateHarness {

@@ -12,10 +12,10 @@ import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { pack } from '../../../src/lib/packed.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import type { ReplicaState } from '../../../src/shard/ports.ts'
-import { examineCrash } from '../../../src/storage/state/crash-examination.ts'
-import { LmdbStateStore } from '../../../src/storage/state/lmdb-state.ts'
-import { ReadMarks, readMarks } from '../../../src/storage/state/read-marks.ts'
-import { scrubState } from '../../../src/storage/state/state-scrub.ts'
+import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
+import { examineCrash } from '../../../src/storage/state/upkeep/crash-examination.ts'
+import { ReadMarks, readMarks } from '../../../src/storage/state/upkeep/read-marks.ts'
+import { scrubState } from '../../../src/storage/state/upkeep/state-scrub.ts'
 import { programArguments } from '../../lib/program.ts'
 import { fixedValue, rowAt, rowCount, rowKey } from './state-child.ts'
 
@@ -130,7 +130,7 @@ describe('LMDB state in a process that dies', () => {
         found.map(({ failure }) => failure),
         [null, null],
       )
-      const { databaseNames, openEnvironment } = await import('../../../src/storage/state/lmdb-env.ts')
+      const { databaseNames, openEnvironment } = await import('../../../src/storage/state/lmdb/lmdb-env.ts')
       const environment = openEnvironment(join(directory, 'state'), 64)
       assert.equal(databaseNames(environment).length, 3)
       await environment.close()

@@ -14,8 +14,8 @@
  *   status                  prints the leader, the voters, new snapshot receivers, and whether all rows are equal
  */
 import assert from 'node:assert/strict'
-import type { Settled } from '../../../../src/shard/proposal.ts'
-import type { Replica } from '../../../../src/shard/replica.ts'
+import type { Replica } from '../../../../src/shard/replica/replica.ts'
+import type { Settled } from '../../../../src/shard/writes/proposal.ts'
 import { SimCluster, type SimMachine } from '../../../sim/sim-cluster.ts'
 import { argOf, type Directive } from '../datadriven.ts'
 import { describeSettled, parseCall, peek, request, Sessions } from './operations.ts'

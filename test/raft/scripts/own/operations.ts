@@ -3,8 +3,8 @@ import { commands } from '../../../../src/commands/table.ts'
 import { RoundhouseError } from '../../../../src/errors.ts'
 import type { SessionUse } from '../../../../src/keyspace/sessions.ts'
 import { fromUtf8, toUtf8 } from '../../../../src/lib/bytes.ts'
-import type { Settled } from '../../../../src/shard/proposal.ts'
-import type { Replica } from '../../../../src/shard/replica.ts'
+import type { Replica } from '../../../../src/shard/replica/replica.ts'
+import type { Settled } from '../../../../src/shard/writes/proposal.ts'
 
 /**
  * `a 7 SET k v session=s/1/1` is a caller, its target, its command, and its session/sequence/acknowledged-below. A

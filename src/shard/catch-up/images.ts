@@ -1,0 +1,347 @@
+import { isImageEntry } from '../../commands/machine/envelope.ts'
+import { decodeImageEntry } from '../../commands/machine/image-entry.ts'
+import { hasCode, isError, RoundhouseError } from '../../errors.ts'
+import {
+  type Image,
+  type ImageLoad,
+  type ImagePart,
+  imageParts,
+  isPartName,
+} from '../../keyspace/rows/image.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
+import { crc32 } from '../../lib/crc.ts'
+import { dispose } from '../../lib/disposable.ts'
+import type { Entry, Message } from '../../raft/types.ts'
+import { type HostOptions, type Loop, noSpaceRetryMs } from '../loop/host-options.ts'
+import type { Replicas } from '../loop/replicas.ts'
+import type { ImageStore } from '../ports.ts'
+import type { Replica } from '../replica/replica.ts'
+import type { Compactor } from '../upkeep/compactor.ts'
+
+/** `storing` is an upload or a download. A `failed` image has no files, and may be fetched again after a pause. */
+type State = 'storing' | 'complete' | 'failed' | 'leftover'
+
+interface Held {
+  state: State
+  error: Error | null
+  /** By replica: the highest index at which its log may have an entry for the image. */
+  readonly pins: Map<number, number>
+  /** The disk space that loading it takes, once `requireSpaceToLoad` has been called. */
+  loadBytes: number
+  /** On the monotonic clock. */
+  usedAtMs: number
+}
+
+/** Marks a request for an image among those for snapshots. */
+const transferPrefix = 'image.'
+const chunkBytes = 1024 * 1024
+/** An image that no entry refers to is deleted after this long without use. */
+const idleMsMax = 60_000
+/** Rows take this much more space in the state than in an image. Record files are only linked. */
+const loadFactor = 1.25
+const retryMs = 1_000
+const fetchAttemptsMax = 3
+const scanBytes = 4 * 1024 * 1024
+
+/**
+ * The images of this node (keyspace/rows/image.ts). An image is the payload of a log entry, stored outside the journal.
+ *
+ * Invariant: while a replica's log has an image entry that its checkpoint does not cover, the node has the image durably.
+ * A leader proposes the entry only then, and a follower drops every append with it until then. So Raft's guarantees for the
+ * entry hold for the image too: once it is committed, a majority has it, and so does every later leader.
+ *
+ * A follower downloads a missing image from the sender of the append. If the sender has deleted it, its checkpoint covers
+ * the entry. It then compacts its log, and the follower receives a snapshot instead.
+ */
+export class Images {
+  private readonly options: HostOptions
+  private readonly loop: Loop
+  private readonly replicas: Replicas
+  private readonly compactor: Compactor
+  private readonly held = new Map<string, Held>()
+  /** The replicas whose load waits for disk space. */
+  private readonly shortOfSpace = new Map<Replica, Error>()
+
+  constructor(options: HostOptions, loop: Loop, replicas: Replicas, compactor: Compactor) {
+    this.options = options
+    this.loop = loop
+    this.replicas = replicas
+    this.compactor = compactor
+    for (const id of options.state.images?.list() ?? []) this.add(id, 'leftover')
+  }
+
+  get store(): ImageStore {
+    const { images } = this.options.state
+    if (images === null) throw new RoundhouseError('NOT_READY', { why: 'it has no disk for images' })
+    return images
+  }
+
+  private add(id: string, state: State): Held {
+    const held: Held = {
+      state,
+      error: null,
+      pins: new Map(),
+      loadBytes: 0,
+      usedAtMs: this.options.clock.now(),
+    }
+    this.held.set(id, held)
+    return held
+  }
+
+  /** Finds the images that the log of a replica from an earlier process needs. By the invariant, they are complete. */
+  recovered(replica: Replica): void {
+    if (this.held.size === 0) return
+    const { log } = replica.raft.raft
+    for (let next = replica.appliedIndex + 1; next <= log.lastIndex(); ) {
+      const entries = log.entriesFrom(next, scanBytes)
+      // The log is corrupt, and the replica has halted.
+      if (entries === null) return
+      for (const entry of entries) {
+        const held = this.held.get(imageOf(entry)?.id ?? '')
+        if (held?.state === 'leftover') held.state = 'complete'
+        if (held !== undefined) pin(held, replica, entry.index)
+      }
+      next += entries.length
+    }
+  }
+
+  // --- Obtaining an image -------------------------------------------------------------------------------------------
+
+  /** Starts an upload. The caller reports its end with `stored` or `abandonUpload`. Returns false if the ID is in use. */
+  startUpload(id: string): boolean {
+    if (this.held.has(id)) return false
+    this.add(id, 'storing')
+    return true
+  }
+
+  stored(id: string): void {
+    const held = this.held.get(id)!
+    held.state = 'complete'
+    held.usedAtMs = this.options.clock.now()
+  }
+
+  abandonUpload(id: string): void {
+    this.discard(id)
+  }
+
+  /** The client needs the image no longer. */
+  release(id: string): void {
+    const held = this.held.get(id)
+    if (held?.state === 'complete' && held.pins.size === 0) this.discard(id)
+  }
+
+  /** Deletes an image that no entry refers to. Its ID cannot be used until the files are gone. */
+  private discard(id: string, error: Error | null = null): void {
+    const held = this.add(id, 'failed')
+    held.error = error
+    const { clock } = this.options
+    // Files that remain are leftovers at the next start.
+    const removed = this.store.remove(id).catch(() => undefined)
+    void removed.then(() => clock.after(retryMs, () => this.held.delete(id)))
+  }
+
+  /** Whether the image is complete here. It then stays for another `idleMsMax`, or until its entry is in a checkpoint. */
+  has(id: string): boolean {
+    const held = this.held.get(id)
+    if (held?.state !== 'complete') return false
+    held.usedAtMs = this.options.clock.now()
+    return true
+  }
+
+  /**
+   * Starts downloading the image if necessary, and returns the error of a recent failure. `index` is that of its entry, or 0
+   * if it has none yet.
+   */
+  fetch(image: Image, group: number, node: string, index = 0): Error | null {
+    const known = this.held.get(image.id)
+    if (known?.state === 'failed')
+      return known.error ?? new RoundhouseError('NO_SUCH_TRANSFER', { id: image.id })
+    if (known !== undefined && known.state !== 'leftover') return null
+    // The log of an unreadable replica may need the leftover.
+    if (known !== undefined && this.replicas.unreadable.size > 0) return null
+    this.add(image.id, 'storing')
+    this.download(image, group, node, index).then(
+      () => this.stored(image.id),
+      (error: Error) => {
+        this.options.log.warn('image download failed', { group, source: node, error: error.message })
+        this.discard(image.id, error)
+      },
+    )
+    return null
+  }
+
+  private async download(image: Image, group: number, node: string, index: number): Promise<void> {
+    this.requireSpace()
+    await this.store.remove(image.id)
+    const request = { shard: group, snapshot: `${transferPrefix}${image.id}.${index}` }
+    for (const part of image.parts)
+      await this.downloadPart(image.id, part, (position, length) =>
+        this.fetchChunk(node, { ...request, part: part.name, position, length }),
+      )
+    await this.store.seal(image.id)
+  }
+
+  private async downloadPart(
+    id: string,
+    { name, bytes, crc }: ImagePart,
+    read: (position: number, length: number) => Promise<Bytes>,
+  ): Promise<void> {
+    const damaged = (what: string) =>
+      new RoundhouseError('CORRUPT', { where: `part ${name} of an image`, what })
+    let found = 0
+    let writing = Promise.resolve()
+    for (let position = 0; position < bytes; position += chunkBytes) {
+      const length = Math.min(chunkBytes, bytes - position)
+      // No write may outlast a failure, or it could create a file after the image was removed.
+      const [reading] = await Promise.allSettled([read(position, length), writing])
+      await writing
+      if (reading.status === 'rejected') throw reading.reason
+      if (reading.value.length !== length) throw damaged('it is truncated')
+      this.requireSpace()
+      found = crc32(reading.value, found)
+      writing = this.store.write(id, name, position, [reading.value]).then(() => dispose(reading.value))
+    }
+    await writing
+    if (found !== crc) throw damaged('checksum mismatch')
+  }
+
+  private async fetchChunk(...call: Parameters<HostOptions['fetch']>): Promise<Bytes> {
+    for (let attempt = 1; ; attempt++)
+      try {
+        if (this.loop.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+        return await this.options.fetch(...call)
+      } catch (error) {
+        const isFinal = this.loop.isStopped || hasCode(error, 'NO_SUCH_TRANSFER')
+        if (isFinal || attempt === fetchAttemptsMax) throw error
+        await sleep(this.options.clock, retryMs)
+      }
+  }
+
+  /** An image must not take the space that the node's other writes rely on. Throws NO_SPACE. */
+  requireSpace(bytes = 0): void {
+    const { freeSpace, nodeId } = this.options
+    if (freeSpace === undefined || (!freeSpace.isNearlyFull(nodeId) && freeSpace.freeBytes() >= bytes)) return
+    throw new RoundhouseError('NO_SPACE', {
+      what: 'the data of a restore',
+      why: `the disk of node ${nodeId} is nearly full`,
+    })
+  }
+
+  /** Throws NO_SPACE unless a complete image and those in the logs can be loaded. A load that cannot would block its shard. */
+  requireSpaceToLoad({ id, parts }: Image): void {
+    const rows = parts.filter(({ name }) => name === imageParts.rows || name === imageParts.patch)
+    const own = this.held.get(id)!
+    own.loadBytes = loadFactor * rows.reduce((sum, { bytes }) => sum + bytes, 0)
+    let bytes = 0
+    for (const held of this.held.values()) if (held === own || held.pins.size > 0) bytes += held.loadBytes
+    this.requireSpace(bytes)
+  }
+
+  /** Serves a download. Returns null if `transfer` names no image. */
+  read(group: number, transfer: string, part: string, position: number, length: number): Bytes | null {
+    if (!transfer.startsWith(transferPrefix)) return null
+    const [id = '', index] = transfer.slice(transferPrefix.length).split('.')
+    if (this.has(id) && isPartName(part))
+      return this.store.read(id, part, position, Math.min(length, chunkBytes))
+    const replica = this.replicas.ofGroup(group)
+    if (replica?.isLeader && Number(index) > 0) this.compactor.compactThrough(replica, Number(index))
+    throw new RoundhouseError('NO_SUCH_TRANSFER', { id: transfer })
+  }
+
+  // --- The log ------------------------------------------------------------------------------------------------------
+
+  /** Whether the replica may step an append from `node`. If not, the leader sends it again. */
+  admits(replica: Replica, { entries, term }: Message, node: string): boolean {
+    for (let i = 0; i < entries.length; i++) {
+      const entry = entries[i]!
+      const image = imageOf(entry)
+      // Raft ignores entries that are committed here, and those of a deposed leader.
+      if (image === null || entry.index <= replica.raft.raft.log.committed || term < replica.raft.term)
+        continue
+      if (!this.has(image.id)) {
+        this.fetch(image, replica.group, node, entry.index)
+        return false
+      }
+      pin(this.held.get(image.id)!, replica, entry.index)
+    }
+    return true
+  }
+
+  /** Proposes the entry for an image that is complete here. Returns false if the replica cannot do that now. */
+  propose(replica: Replica, image: Image): boolean {
+    if (!this.has(image.id) || !replica.proposeImage(image)) return false
+    pin(this.held.get(image.id)!, replica, replica.raft.lastIndex)
+    this.loop.touch(replica)
+    return true
+  }
+
+  /** Whether the replica's log has an entry for the image that is not applied. Throws NO_SPACE if that is the reason. */
+  isPending(replica: Replica, id: string): boolean {
+    const error = this.shortOfSpace.get(replica)
+    if (error !== undefined) throw error
+    const index = this.held.get(id)?.pins.get(replica.id) ?? 0
+    return index > replica.appliedIndex && index <= replica.raft.lastIndex
+  }
+
+  /** Replaces the replica's rows with those after the entry that it is applying. It is retried while the disk is full. */
+  load(replica: Replica, load: ImageLoad, entry: Entry): void {
+    const { clock, log, onFatal } = this.options
+    // A snapshot may have superseded the entry.
+    const isWanted = () =>
+      !this.loop.isStopped && this.replicas.get(replica.id) === replica && replica.awaitedLoad === load
+    const ended = (error: Error | null) => {
+      this.shortOfSpace.delete(replica)
+      if (!isWanted()) return
+      if (error === null) replica.imageLoaded()
+      else if (isError(error, 'CORRUPT')) replica.halt(error.message)
+      else if (!isError(error, 'NO_SPACE')) onFatal(error)
+      else {
+        log.warn('image load failed: the disk is full', { group: replica.group, error: error.message })
+        this.shortOfSpace.set(replica, error)
+        clock.after(noSpaceRetryMs, () => (isWanted() ? start() : this.shortOfSpace.delete(replica)))
+      }
+      this.loop.touch(replica)
+    }
+    const start = () =>
+      replica.state.load(load, replica.checkpointMetaAt(entry)).then(
+        () => this.loop.complete(() => ended(null)),
+        (error: Error) => this.loop.complete(() => ended(error)),
+      )
+    void start()
+  }
+
+  /** Deletes the images that no log needs anymore. */
+  review(): void {
+    const nowMs = this.options.clock.now()
+    for (const [id, { state, pins, usedAtMs }] of this.held) {
+      if (state === 'leftover' && this.replicas.unreadable.size === 0) this.discard(id)
+      if (state === 'complete' && (pins.size > 0 ? this.areCovered(pins) : nowMs - usedAtMs > idleMsMax))
+        this.discard(id)
+    }
+  }
+
+  /**
+   * Only a checkpoint releases an image. If another leader has overwritten the entry, that may not be durable yet, and the
+   * entry could return after a crash.
+   */
+  private areCovered(pins: ReadonlyMap<number, number>): boolean {
+    let areCovered = true
+    for (const [id, index] of pins) {
+      const replica = this.replicas.get(id)
+      if (replica === undefined || (replica.state.checkpointed?.index ?? 0) >= index) continue
+      if (replica.appliedIndex >= index)
+        replica.checkpointWantedAt = Math.max(replica.checkpointWantedAt, index)
+      areCovered = false
+    }
+    return areCovered
+  }
+}
+
+function imageOf({ kind, data }: Entry): Image | null {
+  return kind === 'normal' && isImageEntry(data) ? decodeImageEntry(data).image : null
+}
+
+function pin({ pins }: Held, { id }: Replica, index: number): void {
+  pins.set(id, Math.max(index, pins.get(id) ?? 0))
+}

@@ -1,0 +1,311 @@
+import { hasCode, RoundhouseError } from '../../errors.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { type Clock, sleep } from '../../lib/clock.ts'
+import { dispose } from '../../lib/disposable.ts'
+import type { Durations } from '../../lib/durations.ts'
+import type { Logger } from '../../lib/logger.ts'
+import type { Message, Snapshot as RaftSnapshot } from '../../raft/types.ts'
+import type { OnNotice } from '../loop/notices.ts'
+import type { SnapshotManifest, StagedSnapshot } from '../ports.ts'
+import { initialIndex } from '../replica/configuration.ts'
+import type { Replica } from '../replica/replica.ts'
+import { PullPace } from './pull-pace.ts'
+
+/**
+ * Receives snapshots. On MsgSnap, the receiver downloads, verifies and syncs all chunks. Only then does it step the
+ * message, so Raft never acknowledges a snapshot that is not stored locally. The install follows when a Ready requests
+ * it.
+ *
+ * Records that this node already has are not downloaded: those of the replica's own logs, and those that an unfinished attempt
+ * has left. Such leftovers are deleted once the replica has caught up.
+ */
+export type SnapshotFetch = (
+  node: string,
+  request: {
+    readonly shard: number
+    readonly snapshot: string
+    readonly part: string
+    readonly position: number
+    readonly length: number
+  },
+) => Promise<Bytes>
+
+interface SnapshotReceiverOptions {
+  readonly clock: Clock
+  readonly log: Logger
+  readonly durations: Durations
+  readonly fetch: SnapshotFetch
+  /** The combined rate limit for all snapshot downloads. */
+  readonly fetchBytesPerSecond: number
+  /** Whether the group's download is exempt from that limit, and from all pauses. */
+  readonly isHurried: (group: number) => boolean
+  /** Whether downloads pause in favor of clients. Otherwise only the limit applies. */
+  readonly yieldsToClients: () => boolean
+  /** Returns the current journal write latency. */
+  readonly syncMs: () => number
+  /** Notifies the node that offered a snapshot that the download failed. */
+  readonly reportFailure: (node: string, group: number, receiver: number) => void
+  readonly touch: (replica: Replica) => void
+  readonly onNotice?: OnNotice
+}
+
+/** The payload of MsgSnap. */
+export interface Offer {
+  readonly node: string
+  readonly manifest: Omit<SnapshotManifest, 'configuration'> & { readonly configuration: string }
+}
+
+interface Incoming {
+  readonly group: number
+  readonly staged: StagedSnapshot
+  readonly message: Message
+  isCanceled: boolean
+  /** True once Raft's log starts after this snapshot. No other snapshot may replace it then, from any leader. */
+  isTaken: boolean
+}
+
+/** The most concurrent downloads. Each holds one chunk in memory. */
+export const incomingMax = 16
+const fetchAttemptsMax = 5
+const fetchPauseMs = 200
+/** A part that fails its checksum is fetched once more, whole. */
+const verifyAttemptsMax = 2
+
+export class SnapshotReceiver {
+  private readonly options: SnapshotReceiverOptions
+  /** Hands work back to the loop. */
+  private readonly complete: (work: () => void) => void
+  private readonly incoming = new Map<number, Incoming>()
+  private readonly pace: PullPace
+  /** Replicas that may have leftovers, and the index from which they no longer need them. */
+  private readonly leftovers = new Map<Replica, number>()
+  readonly counters = { received: 0, bytesReceived: 0, bytesReused: 0 }
+
+  constructor(options: SnapshotReceiverOptions, complete: (work: () => void) => void) {
+    this.options = options
+    this.complete = complete
+    this.pace = new PullPace(options.clock, options.fetchBytesPerSecond)
+  }
+
+  get isHurried(): boolean {
+    return [...this.incoming.values()].some(({ group }) => this.options.isHurried(group))
+  }
+
+  /** The previous process may have been receiving a snapshot for the replica. */
+  recovered(replica: Replica): void {
+    this.leftovers.set(replica, 0)
+  }
+
+  discardLeftovers(): void {
+    for (const [replica, index] of this.leftovers) {
+      if (this.incoming.has(replica.id) || !replica.isFresh || replica.appliedIndex < index) continue
+      this.leftovers.delete(replica)
+      replica.state.discardStaged()
+    }
+  }
+
+  forget(replica: Replica): void {
+    const incoming = this.incoming.get(replica.id)
+    if (incoming !== undefined) this.cancel(replica, incoming)
+    this.leftovers.delete(replica)
+  }
+
+  /** Handles MsgSnap, which is stepped once its data is synced. Further offers from the same term are dropped. */
+  receive(replica: Replica, message: Message): void {
+    const { snapshot } = message
+    if (snapshot === null || snapshot === undefined) return
+    const running = this.incoming.get(replica.id)
+    if (running !== undefined) {
+      if (running.isTaken) return
+      // A later term's offer replaces the first, which Raft would now ignore and whose sender may be gone.
+      if (message.term <= running.message.term) return
+      this.cancel(replica, running)
+    }
+    if (this.incoming.size >= incomingMax || snapshot.meta.index <= replica.appliedIndex) {
+      // At the download limit, the sender will offer again. For a stale snapshot, Raft responds with its position.
+      if (snapshot.meta.index <= replica.appliedIndex) replica.step(message)
+      return
+    }
+    const offer = parseOffer(snapshot.data)
+    if (offer === null) {
+      this.options.log.warn('malformed snapshot offer', { group: replica.group, from: message.from })
+      return
+    }
+    const manifest = { ...offer.manifest, configuration: fromUtf8(offer.manifest.configuration) }
+    const staged = this.stage(replica, manifest)
+    if (staged === null) return
+    const incoming: Incoming = { group: replica.group, staged, message, isCanceled: false, isTaken: false }
+    this.incoming.set(replica.id, incoming)
+    this.options.log.debug('snapshot pull', {
+      group: replica.group,
+      replica: replica.id,
+      index: manifest.index,
+    })
+    void this.pull(replica, offer.node, incoming)
+  }
+
+  /** Returns null if the disk is full or the manifest is invalid. The sender then offers again. */
+  private stage(replica: Replica, manifest: SnapshotManifest): StagedSnapshot | null {
+    try {
+      return replica.state.stage(manifest)
+    } catch (error) {
+      const why = (error as Error).message
+      this.options.log.warn('snapshot could not be staged', {
+        group: replica.group,
+        replica: replica.id,
+        why,
+      })
+      return null
+    }
+  }
+
+  private async pull(replica: Replica, node: string, incoming: Incoming): Promise<void> {
+    const { clock, durations } = this.options
+    const startedMs = clock.now()
+    try {
+      await this.pullVerified(replica, node, incoming)
+      this.complete(() => {
+        if (incoming.isCanceled) return
+        this.counters.received++
+        this.options.log.debug('snapshot received', { group: replica.group, replica: replica.id })
+        durations.observe('receive', clock.now() - startedMs)
+        replica.step(incoming.message)
+        this.options.touch(replica)
+        // Raft ignores the snapshot if there is a newer leader or the log already covers it. No install follows then.
+        // An earlier snapshot stays pending after its install, until the journal has recorded it. That one has a lower index,
+        // because `receive` accepts only snapshots beyond the applied index.
+        incoming.isTaken = replica.raft.pendingSnapshotIndex === incoming.staged.manifest.index
+        if (!incoming.isTaken) return this.cancel(replica, incoming)
+        this.options.onNotice?.({
+          kind: 'snapshot',
+          group: replica.group,
+          from: node,
+          bytes: incoming.staged.manifest.parts.reduce((sum, { bytes }) => sum + bytes, 0),
+          durationMs: clock.now() - startedMs,
+          isNew: replica.appliedIndex <= initialIndex,
+        })
+      })
+    } catch (error) {
+      this.complete(() => {
+        const { message } = error as Error
+        this.options.log.warn('snapshot pull failed', {
+          group: replica.group,
+          replica: replica.id,
+          node,
+          error: message,
+        })
+        if (incoming.isCanceled) return
+        this.cancel(replica, incoming)
+        this.options.reportFailure(node, replica.group, replica.id)
+        this.options.onNotice?.({ kind: 'snapshot_failed', group: replica.group, from: node, why: message })
+      })
+    }
+  }
+
+  private async pullVerified(replica: Replica, node: string, incoming: Incoming): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      await this.pullParts(replica, node, incoming)
+      if (incoming.isCanceled) return
+      try {
+        return await incoming.staged.verify()
+      } catch (error) {
+        if (!hasCode(error, 'CORRUPT') || attempt === verifyAttemptsMax || incoming.isCanceled) throw error
+        this.options.log.warn('a snapshot part is fetched again', {
+          group: replica.group,
+          error: error.message,
+        })
+      }
+    }
+  }
+
+  private async pullParts(replica: Replica, node: string, incoming: Incoming): Promise<void> {
+    const { staged } = incoming
+    let failures = 0
+    while (!incoming.isCanceled) {
+      const reusedBytes = await staged.reuse()
+      this.counters.bytesReused += reusedBytes
+      if (reusedBytes > 0) continue
+      const next = staged.next()
+      if (next === null) return
+      try {
+        if (!this.options.isHurried(replica.group)) await this.pace.turn(next.length)
+        if (incoming.isCanceled) return
+        const sentMs = this.options.clock.now()
+        const bytes = await this.options.fetch(node, {
+          shard: replica.group,
+          snapshot: staged.manifest.id,
+          ...next,
+        })
+        if (incoming.isCanceled) return
+        staged.write(next.part, next.position, bytes)
+        this.counters.bytesReceived += bytes.length
+        dispose(bytes)
+        const { clock, yieldsToClients, syncMs } = this.options
+        this.pace.note(yieldsToClients() ? Math.max(clock.now() - sentMs, syncMs()) : 0)
+        failures = 0
+      } catch (error) {
+        if (++failures >= fetchAttemptsMax || isGoneAtSender(error)) throw error
+        await sleep(this.options.clock, fetchPauseMs)
+      }
+    }
+  }
+
+  /** Replaces the replica's rows with the staged ones. `done` runs in the loop. */
+  install(replica: Replica, snapshot: RaftSnapshot, done: (error: Error | null) => void): void {
+    const incoming = this.incoming.get(replica.id)
+    if (incoming === undefined || incoming.staged.manifest.index !== snapshot.meta.index) {
+      done(
+        new RoundhouseError('CORRUPT', {
+          where: `replica ${replica.id}`,
+          what: 'a snapshot to install was never staged',
+        }),
+      )
+      return
+    }
+    const { clock, durations } = this.options
+    const startedMs = clock.now()
+    incoming.staged.install().then(
+      () =>
+        this.complete(() => {
+          durations.observe('install', clock.now() - startedMs)
+          this.incoming.delete(replica.id)
+          done(null)
+        }),
+      (error: Error) => this.complete(() => done(error)),
+    )
+  }
+
+  /** The staged data stays, for the next offer. */
+  private cancel(replica: Replica, incoming: Incoming): void {
+    incoming.isCanceled = true
+    this.incoming.delete(replica.id)
+    this.leftovers.set(replica, incoming.staged.manifest.index)
+  }
+}
+
+function isGoneAtSender(error: unknown): boolean {
+  return hasCode(error, 'NO_SUCH_TRANSFER')
+}
+
+function parseOffer(data: Bytes): Offer | null {
+  try {
+    const offer = JSON.parse(toUtf8(data)) as Offer
+    const { manifest } = offer
+    const fits =
+      typeof offer.node === 'string' &&
+      /^[0-9a-f]{8,64}$/.test(manifest.id) &&
+      Number.isSafeInteger(manifest.index) &&
+      Number.isSafeInteger(manifest.term) &&
+      typeof manifest.configuration === 'string' &&
+      manifest.parts.every(
+        part =>
+          /^[a-z0-9.-]{1,64}$/.test(part.name) &&
+          Number.isSafeInteger(part.bytes) &&
+          part.bytes >= 0 &&
+          Number.isSafeInteger(part.crc),
+      )
+    return fits ? offer : null
+  } catch {
+    return null
+  }
+}

@@ -1,0 +1,125 @@
+/**
+ * Records what calls wait for, for the slow log (node/slow-log).
+ *
+ * The code that makes a call wait reports a *span* when the wait ends. Waits that every call has, such as for the journal, are
+ * timed per entry or per batch of reads, and become spans only if they reach `floorMs`. A fast call therefore allocates none.
+ *
+ * A call in a queue has no span of its own. It is delayed by whatever delays the calls in front of it, so the latest spans of
+ * each shard are also kept here.
+ */
+import type { Clock } from '../../lib/clock.ts'
+
+/** Nodes exchange a cause as its index, so add new ones at the end. node/slow-log/causes.ts describes them. */
+export const causes = [
+  'earlier_calls',
+  'busy_node',
+  'long_write',
+  'backup',
+  'no_leader',
+  'lock',
+  'journal_sync',
+  'cold_read',
+  'checkpoint',
+  'replicas',
+  'throttle',
+  'execution',
+  'network',
+] as const
+export type Cause = (typeof causes)[number]
+
+export interface Span {
+  readonly cause: Cause
+  /** Null if the wait concerns no single shard. */
+  readonly shard: number | null
+  /** The node that a call was forwarded to, or null for this one. */
+  readonly node: string | null
+  /** On this node's monotonic clock. `toMs` is Infinity while the wait continues. */
+  readonly fromMs: number
+  toMs: number
+}
+
+/** Collects the spans of one call. */
+export interface SpanSink {
+  add(span: Span): void
+}
+
+export function spanOf(
+  cause: Cause,
+  shard: number | null,
+  fromMs: number,
+  toMs: number,
+  node: string | null = null,
+): Span {
+  return { cause, shard, node, fromMs, toMs }
+}
+
+/** The spans that are kept for each shard, and for the whole node. */
+const recentMax = 32
+export const floorMsMax = 20
+
+export class Delays {
+  /** Shorter waits are not worth a span. */
+  floorMs = floorMsMax
+  /** When the current turn started. */
+  turnMs: number
+  /**
+   * The earliest time at which the inputs of this turn can have arrived. The event loop has been busy since, so a sync or a
+   * response was only waiting to be noticed. Without this, a saturated node would blame its disk and its followers.
+   */
+  arrivedMs: number
+  private idleMs = 0
+  private readonly clock: Clock
+  /** By shard, oldest first. */
+  private readonly recent = new Map<number | null, Span[]>()
+
+  constructor(clock: Clock) {
+    this.clock = clock
+    this.turnMs = this.arrivedMs = clock.now()
+  }
+
+  startTurn(): void {
+    const nowMs = this.clock.now()
+    const idleMs = this.clock.idleMs?.()
+    this.arrivedMs = idleMs === undefined ? nowMs : Math.min(nowMs, this.turnMs + idleMs - this.idleMs)
+    this.turnMs = nowMs
+    this.idleMs = idleMs ?? 0
+  }
+
+  /** Records a wait that holds up a whole shard or, without a shard, the whole node. */
+  share(span: Span): void {
+    const { cause, shard, node, fromMs, toMs } = span
+    // All the calls of a slow sync report about the same span.
+    const same = this.recent.get(shard)?.findLast(each => each.cause === cause && each.node === node)
+    if (same === undefined || fromMs < same.fromMs || fromMs > same.toMs) this.keep({ ...span })
+    else same.toMs = Math.max(same.toMs, toMs)
+  }
+
+  /** Like `share` for a wait that starts now. The returned function ends it. */
+  start(cause: Cause, shard: number | null): () => void {
+    const span = spanOf(cause, shard, this.clock.now(), Number.POSITIVE_INFINITY)
+    this.keep(span)
+    return () => {
+      span.toMs = Math.min(span.toMs, this.clock.now())
+    }
+  }
+
+  /** Gives a call the span of a wait that ends now, if it was long enough. */
+  end(trace: SpanSink | undefined, cause: Cause, shard: number, fromMs: number): void {
+    const nowMs = this.clock.now()
+    if (nowMs - fromMs >= this.floorMs) trace?.add(spanOf(cause, shard, fromMs, nowMs))
+  }
+
+  /** The shared spans of a shard or of the node that reach beyond `fromMs`. */
+  since(shard: number | null, fromMs: number): Span[] {
+    return this.recent.get(shard)?.filter(({ toMs }) => toMs > fromMs) ?? []
+  }
+
+  private keep(span: Span): void {
+    const spans = this.recent.get(span.shard) ?? []
+    this.recent.set(span.shard, spans)
+    if (spans.push(span) <= recentMax) return
+    // An old span that has just ended, or has not, still explains the calls in flight.
+    const first = spans.reduce((earliest, each) => (each.toMs < earliest.toMs ? each : earliest))
+    spans.splice(spans.indexOf(first), 1)
+  }
+}

@@ -1,0 +1,281 @@
+import { isError } from '../../errors.ts'
+import { assert } from '../../lib/assert.ts'
+import { sleep } from '../../lib/clock.ts'
+import { Durations } from '../../lib/durations.ts'
+import type { Snapshotter } from '../catch-up/snapshotter.ts'
+import { type HostLimits, type HostOptions, type Loop, noSpaceRetryMs } from '../loop/host-options.ts'
+import type { Replicas } from '../loop/replicas.ts'
+import type { Replica } from '../replica/replica.ts'
+import type { Compactor } from './compactor.ts'
+
+/** The shares of memory that a replica may accumulate while its checkpoint is retained for copying. */
+export const copiedMemtables = 4
+
+/**
+ * Chooses the next replica to checkpoint, and has the journal compacted after each checkpoint. One checkpoint runs at a
+ * time. Waiting is safe: the entries are in the journal and the rows are in memory.
+ *
+ * Checkpointing all replicas at a short interval would rewrite many more pages per update.
+ */
+export class Checkpointer {
+  private readonly options: HostOptions
+  private readonly limits: HostLimits
+  private readonly loop: Loop
+  private readonly replicas: Replicas
+  private readonly snapshotter: Snapshotter
+  private readonly compactor: Compactor
+  private readonly memtablesBytesMax: number
+  /** Per replica, the highest applied entry that is unreadable in the journal. A checkpoint must cover it. */
+  private readonly broken = new Map<number, number>()
+  isRunning = false
+  /** True if a checkpoint has finished since the last scan of all replicas. */
+  private hasEnded = false
+  /** The total shares of all replicas at the last scan. */
+  private shares = 0
+  /** The earliest retry after a checkpoint ran out of space, on the monotonic clock. */
+  private nextMs = 0
+  /** When the last checkpoint started. */
+  private startedMs = Number.NEGATIVE_INFINITY
+  /** A replica whose last checkpoint started before this time is due. */
+  private dueBeforeMs = Number.NEGATIVE_INFINITY
+  /** The sum of the replicas' `countedBytes`. It is too high after memory was freed, until the next recount. */
+  private countedBytes = 0
+  count = 0
+  readonly durations = new Durations()
+
+  constructor(
+    options: HostOptions,
+    limits: HostLimits,
+    loop: Loop,
+    replicas: Replicas,
+    snapshotter: Snapshotter,
+    compactor: Compactor,
+  ) {
+    this.options = options
+    this.limits = limits
+    this.loop = loop
+    this.replicas = replicas
+    this.snapshotter = snapshotter
+    this.compactor = compactor
+    this.memtablesBytesMax = options.memtablesBytesMax ?? Number.POSITIVE_INFINITY
+  }
+
+  /**
+   * Starts a checkpoint if one is due and none is running. All replicas are scanned only once per heartbeat, after a
+   * checkpoint, or when a replica processed in this turn is due.
+   */
+  startNext(isHeartbeat: boolean, dirty: readonly Replica[]): void {
+    if (this.memtablesBytesMax !== Number.POSITIVE_INFINITY) this.countBytes(isHeartbeat, dirty)
+    const nowMs = this.options.clock.now()
+    if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
+    const isWanted = (replica: Replica) => replica.marks.pausedAt !== null || this.isDue(replica, nowMs)
+    // Checkpoints start at half of the limit, so that applying rarely has to wait for them.
+    const isCrowded = this.exceeds(0.5)
+    if (!isHeartbeat && !this.hasEnded && !isCrowded && !dirty.some(isWanted)) return
+    this.hasEnded = false
+    this.shares = 0
+    for (const each of this.replicas.all()) this.shares += this.sharesOf(each)
+    // Every entry beyond a checkpoint counts toward the shares.
+    if (this.shares === 0 && this.broken.size === 0 && this.options.journal.pinnedBy().length === 0) return
+    const replica = this.candidate() ?? (isCrowded ? this.largest() : null)
+    if (replica !== null) void this.checkpoint(replica)
+  }
+
+  /**
+   * Whether applying must wait because the memtables are at their limit. It waits only for a checkpoint that is running,
+   * whose end schedules the next turn. If checkpoints fail, as on a full disk, entries that free space are still applied.
+   */
+  get holdsUpApply(): boolean {
+    return this.isRunning && this.exceeds(1)
+  }
+
+  /** Whether the last checkpoint has failed for lack of disk space. */
+  get isOutOfSpace(): boolean {
+    return this.nextMs !== 0
+  }
+
+  private exceeds(fractionOfLimit: number): boolean {
+    const bytesMax = fractionOfLimit * this.memtablesBytesMax
+    return this.countedBytes > bytesMax && this.recount() > bytesMax
+  }
+
+  /** Only applying adds unwritten bytes, and a replica that applies is nearly always dirty in that turn or the next. */
+  private countBytes(isHeartbeat: boolean, dirty: readonly Replica[]): void {
+    if (isHeartbeat) this.recount()
+    else for (const replica of dirty) this.countedBytes += this.growthOf(replica)
+  }
+
+  private recount(): number {
+    this.countedBytes = 0
+    for (const replica of this.replicas.all()) {
+      replica.countedBytes = 0
+      this.countedBytes += this.growthOf(replica)
+    }
+    return this.countedBytes
+  }
+
+  private growthOf(replica: Replica): number {
+    const before = replica.countedBytes
+    replica.countedBytes = replica.unwrittenBytes
+    return replica.countedBytes - before
+  }
+
+  /** The replica whose checkpoint frees the most memory. One whose checkpoint a backup is about to copy is left alone. */
+  private largest(): Replica | null {
+    let found: Replica | null = null
+    for (const replica of this.replicas.all())
+      if (
+        this.isBehind(replica) &&
+        replica.copiedAt === null &&
+        replica.unwrittenBytes > (found?.unwrittenBytes ?? -1)
+      )
+        found = replica
+    return found
+  }
+
+  /** Makes one checkpoint due for every replica that has applied entries since its last one. */
+  checkpointSoon(): void {
+    this.dueBeforeMs = this.options.clock.now()
+  }
+
+  /** In priority order: a pending VERIFY, corrupt entries, a full journal, then any replica that is due. */
+  private candidate(): Replica | null {
+    for (const replica of this.replicas.all())
+      if (replica.marks.pausedAt !== null && replica.rules.checkpoint === 'go') return replica
+    const broken = this.withBrokenEntries()
+    if (broken !== null) return broken
+    const holding = this.compactor.relieve().find(replica => this.isBehind(replica))
+    if (holding !== undefined) return holding
+    // Pick the oldest checkpoint. Otherwise, on a slow disk, the first replicas would starve the rest.
+    let oldest: Replica | null = null
+    const nowMs = this.options.clock.now()
+    for (const replica of this.replicas.all())
+      if (
+        (oldest === null || replica.checkpointedAtMs < oldest.checkpointedAtMs) &&
+        this.isDue(replica, nowMs)
+      )
+        oldest = replica
+    return oldest
+  }
+
+  private isDue(replica: Replica, nowMs: number): boolean {
+    const { memtableBytesMax, activeSharesMax, checkpointAgeMsMax } = this.limits
+    if (!this.isBehind(replica)) return false
+    if (replica.copiedAt !== null) {
+      // Until that checkpoint is durable, the earlier rows are still in memory too.
+      const before = (replica.state.checkpointed?.index ?? 0) < replica.copiedAt ? activeSharesMax : 0
+      if (replica.state.memtableBytes < (before + copiedMemtables) * memtableBytesMax) return false
+      replica.copiedAt = null
+    }
+    if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
+    if (replica.checkpointedAtMs < this.dueBeforeMs) return true
+    if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
+    // All replicas reach the age limit together. Back-to-back checkpoints would stall writes, so space them out.
+    const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)
+    return nowMs - replica.checkpointedAtMs > checkpointAgeMsMax && nowMs - this.startedMs >= pauseMs
+  }
+
+  /** The work applied since the replica's last checkpoint, in shares (host-options.ts). */
+  private sharesOf({ state, appliedIndex, sharingWrites }: Replica): number {
+    // Replaying a write costs about the same whether or not it has its own entry.
+    const entries = appliedIndex - (state.checkpointed?.index ?? 0) + sharingWrites
+    const { memtableBytesMax, entriesBetweenCheckpointsMax } = this.limits
+    return Math.max(state.memtableBytes / memtableBytesMax, entries / entriesBetweenCheckpointsMax)
+  }
+
+  private sharesAllowed(replica: Replica): number {
+    const { memtableBytesMax, activeSharesMax, nodeSharesMax } = this.limits
+    // Stream records bypass the memtable, but the checkpoint must still sync them.
+    const isLight = replica.appliedBytes < activeSharesMax * memtableBytesMax
+    return isLight && this.shares < nodeSharesMax ? activeSharesMax : 1
+  }
+
+  /**
+   * Handles an unreadable journal entry. If it was applied, its effect is in memory and the next checkpoint makes it
+   * durable. Otherwise an acknowledged write may be lost, and the replica halts.
+   */
+  entryLost(replica: Replica, index: number, why: string): void {
+    const { id, group } = replica
+    this.options.log.error('a journal entry is corrupt', { group, replica: id, index, why })
+    if (index > replica.appliedIndex) replica.halt(why)
+    else this.broken.set(id, Math.max(index, this.broken.get(id) ?? 0))
+    this.loop.touch(replica)
+  }
+
+  private withBrokenEntries(): Replica | null {
+    for (const [id, index] of this.broken) {
+      const replica = this.replicas.get(id)
+      const checkpointed = replica?.state.checkpointed?.index ?? 0
+      if (replica === undefined || replica.halted !== null) this.broken.delete(id)
+      else if (checkpointed < index) {
+        if (this.isBehind(replica)) return replica
+      } else {
+        // A member that needs the entry gets a snapshot instead. Reading the entry for it would halt this replica.
+        this.compactor.compactThrough(replica, checkpointed)
+        if (this.options.journal.firstIndex(id) > index) this.broken.delete(id)
+      }
+    }
+    return null
+  }
+
+  private isBehind(replica: Replica): boolean {
+    if (replica.rules.checkpoint !== 'go') return false
+    return replica.appliedIndex > (replica.state.checkpointed?.index ?? 0)
+  }
+
+  /** Checkpoints as many replicas as time allows. The next start replays the rest from the journal. */
+  async checkpointAll(untilMs: number): Promise<void> {
+    const { clock } = this.options
+    for (const replica of this.replicas.all()) {
+      while (this.isRunning && clock.now() < untilMs) await sleep(clock, 2)
+      if (clock.now() >= untilMs || this.loop.isStopped || clock.now() < this.nextMs) return
+      if (!this.isRunning && this.isBehind(replica)) await this.checkpoint(replica)
+    }
+  }
+
+  /** Makes the replica's current rows durable. */
+  async checkpoint(replica: Replica): Promise<void> {
+    assert(!this.isRunning, 'two checkpoints at a time')
+    this.isRunning = true
+    const { clock, log, onFatal } = this.options
+    const started = clock.now()
+    const meta = replica.prepareCheckpoint()
+    replica.checkpointedAtMs = this.startedMs = started
+    replica.appliedBytes = replica.sharingWrites = 0
+    try {
+      // The rows are frozen when the call returns, so applying can continue.
+      const durable = replica.state.checkpoint(meta)
+      replica.marks.frozen()
+      this.loop.touch(replica)
+      await durable
+    } catch (error) {
+      if (!isError(error, 'NO_SPACE')) onFatal(error as Error)
+      else
+        this.loop.complete(() => {
+          replica.marks.written(null)
+          this.isRunning = false
+          if (this.nextMs === 0) log.error('checkpoint failed: the disk is full', { error: error.message })
+          this.nextMs = clock.now() + noSpaceRetryMs
+        })
+      return
+    }
+    this.loop.complete(() => {
+      this.isRunning = false
+      this.hasEnded = true
+      this.nextMs = 0
+      replica.marks.written(replica.state.checkpointDigest)
+      this.count++
+      const ms = clock.now() - started
+      this.durations.observe('', ms)
+      log.debug('checkpoint', {
+        group: replica.group,
+        replica: replica.id,
+        index: meta.index,
+        ms: Math.round(ms),
+      })
+      if (this.replicas.get(replica.id) === replica) this.compactor.compact(replica)
+      this.snapshotter.checkpointed(replica)
+      this.loop.touch(replica)
+    })
+  }
+}

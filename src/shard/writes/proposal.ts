@@ -1,0 +1,71 @@
+import type { Command, Reply } from '../../commands/command.ts'
+import type { Operation } from '../../commands/machine/envelope.ts'
+import type { EntryResult } from '../../commands/shared/entry-result.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { SessionUse } from '../../keyspace/sessions.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { SpanSink } from '../loop/delays.ts'
+
+/** A write request to a replica. Every request is settled exactly once, and `settle` must not throw. */
+
+export interface Write {
+  readonly operations: readonly Operation[]
+  readonly session: SessionUse | null
+  /** See `Envelope`. */
+  readonly level?: number
+  readonly isIndependent?: boolean
+  readonly database?: number | undefined
+  /** No other copy of the request has been sent, and none will be once this one has a response. */
+  readonly isOnlyCopy?: boolean
+  /** The `session` object of the next write of a forwarded batch. If their response is lost, both are sent again. */
+  readonly successor?: SessionUse | null
+  /** Returns true once an earlier write that this one must not overtake was rejected. */
+  readonly isWithdrawn?: (() => boolean) | undefined
+  /** On the node's monotonic clock. */
+  readonly deadline: number
+  readonly trace?: SpanSink | undefined
+  settle(result: Settled): void
+}
+
+/** Rejects the write if it is withdrawn, and returns whether it was. */
+export function withdraw(write: Write): boolean {
+  if (write.isWithdrawn?.() !== true) return false
+  const error = new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
+  write.settle({ ok: false, error, isDefinite: true })
+  return true
+}
+
+/** Fails writes that will never be applied. */
+export function reject(writes: readonly (Write | null)[], error: RoundhouseError): void {
+  for (const write of writes) write?.settle({ ok: false, error, isDefinite: true })
+}
+
+export interface Read {
+  readonly command: Command
+  readonly args: readonly Bytes[]
+  readonly database?: number | undefined
+  /** A follower may serve the read. If it cannot, it rejects the read with NOT_LEADER. */
+  readonly mayFollow?: boolean
+  readonly deadline: number
+  readonly trace?: SpanSink | undefined
+  settle(result: Settled): void
+}
+
+export type Settled =
+  /** One reply per operation. `index` is the write's entry, or the applied index that the read saw. */
+  | { readonly ok: true; readonly replies: readonly Reply[]; readonly index: number }
+  /** `isDefinite` means that the request was not and will not be applied, so it may be retried elsewhere. */
+  | { readonly ok: false; readonly error: Error; readonly isDefinite: boolean }
+
+export function settledOf(result: EntryResult): Settled {
+  if (result.kind === 'rejected') return { ok: false, error: result.error, isDefinite: true }
+  return { ok: true, replies: result.replies, index: result.revision }
+}
+
+/** The limit on uncommitted proposal bytes across all groups of a node. */
+export const nodeUncommittedBytesMax = 256 * 1024 * 1024
+
+/** The unused part of that limit, shared by all groups. */
+export interface UncommittedBudget {
+  bytesLeft: number
+}

@@ -1,0 +1,138 @@
+/**
+ * A replica's rows as another thread reads them: a copy of the memtables on top of the checkpoint in LMDB.
+ *
+ * The view of a write is correct while no entry changes its rows. It needs no snapshot of LMDB, which would block page
+ * reuse for all replicas: a checkpoint that commits meanwhile changes only rows that the copy hides. The view of a read
+ * does hold a snapshot, because the replica continues to apply entries.
+ */
+import { RoundhouseError } from '../../../errors.ts'
+import type { RecordStore, RowStore } from '../../../keyspace/rows/row-store.ts'
+import { Arena } from '../../../lib/arena.ts'
+import { BrokenInvariant } from '../../../lib/assert.ts'
+import type { Bytes } from '../../../lib/bytes.ts'
+import { Memtable, mergeLayers } from '../memtable.ts'
+import { ReadAhead } from '../pages/read-ahead.ts'
+import { keyBytesMax, unpackRows } from '../row-codec.ts'
+import { type Handle, inChunks, readChunk } from '../row-ranges.ts'
+import { reading, viewerMarks } from '../upkeep/read-marks.ts'
+import { checkedValue, openEnvironment, openRows, type Root, rowSalt, rowsName } from './lmdb-env.ts'
+import type { Environment } from './state-worker-port.ts'
+
+/** What the main thread sends to describe a view. */
+export interface ViewSource {
+  readonly replica: number
+  /** Null if the replica has no checkpoint. */
+  readonly generation: number | null
+  /** Packed rows and tombstones. Later ones override earlier ones. Their buffers may be transferred. */
+  readonly memtables: readonly Uint8Array<ArrayBuffer>[]
+  /** The view must keep showing LMDB as it is when the view opens. */
+  readonly isSnapshot: boolean
+}
+
+/** Opens views in a worker thread. The thread's exit closes the environment and its read transaction. */
+export class ViewReader {
+  private readonly root: Root
+  private readonly mark: (replica: number) => void
+  private isSnapshot = false
+
+  constructor({ path, replicasMax, isTemporary, mapBytes }: Environment, position: number) {
+    this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
+    this.mark = viewerMarks(path, position)
+  }
+
+  /** The caller must not yield before `close`, because lmdb-js renews its transaction in every turn of the event loop. */
+  open({ replica, generation, memtables, isSnapshot }: ViewSource): RowStore {
+    const memtable = new Memtable()
+    for (const packed of memtables)
+      for (const { key, deleted, value } of unpackRows(packed, why => new BrokenInvariant(why)))
+        memtable.set(key, deleted ? null : value)
+    this.isSnapshot = isSnapshot
+    // An earlier transaction could lack rows that the memtables no longer have.
+    this.root.resetReadTxn()
+    if (generation === null) return new ReadView(replica, memtable, null)
+    this.mark(replica)
+    const rows = openRows(this.root, rowsName(replica, generation))
+    // The first read starts the transaction.
+    noticing(replica, () => rows.getBinaryFast('\x00'))
+    const ahead = () => new ReadAhead(this.root, rowsName(replica, generation))
+    return new ReadView(replica, memtable, { rows, generation, salt: rowSalt(replica, generation), ahead })
+  }
+
+  /** Lets LMDB reuse the pages that were freed since the last call, if the view allows it. It must be called regularly. */
+  refresh(): void {
+    if (!this.isSnapshot) this.root.resetReadTxn()
+  }
+
+  close(): void {
+    this.root.resetReadTxn()
+    this.mark(reading.nothing)
+  }
+}
+
+/** Reports an error of LMDB, which has a numeric code, as corruption. A script can cause others, such as a stack overflow. */
+function noticing<T>(replica: number, read: () => T): T {
+  try {
+    return read()
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error && typeof error.code === 'number')) throw error
+    throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what: error.message })
+  }
+}
+
+interface ViewHandle extends Handle {
+  readonly ahead: () => ReadAhead
+}
+
+class ReadView implements RowStore {
+  private readonly replica: number
+  private readonly memtable: Memtable
+  private readonly handle: ViewHandle | null
+  private readonly arena = new Arena()
+
+  constructor(replica: number, memtable: Memtable, handle: ViewHandle | null) {
+    this.replica = replica
+    this.memtable = memtable
+    this.handle = handle
+  }
+
+  get(key: string): Bytes | undefined {
+    const { handle } = this
+    const fresh = this.memtable.get(key)
+    if (fresh !== undefined) return fresh ?? undefined
+    if (handle === null || key.length === 0 || key.length > keyBytesMax) return undefined
+    // The next read overwrites this buffer.
+    const borrowed = noticing(this.replica, () => handle.rows.getBinaryFast(key))
+    return borrowed && checkedValue(borrowed, key, this.replica, handle.salt, this.arena)
+  }
+
+  range(from: string, to: string): Iterable<readonly [string, Bytes]> {
+    const { replica, memtable, handle } = this
+    if (from >= to) return []
+    let ahead: ReadAhead | null = null
+    const base =
+      handle === null
+        ? []
+        : inChunks(from, to, (start, end, limit) => {
+            // Most ranges end within their first chunk.
+            if (start > from) ahead ??= handle.ahead()
+            ahead?.scan(start, end)
+            return noticing(replica, () => readChunk(replica, handle, start, end, limit))
+          })
+    return memtable.touches(from, to) ? mergeLayers([memtable.range(from, to), base]) : base
+  }
+
+  put(): never {
+    throw new BrokenInvariant('a read view is written')
+  }
+
+  delete(): never {
+    return this.put()
+  }
+
+  get records(): RecordStore {
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'read of a stream in a long transaction',
+      accepted: 'it alone, as a call',
+    })
+  }
+}

@@ -1,0 +1,77 @@
+/** A replica's rows as far as they are in memory, for the rehearsal of a call (shard/loop/prefetcher.ts). */
+import type { RecordStore } from '../../../keyspace/rows/row-store.ts'
+import type { Bytes } from '../../../lib/bytes.ts'
+import type { HasFile } from '../../../log/ports.ts'
+import type { RowProbe } from '../../../shard/ports.ts'
+
+/**
+ * The page cache below a base. Each `has` method returns true if the read would not wait for the disk, and otherwise notes
+ * what is missing for the next `load`.
+ */
+export interface BaseCache {
+  /** False once nothing can be loaded anymore. The other methods must not be called then, except for `isCold`. */
+  readonly isAvailable: boolean
+  /** See `ReplicaState.isCold`. */
+  isCold(access: 'read' | 'write'): boolean
+  hasRow(replica: number, key: string): boolean
+  /** Covers the first `rowsMax` rows of [from, to). */
+  hasRange(replica: number, from: string, to: string, rowsMax: number): boolean
+  readonly hasFile: HasFile
+  /** See `RowProbe.load`. */
+  load(done: () => void): boolean
+}
+
+/** Ends a rehearsal that cannot continue without the missing data. */
+export const probeEnded = new (class ProbeEnded {})()
+
+/** The reads of a replica's layers, with checks of the cache in front of the base. */
+export interface ProbedLayers {
+  /** A row that is not cached is missing. */
+  getIfCached(cache: BaseCache, key: string, isHeaderOnly: boolean, isReplaced: boolean): Bytes | undefined
+  /** Throws `probeEnded` where the cached rows end. */
+  rangeIfCached(cache: BaseCache, from: string, to: string): Iterable<readonly [string, Bytes]>
+  checkRecords(cache: BaseCache, log: string, from: number, to: number, bytesMax: number): void
+}
+
+function end(): never {
+  throw probeEnded
+}
+
+export class ProbedRows implements RowProbe {
+  private readonly layers: ProbedLayers
+  private readonly cache: BaseCache
+
+  constructor(layers: ProbedLayers, cache: BaseCache) {
+    this.layers = layers
+    this.cache = cache
+  }
+
+  get(key: string, isHeaderOnly = false): Bytes | undefined {
+    return this.layers.getIfCached(this.cache, key, isHeaderOnly, false)
+  }
+
+  getReplaced(key: string): Bytes | undefined {
+    return this.layers.getIfCached(this.cache, key, true, true)
+  }
+
+  range(from: string, to: string): Iterable<readonly [string, Bytes]> {
+    return this.layers.rangeIfCached(this.cache, from, to)
+  }
+
+  put(): void {}
+
+  delete(): void {}
+
+  /** No further read depends on the records that a call has read, so they are only checked. */
+  get records(): RecordStore {
+    const read = (log: string, from: number, to: number, bytesMax: number) => {
+      this.layers.checkRecords(this.cache, log, from, to, bytesMax)
+      return end()
+    }
+    return { read, append: end, trim: end, drop: end, seek: end, bytesOf: end, trimOffsetFor: end }
+  }
+
+  load(done: () => void): boolean {
+    return this.cache.load(done)
+  }
+}

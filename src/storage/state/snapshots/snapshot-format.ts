@@ -1,0 +1,151 @@
+import { crc32 } from '@node-rs/crc32'
+import { RoundhouseError } from '../../../errors.ts'
+import type { Bytes } from '../../../lib/bytes.ts'
+import { bufferOf, packedBytes, packRow } from '../row-codec.ts'
+
+/**
+ * The transfer format of a checkpoint's rows: parts named rows.0, rows.1, … (little-endian).
+ *
+ *     part   = "RHROWS01" | part number u32 | row count u64 | sum u32 | mixed u32 | CRC-32 of the 28 bytes u32 | block…
+ *     block  = length u32 | CRC-32 of the payload u32 | payload: packed rows (row-codec.ts), at least one
+ *
+ * Every part carries the count and sums of the whole checkpoint (RowDigest), so a receiver can verify that it has all
+ * rows. Rows are in key order. A row never spans blocks, and a block never spans parts.
+ */
+const magic = Buffer.from('RHROWS01', 'latin1')
+export const headerBytes = 32
+export const blockHeadBytes = 8
+
+/** A block is closed once it reaches this size. */
+export const blockBytes = 64 * 1024
+/** A part is closed once it reaches this size. */
+export const partBytesDefault = 64 * 1024 * 1024
+/** Longer blocks are rejected. The limit is high because a block must fit at least one row. */
+export const blockBytesMax = 64 * 1024 * 1024
+
+export interface RowTotals {
+  readonly count: number
+  readonly sum: number
+  readonly mixed: number
+}
+
+/** Receives the encoded bytes. `start` starts a new part. */
+export interface PartSink {
+  start(name: string): void
+  write(bytes: Bytes): void
+}
+
+export function rowsPartName(part: number): string {
+  return `rows.${part}`
+}
+
+/** A snapshot may also contain other kinds of parts. */
+export function isRowsPart(name: string): boolean {
+  return /^rows\.\d+$/.test(name)
+}
+
+/** Splits rows into blocks and parts. The boundaries depend only on the rows. */
+export class SnapshotWriter {
+  private readonly sink: PartSink
+  private readonly totals: RowTotals
+  private readonly partBytes: number
+  private block = Buffer.allocUnsafe(blockBytes * 2)
+  private blockLength = 0
+  private part = 0
+  private partLength = 0
+
+  constructor(sink: PartSink, totals: RowTotals, partBytes: number) {
+    this.sink = sink
+    this.totals = totals
+    this.partBytes = partBytes
+    this.startPart()
+  }
+
+  /** `checksum` is the row's `rowChecksum`, which is carried end to end to detect corruption in transit. */
+  add(key: string, value: Bytes, checksum: number): void {
+    const needed = this.blockLength + packedBytes(key, value)
+    if (needed > this.block.length) {
+      const grown = Buffer.allocUnsafe(needed)
+      this.block.copy(grown, 0, 0, this.blockLength)
+      this.block = grown
+    }
+    this.blockLength = packRow(this.block, this.blockLength, key, value, checksum)
+    if (this.blockLength >= blockBytes) this.flush()
+  }
+
+  end(): void {
+    if (this.blockLength > 0) this.flush()
+  }
+
+  private flush(): void {
+    this.addBlock(this.block.subarray(0, this.blockLength))
+    this.blockLength = 0
+  }
+
+  /** Writes rows that are already packed. Do not mix it with `add`. */
+  addBlock(payload: Bytes): void {
+    if (this.partLength >= this.partBytes) {
+      this.part++
+      this.startPart()
+    }
+    const head = Buffer.alloc(blockHeadBytes)
+    head.writeUInt32LE(payload.length, 0)
+    head.writeUInt32LE(crc32(payload), 4)
+    this.sink.write(head)
+    this.sink.write(payload)
+    this.partLength += blockHeadBytes + payload.length
+  }
+
+  private startPart(): void {
+    const header = Buffer.alloc(headerBytes)
+    magic.copy(header)
+    header.writeUInt32LE(this.part, 8)
+    header.writeBigUInt64LE(BigInt(this.totals.count), 12)
+    header.writeUInt32LE(this.totals.sum, 20)
+    header.writeUInt32LE(this.totals.mixed, 24)
+    header.writeUInt32LE(crc32(header.subarray(0, 28)), 28)
+    this.sink.start(rowsPartName(this.part))
+    this.sink.write(header)
+    this.partLength = headerBytes
+  }
+}
+
+/** Reads `length` bytes at `position` of a part; fewer at its end. */
+export type PartReader = (position: number, length: number) => Bytes
+
+function corrupt(name: string, what: string): RoundhouseError {
+  return new RoundhouseError('CORRUPT', { where: `snapshot part ${name}`, what })
+}
+
+export function readPartTotals(name: string, read: PartReader): RowTotals {
+  const header = bufferOf(read(0, headerBytes))
+  if (header.length < headerBytes || !header.subarray(0, 8).equals(magic))
+    throw corrupt(name, 'not a rows part')
+  if (header.readUInt32LE(28) !== crc32(header.subarray(0, 28)))
+    throw corrupt(name, 'header checksum mismatch')
+  if (rowsPartName(header.readUInt32LE(8)) !== name) throw corrupt(name, 'the header has another part number')
+  return {
+    count: Number(header.readBigUInt64LE(12)),
+    sum: header.readUInt32LE(20),
+    mixed: header.readUInt32LE(24),
+  }
+}
+
+/** Yields the verified payloads of a part's blocks. Throws CORRUPT at a damaged block. */
+export function* readPartBlocks(name: string, read: PartReader): Generator<Bytes> {
+  let position = headerBytes
+  for (;;) {
+    const head = bufferOf(read(position, blockHeadBytes))
+    if (head.length === 0) return
+    if (head.length < blockHeadBytes) throw corrupt(name, `truncated block at ${position}`)
+    const length = head.readUInt32LE(0)
+    if (length === 0 || length > blockBytesMax)
+      throw corrupt(name, `a block of ${length} bytes at ${position}`)
+    const payload = read(position + blockHeadBytes, length)
+    if (payload.length < length) throw corrupt(name, `truncated block at ${position}`)
+    if (crc32(payload) !== head.readUInt32LE(4))
+      throw corrupt(name, `checksum mismatch in the block at ${position}`)
+    yield payload
+    position += blockHeadBytes + length
+  }
+}

@@ -1,0 +1,159 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { Operation } from '../../../src/commands/machine/envelope.ts'
+import { commands } from '../../../src/commands/table.ts'
+import type { RoundhouseError } from '../../../src/errors.ts'
+import { systemRows } from '../../../src/keyspace/rows/rows.ts'
+import { Prng } from '../../../src/lib/prng.ts'
+import { loadRoundsMax } from '../../../src/shard/loop/prefetcher.ts'
+import { replayMsMax } from '../../../src/shard/loop/recovery.ts'
+import type { Settled } from '../../../src/shard/writes/proposal.ts'
+import { textOf } from '../../sim/client.ts'
+import { SlowCache } from '../../storage/state/slow-cache.ts'
+import { leader, op, script } from '../leader.ts'
+
+const names = Array.from({ length: 20 }, (_, i) => `k${i}`)
+
+/** A leader whose rows are all on a disk that finishes loads only when the test says so. */
+async function coldLeader(capacity = 1_000) {
+  const pending: (() => void)[] = []
+  const disk = { isHeld: false }
+  const schedule = (run: () => void) =>
+    disk.isHeld ? pending.push(run) : host.incarnation.clock.soon(0.1, run)
+  const cache = new SlowCache({ random: new Prng(1), schedule, capacity })
+  const { host, replica, send, outcomeOf } = await leader(each => {
+    each.cache = cache
+    each.raft = { ...each.raft, limits: {} }
+  })
+  await outcomeOf(send([op('MSET', ...names.flatMap(name => [name, name]))]))
+  await outcomeOf(send([op('HSET', 'h', ...names.flatMap(name => [name, name]))]))
+  await host.waitFor(host.host.checkpointer.checkpoint(replica()))
+  const read = ({ command, args }: Operation) => {
+    const outcomes: Settled[] = []
+    const settle = (outcome: Settled) => void outcomes.push(outcome)
+    replica().enqueueRead({
+      command: commands.get(command)!,
+      args,
+      deadline: host.world.nowMs + 5_000,
+      settle,
+    })
+    host.host.touch(replica())
+    return outcomes
+  }
+  const resume = () => {
+    disk.isHeld = false
+    for (const run of pending.splice(0)) run()
+  }
+  cache.evictAll()
+  await outcomeOf(read(op('GET', 'k0')))
+  cache.loads.length = 0
+  return { host, replica, send, read, outcomeOf, cache, disk, resume }
+}
+
+const resultsOf = (outcomes: readonly Settled[]) =>
+  outcomes.map(each => (each.ok ? textOf(each.replies[0]!) : (each.error as RoundhouseError).code))
+
+describe('a replica whose rows are not in memory', () => {
+  it('serves other reads while a read or a write waits for the disk', async () => {
+    const { host, send, read, outcomeOf, disk, resume } = await coldLeader()
+    disk.isHeld = true
+    const [cold, write] = [read(op('GET', 'k1')), send([op('APPEND', 'k2', '!')])]
+    await host.run(100)
+    assert.equal(await outcomeOf(read(op('GET', 'k0'))), 'k0')
+    assert.deepEqual([cold, write], [[], []])
+    resume()
+    assert.deepEqual([await outcomeOf(cold), await outcomeOf(write)], ['k1', '3'])
+  })
+
+  it('keeps a write on cached rows behind an earlier one that waits', async () => {
+    const { host, send, outcomeOf, disk, resume } = await coldLeader()
+    disk.isHeld = true
+    send([op('APPEND', 'k1', '!'), op('APPEND', 'k0', 'a')])
+    const second = send([op('APPEND', 'k0', 'b')])
+    await host.run(100)
+    resume()
+    await outcomeOf(second)
+    assert.equal(host.get(1, 'k0'), 'k0ab')
+  })
+
+  it('loads independent rows together, and dependent ones in turn', async () => {
+    const { read, outcomeOf, cache } = await coldLeader()
+    await outcomeOf(read(op('MGET', ...names)))
+    assert.deepEqual(cache.loads.splice(0), [names.length - 1])
+    await outcomeOf(read(op('HMGET', 'h', ...names)))
+    assert.ok(
+      cache.loads.length <= 3 && cache.loads[0] === 1 && cache.loads[1]! >= names.length,
+      `${cache.loads}`,
+    )
+  })
+
+  it('loads the rows of a script, whose writes take effect once', async () => {
+    const { host, send, outcomeOf, cache } = await coldLeader()
+    const body = `return redis.call('append', redis.call('hget', 'h', 'k7') or 'other', '!')`
+    await outcomeOf(send([script(body)]))
+    assert.deepEqual([host.get(1, 'k7'), host.get(1, 'other')], ['k7!', null])
+    assert.ok(cache.hasRow(1, 'kk7'))
+  })
+
+  it('keeps its system rows cached while calls wait for the disk', async () => {
+    const { host, read, outcomeOf, cache } = await coldLeader()
+    await host.run(2_000)
+    cache.evictAll()
+    await outcomeOf(read(op('GET', 'k1')))
+    await host.run(2_000)
+    assert.ok(cache.hasRow(1, systemRows.databases))
+  })
+
+  it('runs a call whose pages never fit in the cache together', async () => {
+    const { read, outcomeOf, cache } = await coldLeader(1)
+    assert.equal(await outcomeOf(read(op('HGET', 'h', 'k3'))), 'k3')
+    assert.equal(cache.loads.length, loadRoundsMax)
+  })
+
+  it('rejects waiting calls once, at their deadline or when it closes', async () => {
+    const { host, replica, send, read, disk, resume } = await coldLeader()
+    disk.isHeld = true
+    const late = [read(op('GET', 'k1')), send([op('APPEND', 'k2', '!')])]
+    await host.run(6_000)
+    const closed = [read(op('GET', 'k3')), send([op('APPEND', 'k4', '!')])]
+    await host.run(10)
+    replica().close(replica().notLeader())
+    resume()
+    await host.run(100)
+    assert.deepEqual(late.map(resultsOf), [['NOT_READY'], ['NOT_READY']])
+    assert.deepEqual(closed.map(resultsOf), [['NOT_LEADER'], ['NOT_LEADER']])
+    assert.deepEqual([host.get(1, 'k2'), host.get(1, 'k4')], ['k2', 'k4'])
+  })
+
+  it('loads the rows of all entries that it replays at once, before it applies them', async () => {
+    const { host, replica, send, outcomeOf, cache, disk, resume } = await coldLeader()
+    for (const name of names) await outcomeOf(send([op('APPEND', name, '!')]))
+    cache.evictAll()
+    cache.loads.length = 0
+    disk.isHeld = true
+    await host.restart()
+    assert.ok(replica().isLoadingEntries && cache.loads.length >= names.length)
+    assert.equal(host.get(1, 'k0'), 'k0')
+    resume()
+    await host.run(100)
+    assert.deepEqual(
+      names.map(name => host.get(1, name)),
+      names.map(name => `${name}!`),
+    )
+  })
+
+  it('reports a replay until it is applied, but only for a limited time', async () => {
+    const { host, send, outcomeOf, cache, disk, resume } = await coldLeader()
+    for (const name of names) await outcomeOf(send([op('APPEND', name, '!')]))
+    for (const finish of [resume, () => host.run(replayMsMax)]) {
+      cache.evictAll()
+      disk.isHeld = true
+      await host.restart()
+      await host.run(100)
+      assert.equal(host.host.isReplaying, true)
+      await finish()
+      await host.run(100)
+      assert.equal(host.host.isReplaying, false)
+    }
+  })
+})
