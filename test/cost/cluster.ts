@@ -37,19 +37,25 @@ export async function startCluster(checkout: string, directory: string): Promise
   simulateNetwork()
   simulateDisk()
   syncBuiltinESMExports()
-  const load = <Exports>(path: string) =>
-    import(pathToFileURL(join(checkout, 'dist', path)).href) as Promise<Exports>
+  /** Later paths are those of earlier releases. */
+  const load = <Exports>(...paths: string[]) => {
+    const files = paths.map(path => join(checkout, 'dist', path))
+    return import(pathToFileURL(files.find(existsSync) ?? files[0]!).href) as Promise<Exports>
+  }
   const resume = hold()
   const config = await load<{ readSettings: typeof readSettings }>('config.js')
   const server = await load<{ startNode: typeof startNode }>('server/start-node.js')
   const transport = await load<{ GrpcPeers: typeof GrpcPeers }>('peer/transport.js')
-  const shard = await load<{ Checkpointer: typeof Checkpointer }>('shard/upkeep/checkpointer.js')
-  const statePath = ['storage/state/lmdb/lmdb-state.js', 'storage/lmdb-state.js'].find(path =>
-    existsSync(join(checkout, 'dist', path)),
-  )!
-  holdDuringLmdbThread(
-    (await load<{ LmdbStateStore: { prototype: Store } }>(statePath)).LmdbStateStore.prototype,
+  const shard = await load<{ Checkpointer: typeof Checkpointer }>(
+    'shard/upkeep/checkpointer.js',
+    'shard/checkpointer.js',
   )
+  const state = await load<{ LmdbStateStore: { prototype: Store } }>(
+    'storage/state/lmdb/lmdb-state.js',
+    'storage/state/lmdb-state.js',
+    'storage/lmdb-state.js',
+  )
+  holdDuringLmdbThread(state.LmdbStateStore.prototype)
   resume()
   const messages = countMessages(transport.GrpcPeers.prototype)
   const checkpointers = new Set<Checkpointer>()

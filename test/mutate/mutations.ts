@@ -589,9 +589,9 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'applied-over-snapshot',
     reason: 'Entries that were queued for apply are applied on top of a newer snapshot.',
-    file: 'src/shard/replica/replica.ts',
-    find: 'of this.applyQueue.splice(0))',
-    replace: 'of this.applyQueue.splice(0, 0))',
+    file: 'src/shard/replica/apply-queue.ts',
+    find: 'of this.queue.splice(0))',
+    replace: 'of this.queue.splice(0, 0))',
   },
   {
     name: 'entries-before-reset',

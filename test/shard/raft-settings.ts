@@ -1,5 +1,5 @@
 import { productionConfig } from '../../src/raft/raft.ts'
-import type { RaftSettings } from '../../src/shard/replica/replica.ts'
+import type { RaftSettings } from '../../src/shard/replica/replica-options.ts'
 
 export const defaultRaftSettings: RaftSettings = {
   electionTicks: productionConfig.electionTick,

@@ -198,7 +198,7 @@ export class ImageInstalls implements ImageService {
     if (this.options.host.images.isPending(replica, image.id)) return 'pending'
     // An earlier leader may have committed the entry.
     if (!replica.isCaughtUpLeader || replica.rules.read !== 'go') return 'pending'
-    return replica.outcomeOfImage(image)
+    return replica.images.outcomeOf(image)
   }
 
   /** Returns true once each member has the image or has failed. Throws the failure if the others are too few. */

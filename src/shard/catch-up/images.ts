@@ -270,7 +270,7 @@ export class Images {
 
   /** Proposes the entry for an image that is complete here. Returns false if the replica cannot do that now. */
   propose(replica: Replica, image: Image): boolean {
-    if (!this.has(image.id) || !replica.proposeImage(image)) return false
+    if (!this.has(image.id) || !replica.images.propose(image)) return false
     pin(this.held.get(image.id)!, replica, replica.raft.lastIndex)
     this.loop.touch(replica)
     return true
@@ -289,11 +289,11 @@ export class Images {
     const { clock, log, onFatal } = this.options
     // A snapshot may have superseded the entry.
     const isWanted = () =>
-      !this.loop.isStopped && this.replicas.get(replica.id) === replica && replica.awaitedLoad === load
+      !this.loop.isStopped && this.replicas.get(replica.id) === replica && replica.images.awaitedLoad === load
     const ended = (error: Error | null) => {
       this.shortOfSpace.delete(replica)
       if (!isWanted()) return
-      if (error === null) replica.imageLoaded()
+      if (error === null) replica.images.loaded()
       else if (isError(error, 'CORRUPT')) replica.halt(error.message)
       else if (!isError(error, 'NO_SPACE')) onFatal(error)
       else {

@@ -61,7 +61,7 @@ export class ReadyHandler {
     }
     if (message.kind === 'MsgStorageAppend') this.append(replica, message)
     else if (message.kind === 'MsgStorageApply') {
-      replica.enqueueApply(message.entries, message.responses)
+      replica.applyQueue.push(message.entries, message.responses)
       this.options.loop.dirty.add(replica)
     } else this.send(replica, message)
   }

@@ -10,7 +10,8 @@ import {
   initialPosition,
   type Member,
 } from '../replica/configuration.ts'
-import { Replica, type ReplicaOptions } from '../replica/replica.ts'
+import { Replica } from '../replica/replica.ts'
+import type { ReplicaOptions } from '../replica/replica-options.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { JournalWriter } from './journal-writer.ts'
 import type { Prefetcher } from './prefetcher.ts'
@@ -40,7 +41,7 @@ interface ReplicasOptions {
   readonly prefetcher: Prefetcher
   readonly journal: JournalWriter
   readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
-  readonly loadImage: ReplicaOptions['loadImage']
+  readonly loadImage: ReplicaOptions<Replica>['loadImage']
   readonly onHalt: (replica: Replica) => void
 }
 

@@ -103,7 +103,7 @@ export class Applier {
   private mustWaitForMemory(replica: Replica): boolean {
     if (replica.rules.apply === 'finish') return false
     const { freeSpace, memtablesBytesMax = 0 } = this.options
-    const isSmall = replica.unwrittenBytes + replica.gatheredBytes < smallShare * memtablesBytesMax
+    const isSmall = replica.unwrittenBytes + replica.applyQueue.gatheredBytes < smallShare * memtablesBytesMax
     return !isSmall && freeSpace?.isOfUsers(replica.group) !== false
   }
 
@@ -161,7 +161,7 @@ export class Applier {
     const areReadsServed = replica.reads.serveApplied(this.seenMs + applyBudgetMs)
     if (!areReadsServed) this.seenMs = this.options.clock.now()
     if (replica.halted !== null) return
-    const isDeferred = !isThrough && replica.isAtBackground
+    const isDeferred = !isThrough && replica.applyQueue.isAtBackground
     if (isDeferred) this.deferred.add(replica)
     const isUnfinished = (!isThrough && !isDeferred) || !areReadsServed
     if (isUnfinished) this.backlog.add(replica)
@@ -191,7 +191,7 @@ export class Applier {
   }
 
   private mayGather(replica: Replica, nowMs: number): boolean {
-    return replica.mayApplyLater && this.isUnread(replica, nowMs)
+    return replica.applyQueue.mayApplyLater && this.isUnread(replica, nowMs)
   }
 
   /** Returns true if no entries remain. */

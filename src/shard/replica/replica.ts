@@ -1,40 +1,24 @@
-import type { Command, CommandTable, Reply } from '../../commands/command.ts'
-import { followsChunks } from '../../commands/effects/entry.ts'
-import { encodeImageEntry, hasLoaded } from '../../commands/machine/image-entry.ts'
+import type { Command, Reply } from '../../commands/command.ts'
 import { type Applied, clockEnvelope, StateMachine, verifyEnvelope } from '../../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { MovementRing } from '../../keyspace/geo/movements.ts'
-import type { Image, ImageLoad } from '../../keyspace/rows/image.ts'
 import type { SessionUsage } from '../../keyspace/sessions.ts'
 import type { Locks } from '../../keyspace/transactions/locks.ts'
 import { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Clock } from '../../lib/clock.ts'
-import type { Logger } from '../../lib/logger.ts'
-import type { Random } from '../../lib/prng.ts'
-import { type Config, productionConfig } from '../../raft/raft.ts'
+import { productionConfig } from '../../raft/raft.ts'
 import { RawNode } from '../../raft/raw-node.ts'
-import {
-  type ConfChange,
-  type Entry,
-  type HardState,
-  isStorageKind,
-  type Message,
-  type Snapshot,
-} from '../../raft/types.ts'
-import type { LongRunner } from '../jobs/long-runner.ts'
-import type { Delays } from '../loop/delays.ts'
-import type { Prefetcher } from '../loop/prefetcher.ts'
+import { type ConfChange, type Entry, type HardState, isStorageKind, type Message } from '../../raft/types.ts'
 import { RaftStorage } from '../loop/raft-storage.ts'
-import type { CheckpointMeta, Journal, ReplicaState } from '../ports.ts'
+import type { CheckpointMeta, ReplicaState } from '../ports.ts'
 import { Reads } from '../reads/reads.ts'
 import { type StaleRead, StaleReads } from '../reads/stale-reads.ts'
-import { type BackgroundBudget, isBackgroundEntry } from '../upkeep/background.ts'
+import type { BackgroundBudget } from '../upkeep/background.ts'
 import { Sweeps } from '../upkeep/sweeps.ts'
-import { LoadingEntries } from '../writes/cold-writes.ts'
 import { type Read, reject, type Settled, type UncommittedBudget, type Write } from '../writes/proposal.ts'
 import { Writes } from '../writes/writes.ts'
+import { ApplyQueue } from './apply-queue.ts'
 import {
   type Configuration,
   decodeChange,
@@ -44,67 +28,10 @@ import {
   nextConfiguration,
   nodesOf,
 } from './configuration.ts'
+import { ImageEntries } from './image-entries.ts'
 import { Marks } from './marks.ts'
 import { type Event, hasBatch, nextPhase, open, type Phase, type Rules, rules } from './phases.ts'
-
-/**
- * One replica: its Raft node, its state machine, and the requests that wait for either.
- *
- * A replica does no I/O and never blocks. The host loop steps messages into it, takes its Ready, and reports what has
- * become durable. phases.ts decides what it may do next. Writes are in writes.ts, linearizable reads in reads.ts, and the
- * others in stale-reads.ts. sweeps.ts proposes sweeps, and marks.ts tracks VERIFY entries.
- * Every request is settled exactly once.
- */
-export interface ReplicaOptions {
-  readonly id: number
-  readonly journal: Journal
-  readonly state: ReplicaState
-  readonly table: CommandTable
-  readonly clock: Clock
-  readonly random: Random
-  readonly log: Logger
-  readonly longRunner: LongRunner
-  readonly prefetcher: Prefetcher
-  readonly delays: Delays
-  /** Schedules a turn for the replica. */
-  readonly touch: (replica: Replica) => void
-  readonly raft: RaftSettings
-  readonly tickMs: number
-  readonly hardState: HardState
-  /** As of `applied`. */
-  readonly configuration: Configuration
-  readonly applied: { readonly index: number; readonly term: number }
-  /** Returns a snapshot for replica `to`, or null while one is being prepared. */
-  readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
-  /** Starts the load that an image entry waits for. `imageLoaded` reports its end. */
-  readonly loadImage: (replica: Replica, load: ImageLoad, entry: Entry) => void
-  /** Called when the replica halts. A lasting halt must survive restarts. */
-  readonly onHalt: (replica: Replica, reason: string, isPermanent: boolean) => void
-  /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
-  readonly clusterMs: (voters: readonly string[]) => number
-  /** The cluster's feature level as far as this node knows it. */
-  readonly level: () => number
-  /** Whether the node reports its disk as nearly full. If absent, no disk is. */
-  readonly isNearlyFull?: (node: string) => boolean
-}
-
-export interface RaftSettings {
-  readonly electionTicks: number
-  readonly heartbeatTicks: number
-  /** Overrides the production limits. Simulations use small limits in order to reach them. */
-  readonly limits?: RaftLimits
-}
-
-export type RaftLimits = Partial<
-  Pick<
-    Config,
-    | 'maxSizePerMsg'
-    | 'maxCommittedSizePerReady'
-    | 'maxUncommittedEntriesSize'
-    | 'maxInflightMsgs'
-    | 'maxInflightBytes'
-  >
->
+import type { ReplicaOptions } from './replica-options.ts'
 
 /** The most writes, and separately the most reads, queued at one replica. Further ones are rejected. */
 export const queuedMax = 50_000
@@ -112,20 +39,18 @@ export const queuedMax = 50_000
 export const sendersMax = 64
 /** A replica counts as busy for this long after `noteBusy`, in which the calls that have waited can finish. */
 export const busyMs = 2_000
-/** The most increments of a large write in one turn, however little time they take. */
-const incrementsMax = 16
-/** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
-const gatheredBytesMax = 64 * 1024
 
 const noResults: readonly Applied[] = []
 const divergedReason = 'the leader contradicts entries that were committed here'
 
-interface Committed {
-  readonly entries: readonly Entry[]
-  readonly responses: readonly Message[]
-  next: number
-}
-
+/**
+ * One replica: its Raft node, its state machine, and the requests that wait for either.
+ *
+ * A replica does no I/O and never blocks. The host loop steps messages into it, takes its Ready, and reports what has
+ * become durable. phases.ts decides what it may do next. Writes are in writes.ts, linearizable reads in reads.ts, and the
+ * others in stale-reads.ts. Committed entries wait in apply-queue.ts. sweeps.ts proposes sweeps, marks.ts tracks VERIFY
+ * entries, and image-entries.ts those of images. Every request is settled exactly once.
+ */
 export class Replica {
   readonly id: number
   readonly group: number
@@ -138,6 +63,8 @@ export class Replica {
   readonly writes: Writes
   readonly sweeps: Sweeps
   readonly marks = new Marks()
+  readonly applyQueue: ApplyQueue
+  readonly images: ImageEntries
   raft: RawNode
   configuration: Configuration
   appliedIndex: number
@@ -169,16 +96,10 @@ export class Replica {
   /** The time of the last local read that bypassed the leader, on the monotonic clock. */
   readAtMs = Number.NEGATIVE_INFINITY
 
-  private readonly options: ReplicaOptions
+  private readonly options: ReplicaOptions<Replica>
   private readonly machine: StateMachine
   private readonly staleReads: StaleReads
-  /** The last `applyCommitted` stopped in front of a background entry. */
-  isAtBackground = false
-  private readonly applyQueue: Committed[] = []
-  private readonly loadingEntries: LoadingEntries
   private busyUntilMs = Number.NEGATIVE_INFINITY
-  /** Total size of the entries queued since the apply queue was last empty. */
-  gatheredBytes = 0
   /** Term and vote as they were last handed to the journal. */
   private written: { readonly term: number; readonly vote: number }
   /** Set when the replica is closed. New requests are rejected with this error. */
@@ -187,7 +108,7 @@ export class Replica {
   private voters: { readonly of: Configuration; readonly nodes: readonly string[] } | null = null
   private wasLeader = false
 
-  constructor(options: ReplicaOptions) {
+  constructor(options: ReplicaOptions<Replica>) {
     this.options = options
     this.id = options.id
     this.group = options.configuration.group
@@ -207,11 +128,13 @@ export class Replica {
       level: options.level,
       proposeClock: stampMs => this.proposeClock(stampMs),
     })
-    this.loadingEntries = new LoadingEntries(this, common, {
-      entries: () => this.queuedEntries(),
-      isRehearsed: index => this.writes.isRehearsed(index),
-    })
     this.sweeps = new Sweeps(this, this.machine, this.writes, options.level)
+    this.applyQueue = new ApplyQueue(this, {
+      ...common,
+      journal: options.journal,
+      apply: entry => this.applyEntry(entry),
+    })
+    this.images = new ImageEntries(this, this.machine)
     const storage = new RaftStorage(
       options.journal,
       options.id,
@@ -474,31 +397,6 @@ export class Replica {
     return this.rules.verify === 'pass' ? this.writes.pass(envelope) : this.writes.proposeOwn(envelope)
   }
 
-  /** Use `Images.propose`, which retains the image. Like a sweep, the entry would outdate a batch in progress. */
-  proposeImage(image: Image): boolean {
-    const timestampMs = this.isLeader && this.rules.upkeep === 'go' ? this.stampMs() : null
-    return timestampMs !== null && this.raft.propose(encodeImageEntry({ timestampMs, image })) === 'ok'
-  }
-
-  /** What the applied entries say about an image. */
-  outcomeOfImage(image: Image): 'installed' | 'occupied' | 'vacant' {
-    if (hasLoaded(this.state, image)) return 'installed'
-    const stampMs = this.stampMs()
-    if (stampMs === null) throw this.clockUnknown()
-    return this.machine.accepts(image, stampMs) ? 'vacant' : 'occupied'
-  }
-
-  /** The load without which the entry that is partly applied cannot continue, or null. */
-  get awaitedLoad(): ImageLoad | null {
-    return this.isPartial ? this.machine.awaitedLoad : null
-  }
-
-  imageLoaded(): void {
-    this.machine.awaitedLoad = null
-    // A follower must not wait for further entries.
-    this.gatheredBytes = gatheredBytesMax
-  }
-
   /** Whether `hardState` changes the term or the vote since the last write. */
   isVoteNew(hardState: HardState | null): boolean {
     if (hardState === null) return false
@@ -510,30 +408,11 @@ export class Replica {
 
   /** Whether entries wait to be applied. */
   get hasCommitted(): boolean {
-    return this.applyQueue.length > 0
+    return this.applyQueue.hasEntries
   }
 
   get isLoadingEntries(): boolean {
-    return this.loadingEntries.isLoading
-  }
-
-  private *queuedEntries(): Generator<Entry> {
-    for (const { entries, next } of this.applyQueue)
-      for (let i = next; i < entries.length; i++) yield entries[i]!
-  }
-
-  /** True for a follower without pending requests whose queued entries are few and change no configuration. */
-  get mayApplyLater(): boolean {
-    // Otherwise Raft would wait for the batch to be applied, and the batch for more entries: one batch per heartbeat.
-    if (this.raft.raft.log.isApplyingPaused) return false
-    return this.gatheredBytes < gatheredBytesMax && !this.raft.isLeader && !this.waitsForDeadlines
-  }
-
-  enqueueApply(entries: readonly Entry[], responses: readonly Message[]): void {
-    if (!this.hasCommitted) this.gatheredBytes = 0
-    for (const { kind, data } of entries)
-      this.gatheredBytes += kind === 'normal' && !followsChunks(data) ? 1024 + data.length : gatheredBytesMax
-    this.applyQueue.push({ entries, responses, next: 0 })
+    return this.applyQueue.isLoading
   }
 
   /**
@@ -544,8 +423,7 @@ export class Replica {
     // A leader may have stepped down in this very turn.
     this.writes.rejectQueued(this.notLeader())
     this.advance({ kind: 'installStarted' })
-    for (const committed of this.applyQueue.splice(0))
-      for (const response of committed.responses) this.raft.step(response)
+    this.applyQueue.drop()
   }
 
   /**
@@ -553,54 +431,11 @@ export class Replica {
    * background entry unless `budget` has time left. Raft is notified after each of its messages.
    */
   applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
-    this.isAtBackground = false
-    const isThrough = this.applyQueued(untilMs, budget)
+    const isThrough = this.applyQueue.apply(untilMs, budget)
     // On every path: this turn may freeze the rows for a checkpoint, which must include the last index.
     this.machine.writeClock()
     if (isThrough && this.isCaughtUpLeader) this.staleReads.caughtUpAsLeader()
     return isThrough
-  }
-
-  private applyQueued(untilMs: number, budget: BackgroundBudget | null): boolean {
-    const firstIndex = this.appliedIndex
-    // A backlog of large writes would otherwise end every turn within one, and so hold up all reads and checkpoints.
-    const wasPartial = this.isPartial
-    let increments = 0
-    if (this.marks.pausedAt !== null || this.machine.awaitedLoad !== null) return true
-    for (let committed = this.applyQueue[0]; committed !== undefined; committed = this.applyQueue[0]) {
-      while (committed.next < committed.entries.length) {
-        if (this.appliedIndex > firstIndex && (wasPartial || this.options.clock.now() > untilMs)) return false
-        const entry = committed.entries[committed.next]!
-        // To Raft this is a slow state machine.
-        if (!this.isPartial && this.loadingEntries.holds(entry.index)) return true
-        if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
-        else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
-        else {
-          this.isAtBackground = true
-          return false
-        }
-        if (this.isPartial) {
-          if (this.machine.awaitedLoad !== null) return true
-          if (this.options.clock.now() >= untilMs || ++increments === incrementsMax) return false
-          continue
-        }
-        committed.next++
-        if (this.halted !== null || this.marks.pausedAt !== null) return true
-      }
-      this.applyQueue.shift()
-      for (const response of committed.responses) this.raft.step(response)
-      // Only locally durable entries are applied (raft-log.ts), so released entries can be reread from disk.
-      this.options.journal.release(this.id, this.raft.doneIndex)
-    }
-    return true
-  }
-
-  private applyBackground(entry: Entry, budget: BackgroundBudget): void {
-    const isOwnSweep = entry.index === this.sweeps.inFlightAt
-    const elapsedMs = budget.spend(() => this.applyEntry(entry))
-    if (isOwnSweep) this.sweeps.last.elapsedMs = elapsedMs
-    // The backlog may be gone now. The next write could start a new one, which must not inherit its age.
-    this.sweeps.backlogMs()
   }
 
   private applyEntry(entry: Entry): void {

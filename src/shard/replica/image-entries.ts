@@ -1,0 +1,47 @@
+import { encodeImageEntry, hasLoaded } from '../../commands/machine/image-entry.ts'
+import type { StateMachine } from '../../commands/machine/machine.ts'
+import type { Image, ImageLoad } from '../../keyspace/rows/image.ts'
+
+import type { ApplyQueue } from './apply-queue.ts'
+import type { ReplicaView } from './replica-view.ts'
+
+type Owner = ReplicaView & { readonly isPartial: boolean; readonly applyQueue: ApplyQueue }
+
+/** A replica's part in a restore: it proposes the entry of an image, and waits in that entry until the image is loaded. */
+export class ImageEntries {
+  private readonly replica: Owner
+  private readonly machine: StateMachine
+
+  constructor(replica: Owner, machine: StateMachine) {
+    this.replica = replica
+    this.machine = machine
+  }
+
+  /** Use `Images.propose`, which retains the image. Like a sweep, the entry would outdate a batch in progress. */
+  propose(image: Image): boolean {
+    const timestampMs =
+      this.replica.isLeader && this.replica.rules.upkeep === 'go' ? this.replica.stampMs() : null
+    return (
+      timestampMs !== null && this.replica.raft.propose(encodeImageEntry({ timestampMs, image })) === 'ok'
+    )
+  }
+
+  /** What the applied entries say about an image. */
+  outcomeOf(image: Image): 'installed' | 'occupied' | 'vacant' {
+    if (hasLoaded(this.replica.state, image)) return 'installed'
+    const stampMs = this.replica.stampMs()
+    if (stampMs === null) throw this.replica.clockUnknown()
+    return this.machine.accepts(image, stampMs) ? 'vacant' : 'occupied'
+  }
+
+  /** The load without which the entry that is partly applied cannot continue, or null. */
+  get awaitedLoad(): ImageLoad | null {
+    return this.replica.isPartial ? this.machine.awaitedLoad : null
+  }
+
+  loaded(): void {
+    this.machine.awaitedLoad = null
+    // A follower must not wait for further entries.
+    this.replica.applyQueue.hurry()
+  }
+}

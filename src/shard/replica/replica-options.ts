@@ -1,0 +1,64 @@
+import type { CommandTable } from '../../commands/command.ts'
+import type { ImageLoad } from '../../keyspace/rows/image.ts'
+import type { Clock } from '../../lib/clock.ts'
+import type { Logger } from '../../lib/logger.ts'
+import type { Random } from '../../lib/prng.ts'
+import type { Config } from '../../raft/raft.ts'
+import type { Entry, HardState, Snapshot } from '../../raft/types.ts'
+import type { LongRunner } from '../jobs/long-runner.ts'
+import type { Delays } from '../loop/delays.ts'
+import type { Prefetcher } from '../loop/prefetcher.ts'
+import type { Journal, ReplicaState } from '../ports.ts'
+import type { Configuration } from './configuration.ts'
+
+/** `Replica` is a parameter, because replica.ts imports this file. */
+export interface ReplicaOptions<Replica> {
+  readonly id: number
+  readonly journal: Journal
+  readonly state: ReplicaState
+  readonly table: CommandTable
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Logger
+  readonly longRunner: LongRunner
+  readonly prefetcher: Prefetcher
+  readonly delays: Delays
+  /** Schedules a turn for the replica. */
+  readonly touch: (replica: Replica) => void
+  readonly raft: RaftSettings
+  readonly tickMs: number
+  readonly hardState: HardState
+  /** As of `applied`. */
+  readonly configuration: Configuration
+  readonly applied: { readonly index: number; readonly term: number }
+  /** Returns a snapshot for replica `to`, or null while one is being prepared. */
+  readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
+  /** Starts the load that an image entry waits for. `ImageEntries.loaded` reports its end. */
+  readonly loadImage: (replica: Replica, load: ImageLoad, entry: Entry) => void
+  /** Called when the replica halts. A lasting halt must survive restarts. */
+  readonly onHalt: (replica: Replica, reason: string, isPermanent: boolean) => void
+  /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
+  readonly clusterMs: (voters: readonly string[]) => number
+  /** The cluster's feature level as far as this node knows it. */
+  readonly level: () => number
+  /** Whether the node reports its disk as nearly full. If absent, no disk is. */
+  readonly isNearlyFull?: (node: string) => boolean
+}
+
+export interface RaftSettings {
+  readonly electionTicks: number
+  readonly heartbeatTicks: number
+  /** Overrides the production limits. Simulations use small limits in order to reach them. */
+  readonly limits?: RaftLimits
+}
+
+export type RaftLimits = Partial<
+  Pick<
+    Config,
+    | 'maxSizePerMsg'
+    | 'maxCommittedSizePerReady'
+    | 'maxUncommittedEntriesSize'
+    | 'maxInflightMsgs'
+    | 'maxInflightBytes'
+  >
+>

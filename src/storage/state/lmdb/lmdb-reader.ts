@@ -1,0 +1,232 @@
+import { isError, RoundhouseError } from '../../../errors.ts'
+import { Arena } from '../../../lib/arena.ts'
+import { assert } from '../../../lib/assert.ts'
+import type { Bytes } from '../../../lib/bytes.ts'
+import type { FileLoader } from '../../../system/file-loader.ts'
+import { libc } from '../../../system/libc.ts'
+import { LmdbCache } from '../pages/lmdb-cache.ts'
+import { keyBytesMax } from '../row-codec.ts'
+import { type Handle, inChunks, readChunk } from '../row-ranges.ts'
+import type { BeforeChunk } from '../state.ts'
+import { ReadMarks, reading, readMarks } from '../upkeep/read-marks.ts'
+import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
+import {
+  checkedValue,
+  databaseNames,
+  directoryKey,
+  directoryName,
+  isAbandoned,
+  openEnvironment,
+  openRows,
+  parseDirectoryKey,
+  parseRowsName,
+  type Root,
+  type Rows,
+  rowSalt,
+  rowsName,
+} from './lmdb-env.ts'
+import type { Environment } from './state-worker-port.ts'
+
+/** The main thread's handles of the replicas' databases, and its reads. Every read is checked, and marked (read-marks.ts). */
+export class LmdbReader {
+  readonly cache: LmdbCache | null
+  protected readonly root: Root
+  private readonly directory: Rows
+  protected readonly handles = new Map<number, Handle>()
+  /** Caches the last read, since watches reread a row that an entry deletes or moves. Cleared after each checkpoint. */
+  private lastRead: {
+    readonly handle: Handle
+    readonly key: string
+    readonly value: Bytes | undefined
+  } | null = null
+  /** The last generation number used for each replica, including failed installs. */
+  protected readonly generations = new Map<number, number>()
+  /** Replicas that the directory lists but whose database is missing. */
+  private readonly missing = new Set<number>()
+  /** Replicas with a corrupt page or row. Their databases are never dropped, since that would traverse the pages. */
+  protected readonly broken: Set<number>
+  /** Replicas whose pages have crashed a process. */
+  private readonly lost: ReadonlySet<number>
+  private readonly marks: ReadMarks
+  /** True if dropping leftover generations has crashed a process. They are then left in place. */
+  protected readonly hasSweepDied: boolean
+  /** Holds read values, which live only as long as the entry or response that needs them. */
+  private readonly arena = new Arena()
+  /** Whether the file has databases that the directory does not reference. */
+  protected readonly hasLeftovers: boolean
+
+  constructor(environment: Environment, dataDir: string, loader: FileLoader, lost: readonly number[] = []) {
+    const { path, replicasMax, isTemporary, mapBytes } = environment
+    this.lost = new Set(lost)
+    this.broken = new Set(lost)
+    this.hasSweepDied = readMarks(path).hasSweepDied
+    this.marks = new ReadMarks(path, this.hasSweepDied)
+    this.marks.set(reading.shared)
+    this.root = openEnvironment(path, replicasMax, false, isTemporary, mapBytes)
+    this.directory = openRows(this.root, directoryName)
+    this.hasLeftovers = this.openAll()
+    this.marks.set(reading.nothing)
+    this.cache = libc() === null ? null : new LmdbCache(dataDir, loader, id => this.nameOf(id))
+  }
+
+  /** Opens the databases that the directory references. Returns true if there are unreferenced ones. */
+  private openAll(): boolean {
+    const named = new Set<string>()
+    for (const replica of this.replicas()) {
+      try {
+        const record = this.record(replica)!
+        named.add(rowsName(replica, record.generation))
+      } catch (error) {
+        // Only this replica is affected: opening it will fail. Its rows are kept for inspection.
+        if (!isError(error, 'CORRUPT')) throw error
+      }
+    }
+    const present = databaseNames(this.root).filter(name => parseRowsName(name) !== null)
+    this.root.resetReadTxn()
+    // Open all databases in one transaction, which changes nothing and needs no sync.
+    this.root.transactionSync(() => {
+      for (const name of present) {
+        const { replica, generation } = parseRowsName(name)!
+        if (named.has(name)) this.remember(replica, generation)
+        else this.generations.set(replica, Math.max(generation, this.generations.get(replica) ?? 0))
+      }
+    })
+    const existing = new Set(present)
+    for (const name of named) if (!existing.has(name)) this.missing.add(parseRowsName(name)!.replica)
+    return present.some(name => !named.has(name))
+  }
+
+  protected remember(replica: number, generation: number): void {
+    const rows = openRows(this.root, rowsName(replica, generation))
+    this.handles.set(replica, { rows, generation, salt: rowSalt(replica, generation) })
+    this.generations.set(replica, Math.max(generation, this.generations.get(replica) ?? 0))
+  }
+
+  private nameOf(replica: number): string | null {
+    const handle = this.handles.get(replica)
+    return handle === undefined || this.broken.has(replica) ? null : rowsName(replica, handle.generation)
+  }
+
+  replicas(): readonly number[] {
+    this.root.resetReadTxn()
+    const found: number[] = []
+    for (const { key, value } of this.directory.getRange({ start: '\x00' }))
+      if (!isAbandoned(value)) found.push(parseDirectoryKey(key))
+    return found
+  }
+
+  record(replica: number): CheckpointRecord | null {
+    // Reads share a transaction until it is reset, and only a new one is sure to see the last commit.
+    this.root.resetReadTxn()
+    this.lastRead = null
+    this.cache?.forget(replica)
+    const bytes = this.directory.get(directoryKey(replica))
+    if (bytes === undefined || isAbandoned(bytes)) return null
+    return this.noticing(replica, () => {
+      if (this.missing.has(replica)) throw new Error('its database is missing')
+      return decodeRecord(replica, bytes)
+    })
+  }
+
+  bytesOf(replica: number): number {
+    const handle = this.handles.get(replica)
+    if (handle === undefined) return 0
+    const stats = handle.rows.getStats() as Readonly<Record<string, number>>
+    return stats.pageSize! * (stats.treeBranchPageCount! + stats.treeLeafPageCount! + stats.overflowPages!)
+  }
+
+  get(replica: number, key: string, isHeaderOnly = false): Bytes | undefined {
+    const handle = this.handles.get(replica)
+    if (handle === undefined || key.length === 0 || key.length > keyBytesMax) return undefined
+    this.assertReadable(replica)
+    if (this.lastRead?.handle === handle && this.lastRead.key === key) return this.lastRead.value
+    const value = this.noticing(replica, () => {
+      // Returns a shared buffer that the next read overwrites. Its `length` is set to the value's size.
+      const borrowed = handle.rows.getBinaryFast(key)
+      if (borrowed === undefined) return undefined
+      return checkedValue(borrowed, key, replica, handle.salt, isHeaderOnly ? null : this.arena)
+    })
+    if (!isHeaderOnly) this.lastRead = { handle, key, value }
+    return value
+  }
+
+  /**
+   * Fetches rows in chunks and closes each cursor before yielding. An abandoned iteration thus holds nothing, and no
+   * read transaction outlives a turn, which would block page reuse. A checkpoint may commit between chunks. That is
+   * invisible, because the frozen layer above holds the same rows.
+   */
+  range(
+    replica: number,
+    from: string,
+    to: string,
+    beforeChunk?: BeforeChunk,
+  ): Iterable<readonly [string, Bytes]> {
+    const handle = this.handles.get(replica)
+    if (handle === undefined) return []
+    return inChunks(from, to, (start, end, limit) => {
+      assert(
+        this.handles.get(replica) === handle,
+        () => `replica ${replica}: its rows were replaced during an iteration`,
+      )
+      this.assertReadable(replica)
+      beforeChunk?.(start, end, limit)
+      return this.noticing(replica, () => readChunk(replica, handle, start, end, limit))
+    })
+  }
+
+  lastBefore(replica: number, end: string): string {
+    const handle = this.handles.get(replica)
+    if (handle === undefined) return ''
+    this.assertReadable(replica)
+    return this.noticing(replica, () => {
+      for (const { key, value } of handle.rows.getRange({
+        start: end,
+        end: '\x00',
+        inclusiveEnd: true,
+        reverse: true,
+      })) {
+        if (key >= end) continue
+        try {
+          checkedValue(value, key, replica, handle.salt)
+          return key
+        } catch {
+          // Its key cannot be trusted. Only a reader of this row gets the error.
+          return end
+        }
+      }
+      return ''
+    })
+  }
+
+  /** Marks the replica as being read, and reports any LMDB read error as corruption. */
+  private noticing<T>(replica: number, read: () => T): T {
+    const before = this.marks.set(replica)
+    try {
+      return read()
+    } catch (error) {
+      this.declareLost(replica)
+      if (isError(error)) throw error
+      const what = error instanceof Error ? error.message : String(error)
+      throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what })
+    } finally {
+      this.marks.set(before)
+    }
+  }
+
+  /** A page that crashed an earlier process would crash this one too. */
+  private assertReadable(replica: number): void {
+    if (!this.lost.has(replica)) return
+    const what = 'reading one of its pages crashed the process'
+    throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what })
+  }
+
+  declareLost(replica: number): void {
+    this.broken.add(replica)
+  }
+
+  async close(): Promise<void> {
+    await this.root.close()
+    this.cache?.close()
+    this.marks.close()
+  }
+}
