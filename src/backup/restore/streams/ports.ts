@@ -1,0 +1,69 @@
+/** What the restore of streams needs and returns. It needs feature level 7. */
+import type { Bytes } from '../../../lib/bytes.ts'
+import type { StreamToPublish, StreamToStage } from '../../../metadata/staged-streams.ts'
+import type { ImageService } from '../../../node/ports.ts'
+import type { Manifest, ShardEntry, StreamEntry } from '../../format/manifest.ts'
+
+/** A physical backup. Its manifest may lack shards; their partitions are then restored empty. */
+export interface StreamsSource {
+  readonly directory: string
+  readonly manifest: Manifest
+}
+
+export interface StreamsOptions {
+  readonly streams: readonly ChosenStream[]
+  /** The same in all runs of one restore, and in no other. The cluster's note must have been written with it. */
+  readonly restoreId: string
+  /** Otherwise the stream is restored without retention. */
+  readonly keepsRetention: (entry: StreamEntry) => boolean
+  /** Reads the backup and counts, but makes no call that changes the cluster. */
+  readonly isDryRun: boolean
+  readonly signal: AbortSignal
+  /** Called with each further number of bytes of the shard's record files that is done. */
+  readonly onRead: (shard: ShardEntry, bytes: number) => void
+}
+
+export interface ChosenStream {
+  readonly entry: StreamEntry
+  /** The name in the cluster. */
+  readonly name: string
+  /** Otherwise an existing stream of that name causes STREAM_EXISTS. */
+  readonly isReplacing: boolean
+}
+
+export interface StreamsResult {
+  readonly streams: number
+  readonly partitions: number
+  readonly records: number
+  readonly groups: number
+  /** Everything that was skipped or changed. */
+  readonly deviations: readonly Deviation[]
+}
+
+export interface Deviation {
+  /** For example `group "billing", orders/3`. */
+  readonly what: string
+  readonly why: string
+}
+
+export interface StagedStream {
+  readonly id: number
+  readonly slots: readonly number[]
+  /** An earlier run has finished it. */
+  readonly isPublished: boolean
+  /** The ID of the stream that it will replace, or 0. */
+  readonly replacedId: number
+}
+
+/** The cluster. Every call can be repeated, and is retried after a transient failure. */
+export interface StreamsTarget {
+  shardCount(): Promise<number>
+  /** Returns the streams in the order of the request. */
+  stage(restoreId: string, leastId: number, streams: readonly StreamToStage[]): Promise<StagedStream[]>
+  publish(restoreId: string, streams: readonly StreamToPublish[]): Promise<void>
+  run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
+  /** Chooses the node for an upload. Its calls throw UNREACHABLE at once if the connection fails. */
+  nodeFor(shard: number): Promise<ImageService>
+  /** Closes the connections of uploads. */
+  close(): void
+}
