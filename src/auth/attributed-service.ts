@@ -1,66 +1,24 @@
 /**
- * A view of the node that records one caller's administrative changes in the event log, whichever protocol they come from.
- * It lies beneath the access rules, so it sees only the calls that they allow.
+ * A view of the node that records one caller's flushes and changes of streams and groups in the event log, whichever protocol
+ * they come from. It lies beneath the access rules, so it sees only the calls that they allow.
  */
-import { snakeJson } from '../api/json/snake.ts'
-import { hasCode } from '../errors.ts'
 import { toLatin1, toUtf8 } from '../lib/bytes.ts'
-import type { PlacementService } from '../node/cluster/ports.ts'
-import type { NewEvent } from '../node/event-log/ports.ts'
-import type { Call, CopyService, Service, StreamChanges, StreamService } from '../node/ports.ts'
+import type { NodeService } from '../node/node-service.ts'
+import type { Call } from '../node/ports.ts'
+import { type Change, recorded } from './operation.ts'
+import { streamChanges } from './stream-changes.ts'
 
-/** `message` says what was done. A change with the key of an earlier one is a retry. */
-type Change = Omit<NewEvent, 'cause' | 'actor'>
-/** Records the change once `running` has made it. Null stands for a call that changes nothing. */
-type Recorded = <Result>(change: Change | null, running: Promise<Result>) => Promise<Result>
-
-const admin = (message: string, ...nodes: string[]): Change => ({ kind: 'admin', message, nodes })
-
-export function attributedService(service: Service, actor: string): Service {
-  const requested = `requested by ${actor}`
-  const note = (change: Change, cause = requested) =>
-    void service.eventLog.record({ ...change, cause, actor })
-  const recorded: Recorded = async (change, running) => {
-    if (change === null) return running
-    try {
-      const result = await running
-      note(change)
-      return result
-    } catch (error) {
-      if (hasCode(error) && error.kind === 'outcome_unknown')
-        note(change, `${requested}, but the call failed with ${error.code} and may have had no effect`)
-      throw error
-    }
-  }
+export function attributedService(service: NodeService, actor: string): NodeService {
   return overriding(service, {
     submit: (call, receiver) => service.submit?.(call, receiver) === true,
     execute(call) {
       const change = changeOf(call)
-      return change === null ? service.execute(call) : recorded(change, service.execute(call))
+      return change === null ? service.execute(call) : recorded(service, actor, change, service.execute(call))
     },
-    leave(node, allowUnderReplicated) {
-      const isLeaving = service.status().nodes.some(each => each.nodeId === node && each.state === 'leaving')
-      const change = isLeaving ? null : admin(`the removal of ${node} was started`, node)
-      return recorded(change, service.leave(node, allowUnderReplicated))
-    },
-    replace(dead, replacement) {
-      const change =
-        dead === replacement
-          ? admin(`the data directory of ${dead} was declared lost`, dead)
-          : admin(`${dead} was declared lost and is replaced by ${replacement}`, dead, replacement)
-      return recorded(change, service.replace(dead, replacement))
-    },
-    rebalance(action) {
-      const isChange =
-        action !== 'show' && (service.status().rebalance.state === 'paused') !== (action === 'pause')
-      return recorded(isChange ? admin(`rebalancing was ${action}d`) : null, service.rebalance(action))
-    },
-    placement: attributedPlacement(service.placement, recorded),
-    streams: attributedStreams(service.streams, recorded, note),
-    copies: attributedCopies(service.copies, recorded),
-    eventLog: overriding(service.eventLog, {
-      record: event => service.eventLog.record({ ...event, cause: event.cause || requested, actor }),
-    }),
+    streams: overriding(
+      service.streams,
+      streamChanges(service.streams, ({ event }, run) => recorded(service, actor, event(), run())),
+    ),
   })
 }
 
@@ -80,71 +38,6 @@ function changeOf({ command, args, database = 0, hops, session }: Call): Change 
   const message = name === 'GROUP.RESET' ? `the offsets of ${group} were reset` : `${group} was deleted`
   // A group can consume any stream.
   return { kind: 'stream', message, stream: '*', key }
-}
-
-function attributedPlacement(placement: PlacementService, recorded: Recorded): PlacementService {
-  return overriding(placement, {
-    setFactor: request =>
-      recorded(admin(`the replication factor was set to ${request.factor}`), placement.setFactor(request)),
-    move(request) {
-      const { shard, role, from, to } = request
-      const what = `${role === 'leader' ? 'the' : 'a'} ${role} of shard ${shard} was pinned to ${to}`
-      const change = from === null ? admin(what, to) : admin(`${what} in place of ${from}`, from, to)
-      return recorded({ ...change, shard }, placement.move(request))
-    },
-    unpin(shard) {
-      const change =
-        shard === null
-          ? admin('all shards were unpinned')
-          : { ...admin(`shard ${shard} was unpinned`), shard }
-      return recorded(change, placement.unpin(shard))
-    },
-  })
-}
-
-function attributedStreams(streams: StreamService, recorded: Recorded, note: (change: Change) => void) {
-  const changed = (stream: string, what: string): Change => ({
-    kind: 'stream',
-    stream,
-    message: `the stream ${stream} ${what}`,
-  })
-  return overriding(streams, {
-    async create(options) {
-      const known = streams.known(options.name)
-      const stream = await streams.create(options)
-      const { name, id, partitions, createdMs: atMs } = stream
-      // With `ifMissing`, several callers can get the same new stream.
-      const change = changed(name, `was created with ${partitions} partition${partitions === 1 ? '' : 's'}`)
-      if (known?.id !== id) note({ ...change, atMs, key: `stream ${id} ${atMs}` })
-      return stream
-    },
-    change: (name, changes) =>
-      recorded(changed(name, `was changed: ${changesText(changes)}`), streams.change(name, changes)),
-    delete: (name, id) => recorded(changed(name, 'was deleted'), streams.delete(name, id)),
-    truncate: (name, partition, before) =>
-      recorded(
-        changed(name, `was truncated before offset ${before} of partition ${partition}`),
-        streams.truncate(name, partition, before),
-      ),
-  })
-}
-
-function changesText({ ifId: _, ...changes }: StreamChanges): string {
-  const given = Object.entries(snakeJson(changes)).filter(([, value]) => value !== undefined)
-  return given.map(([name, value]) => `${name} ${JSON.stringify(value)}`).join(', ')
-}
-
-function attributedCopies(copies: CopyService, recorded: Recorded): CopyService {
-  return overriding(copies, {
-    async restore(request) {
-      if (request === null) return copies.restore(null)
-      // A restore saves its progress many times.
-      const [wasRunning, isRunning] = [(await copies.restore(null)) !== '', request.note !== null]
-      const holds = request.holdsClients ? ', and client requests are rejected until it ends' : ''
-      const message = isRunning ? `a restore started${holds}` : 'the restore ended'
-      return recorded(wasRunning === isRunning ? null : { kind: 'restore', message }, copies.restore(request))
-    },
-  })
 }
 
 /** Returns `target` with some of its members replaced. The other methods still run on `target` itself. */

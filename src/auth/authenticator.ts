@@ -11,7 +11,7 @@ import type { Socket } from 'node:net'
 import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
-import type { Service } from '../node/ports.ts'
+import type { NodeService } from '../node/node-service.ts'
 import type { AccessControl, AccessFiles, Identity, Origin } from './access.ts'
 import { attributedService } from './attributed-service.ts'
 import type { Caller } from './caller.ts'
@@ -56,11 +56,11 @@ export function authenticator(options: AuthenticatorOptions): Authenticate {
   const { clock, checksCertificates, access } = options
   // A certificate is checked once: a connection outlives the expiry or replacement of its certificate.
   const certificateOf = (socket: Socket) => checkCertificate(socket, clock.wall())
-  const services = new LRUCache<string, Service>({ max: principalsMax })
+  const services = new LRUCache<string, NodeService>({ max: principalsMax })
   /** Returns the node for a caller whom the event log names as `actor`. */
   const portsOf = (actor: string): NodePorts => {
     if (!services.has(actor)) services.set(actor, attributedService(options.service, actor))
-    return { service: services.get(actor)!, peerService: options.peerService }
+    return { service: services.get(actor)!, peerService: options.peerService, actor }
   }
   if (access === null) {
     if (!checksCertificates)
@@ -78,12 +78,7 @@ export function authenticator(options: AuthenticatorOptions): Authenticate {
     let principal = principals.get(identity.key)
     if (principal === undefined) {
       const user = identity.by === 'nothing' ? null : identity.user
-      principal = guardedPrincipal(
-        portsOf(identity.user).service,
-        access.guardOf(identity),
-        user,
-        identity.key,
-      )
+      principal = guardedPrincipal(portsOf(identity.user), access.guardOf(identity), user, identity.key)
       principals.set(identity.key, principal)
     }
     return principal

@@ -8,12 +8,11 @@
 import type { Reply } from '../commands/command.ts'
 import { checkDatabase } from '../commands/shared/databases.ts'
 import { RoundhouseError } from '../errors.ts'
-import { type Bytes, fromLatin1, quote, toLatin1 } from '../lib/bytes.ts'
+import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import { defaultStream } from '../metadata/streams.ts'
 import {
   type Call,
   type CallResult,
-  type CopyService,
   changedCall,
   type PeerService,
   type Service,
@@ -29,48 +28,22 @@ import type {
   WatchResult,
   WatchService,
 } from '../node/watch/ports.ts'
-import { flushPermitted, usedDatabasesOf } from './databases.ts'
+import { type Checks, checksOf } from './checks.ts'
+import { flushPermitted } from './databases.ts'
 import type { Guard } from './guard.ts'
-import { guardedEventLog } from './guarded-event-log.ts'
 import { guardedPartitionWatch } from './guarded-partition-watch.ts'
-import { visibleSlowCalls } from './guarded-slow-calls.ts'
 import { guardedTracking } from './guarded-tracking.ts'
+import { audited } from './operation.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
-import { type Action, keyObject, objectOf, type Rights } from './rules/rights.ts'
+import { type Action, keyObject, knowsStream, objectOf, type Rights } from './rules/rights.ts'
 import { scriptAccess } from './script-access.ts'
+import { streamChanges } from './stream-changes.ts'
 
 export function guardedService(service: Service, guard: Guard): Service {
-  const denial = (action: string, object: string): RoundhouseError => {
-    const error = new RoundhouseError('DENIED', {
-      who: guard.caller,
-      what: `${action} ${object === 'cluster' ? object : quote(fromLatin1(object)).slice(1, -1)}`,
-      needed: 'the rules of this cluster do not allow it',
-    })
-    guard.onDenied(error)
-    return error
-  }
-  const deny = (action: string, object: string): never => {
-    throw denial(action, object)
-  }
-  const auditObject = guard.auditStream === null ? null : objectOf('stream', guard.auditStream)
-  const authorize = (action: Action, object: string) => {
-    if (!guard.rights().may(action, object)) deny(action, object)
-  }
-  /** An administrator may see the cluster's state without `read`, as principal.ts allows for the status. */
-  const authorizeStatus = () => {
-    if (!guard.rights().may('admin', 'cluster')) authorize('read', 'cluster')
-  }
-  /** Only nodes may append to the audit stream, whatever rights a caller has. */
-  const authorizeAppend = (action: Action, object: string) => {
-    if (object === auditObject) deny('produce', object)
-    authorize(action, object)
-  }
-  const administer: Administer = async (description, object, run) => {
-    authorize('admin', object)
-    return noted(guard, description, run())
-  }
+  const checks = checksOf(service, guard)
+  const { denial, deny, authorize, authorizeAppend, streamObject } = checks
   const denyPeer = (description: string): never => rejectPeer(guard, description)
-  const streams = guardedStreams(service.streams, { authorize, authorizeAppend, administer }, guard)
+  const streams = guardedStreams(service.streams, checks)
 
   const authorizeAll = (found: CommandNeeds | null, database: number): void => {
     switch (found?.kind) {
@@ -110,11 +83,6 @@ export function guardedService(service: Service, guard: Guard): Service {
       }
     }
   }
-  /** An unknown ID may belong to a deleted stream, so it requires the right on all streams. */
-  const streamObject = (id: number) => {
-    const found = service.streams.known(id)
-    return found === undefined ? 'stream:*' : objectOf('stream', found.name)
-  }
 
   /** Makes the checks that every call needs. Returns true if they suffice, because only the first key needs rights. */
   const authorizeFirstKey = (call: Call): boolean => {
@@ -153,7 +121,7 @@ export function guardedService(service: Service, guard: Guard): Service {
       }
       const isFlushAll = isFlush(needs) && call.command.toUpperCase() === 'FLUSHALL'
       const result = isFlushAll ? flushPermitted(service, call, guard.rights(), deny) : service.execute(call)
-      if (isFlush(needs)) return noted(guard, call.command.toUpperCase(), result)
+      if (isFlush(needs)) return audited(guard, call.command.toUpperCase(), result)
       if (needs?.kind !== 'names') return result
       return result.then(found => ({
         ...found,
@@ -170,65 +138,8 @@ export function guardedService(service: Service, guard: Guard): Service {
       guard.rights()
       return service.stats()
     },
-    async slowCalls(query) {
-      authorizeStatus()
-      return visibleSlowCalls(await service.slowCalls(query), guard.rights())
-    },
-    async checkStop(node) {
-      guard.rights()
-      return service.checkStop(node)
-    },
     isHealthy: () => service.isHealthy(),
     isServing: () => service.isServing(),
-    announceTermination: () => denyPeer('announce a termination'),
-    leave: (node, ...args) => administer(`leave ${node}`, 'cluster', () => service.leave(node, ...args)),
-    replace: (dead, replacement) =>
-      administer(`replace ${dead} ${replacement}`, 'cluster', () => service.replace(dead, replacement)),
-    verify: shard => administer(`verify ${shard}`, 'cluster', () => service.verify(shard)),
-    async rebalance(action) {
-      if (action !== 'show')
-        return administer(`rebalance ${action}`, 'cluster', () => service.rebalance(action))
-      authorizeStatus()
-      return service.rebalance(action)
-    },
-    placement: {
-      async catchUp() {
-        authorizeStatus()
-        return service.placement.catchUp()
-      },
-      async preview(change) {
-        authorizeStatus()
-        return service.placement.preview(change)
-      },
-      setFactor: request =>
-        administer(`replication-factor ${request.factor}`, 'cluster', () =>
-          service.placement.setFactor(request),
-        ),
-      move(request) {
-        const { shard, role, from, to } = request
-        const description = `move ${role} of shard ${shard}${from === null ? '' : ` from ${from}`} to ${to}`
-        return administer(description, 'cluster', () => service.placement.move(request))
-      },
-      unpin: shard =>
-        administer(shard === null ? 'unpin all shards' : `unpin shard ${shard}`, 'cluster', () =>
-          service.placement.unpin(shard),
-        ),
-    },
-    eventLog: guardedEventLog(service.eventLog, { authorize, authorizeStatus }, guard),
-    metrics: {
-      async of(...args) {
-        authorizeStatus()
-        return service.metrics.of(...args)
-      },
-      ring() {
-        authorizeStatus()
-        return service.metrics.ring()
-      },
-      async report(job) {
-        authorize('admin', 'cluster')
-        return service.metrics.report(job)
-      },
-    },
     streams,
     watches: guardedWatches(service.watches, authorize, guard),
     geoWatches: guardedGeoWatches(service.geoWatches, authorize),
@@ -249,24 +160,6 @@ export function guardedService(service: Service, guard: Guard): Service {
       async wait(...args) {
         guard.rights()
         return service.replication.wait(...args)
-      },
-    },
-    copies: guardedCopies(service, authorize, guard),
-    images: {
-      async write(chunk) {
-        authorize('admin', 'cluster')
-        return service.images.write(chunk)
-      },
-      async install(request) {
-        authorize('admin', 'cluster')
-        // These are the rights that writing the same data with commands would need.
-        const outcome = await service.images.install(request, ({ keys, streams: ids }) => {
-          for (const [database] of keys) authorize('write', keyObject(database, '*'))
-          for (const id of ids) authorizeAppend('admin', streamObject(id))
-        })
-        if (outcome === 'installed' && request.bytes > 0)
-          guard.onAdministered(`restore shard ${request.shard}`, null)
-        return outcome
       },
     },
   }
@@ -302,42 +195,22 @@ function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: nu
 }
 
 type Authorize = (action: Action, object: string) => void
-/** Requires `admin` on the object, runs the operation and reports it. */
-type Administer = <Result>(description: string, object: string, run: () => Promise<Result>) => Promise<Result>
-
-async function noted<Result>(guard: Guard, description: string, running: Promise<Result>): Promise<Result> {
-  try {
-    const result = await running
-    guard.onAdministered(description, null)
-    return result
-  } catch (error) {
-    guard.onAdministered(description, error as Error)
-    throw error
-  }
-}
 
 function guardedStreams(
   streams: StreamService,
-  {
-    authorize,
-    authorizeAppend,
-    administer,
-  }: { authorize: Authorize; authorizeAppend: Authorize; administer: Administer },
-  guard: Guard,
+  { authorize, authorizeAppend, guard }: Checks,
 ): StreamService {
   const object = (name: string) => objectOf('stream', name === '' ? defaultStream : name)
-  const knows = (name: string) =>
-    (['consume', 'produce', 'admin'] as const).some(action => guard.rights().may(action, object(name)))
+  const knows = (name: string) => knowsStream(guard.rights(), object(name))
   const authorizeKnown = (name: string) => {
     if (!knows(name)) authorize('consume', object(name))
   }
   const consume = ({ stream }: { readonly stream: string }) => authorize('consume', object(stream))
   return {
-    create: options =>
-      administer(`create stream ${options.name}`, object(options.name), () => streams.create(options)),
-    change: (name, changes) =>
-      administer(`change stream ${name}`, object(name), () => streams.change(name, changes)),
-    delete: (name, id) => administer(`delete stream ${name}`, object(name), () => streams.delete(name, id)),
+    ...streamChanges(streams, async ({ stream, audit }, run) => {
+      authorize('admin', object(stream))
+      return audited(guard, audit, run())
+    }),
     list() {
       guard.rights()
       return streams.list().filter(({ name }) => knows(name))
@@ -359,10 +232,6 @@ function guardedStreams(
       authorizeKnown(name)
       return streams.describe(name)
     },
-    truncate: (name, partition, before) =>
-      administer(`truncate stream ${name}/${partition} before ${before}`, object(name), () =>
-        streams.truncate(name, partition, before),
-      ),
     async produce(batch) {
       authorizeAppend('produce', object(batch.stream))
       return streams.produce(batch)
@@ -417,47 +286,6 @@ function guardedStreams(
     servers(name, partition) {
       authorizeKnown(name)
       return streams.servers(name, partition)
-    },
-  }
-}
-
-/** A copy of a shard contains all of its data, so it requires the right to read everything. */
-function guardedCopies(service: Service, authorize: Authorize, guard: Guard): CopyService {
-  const { copies } = service
-  const authorizeAll = () => {
-    authorize('admin', 'cluster')
-    authorize('consume', 'stream:*')
-    for (const object of ['key:*', 'geo:*']) authorize('read', object)
-  }
-  return {
-    async create(shard, truncated) {
-      authorizeAll()
-      const copy = await noted(guard, `copy shard ${shard}`, copies.create(shard, truncated))
-      try {
-        // A database stays listed once it was written, so this later check covers every database in the copy.
-        for (const database of await usedDatabasesOf(service, shard, guard.rights()))
-          authorize('read', keyObject(database, '*'))
-      } catch (error) {
-        await copies.drop(copy.node, copy.id)
-        throw error
-      }
-      return copy
-    },
-    async takeBarrier() {
-      authorizeAll()
-      return noted(guard, 'hold writes for a backup', copies.takeBarrier())
-    },
-    async read(...args) {
-      authorizeAll()
-      return copies.read(...args)
-    },
-    async drop(...args) {
-      authorizeAll()
-      return copies.drop(...args)
-    },
-    async restore(request) {
-      authorize('admin', 'cluster')
-      return request === null ? copies.restore(null) : noted(guard, 'restore', copies.restore(request))
     },
   }
 }

@@ -1,14 +1,17 @@
 /**
  * The caller of a request. Every request of every protocol carries one, and a protocol reaches the node only through
- * `service`. A protocol that ignores authentication therefore gets a node that rejects its calls.
+ * `service` and `administer`. A protocol that ignores authentication therefore gets a node that rejects its calls.
  */
 import { databaseCount } from '../api/databases.ts'
 import { RoundhouseError } from '../errors.ts'
+import type { NodeService } from '../node/node-service.ts'
 import type { PeerService, Service } from '../node/ports.ts'
 import { type Caller, requireAdmin, requireNode } from './caller.ts'
+import { checksOf } from './checks.ts'
 import type { Guard } from './guard.ts'
 import { guardedService, noPeerService } from './guarded-service.ts'
-import { type Action, keyObject } from './rules/rights.ts'
+import { type Operation, perform } from './operation.ts'
+import { type Action, allRights, keyObject } from './rules/rights.ts'
 
 /**
  * What a request requires before its handler runs. Rights on keys, streams and channels are checked by `service`.
@@ -48,6 +51,8 @@ export interface Principal {
   readonly peerService: PeerService
   /** Throws UNAUTHENTICATED, DENIED or NOT_A_PEER. `description` completes the sentence "NAME may not …". */
   authorize(need: Need, description: string): void
+  /** Checks the operation's rights, runs it and reports it. */
+  administer<Request, Result>(operation: Operation<Request, Result>, request: Request): Promise<Result>
   /** Whether `authorize` would pass. Does not report a rejection. */
   may(need: Need): boolean
   /** Whether the rules allow the action. Only for predicting what `service` would do, which checks again. */
@@ -56,17 +61,40 @@ export interface Principal {
 
 /** The unrestricted node. */
 export interface NodePorts {
-  readonly service: Service
+  readonly service: NodeService
   readonly peerService: PeerService
+  /** The caller's name in the event log. Absent for a node. */
+  readonly actor?: string
+}
+
+function withAdminister(
+  { service, actor = 'a node' }: NodePorts,
+  guard: Guard,
+  principal: Omit<Principal, 'administer'>,
+): Principal {
+  return {
+    ...principal,
+    async administer(operation, request) {
+      principal.authorize(operation.need, 'administer the cluster')
+      return perform(operation, request, service, { ...checksOf(service, guard), actor })
+    },
+  }
+}
+
+const noGuard: Guard = {
+  caller: 'a trusted caller',
+  rights: () => allRights,
+  changed: () => new AbortController().signal,
+  auditStream: null,
+  onDenied() {},
+  onAdministered() {},
 }
 
 /** A caller to whom no rules apply: the holder of a certificate or, with `caller` null, anyone. */
-export function trustedPrincipal(
-  { service, peerService }: NodePorts,
-  caller: Caller | null = null,
-): Principal {
+export function trustedPrincipal(node: NodePorts, caller: Caller | null = null): Principal {
+  const { service, peerService } = node
   const needsAdmin = (need: Need) => need === 'status' || need === 'admin'
-  return {
+  return withAdminister(node, noGuard, {
     user: null,
     key: 'trusted',
     caller,
@@ -79,11 +107,11 @@ export function trustedPrincipal(
     may: need =>
       caller === null || (need === 'node' ? caller.node !== null : !needsAdmin(need) || caller.isAdmin),
     allows: () => true,
-  }
+  })
 }
 
 /** A caller that failed authentication: everything but a public request throws `error`. */
-export function rejectedPrincipal({ service }: NodePorts, error: RoundhouseError): Principal {
+export function rejectedPrincipal(node: NodePorts, error: RoundhouseError): Principal {
   const reject = (): never => {
     throw error
   }
@@ -96,7 +124,7 @@ export function rejectedPrincipal({ service }: NodePorts, error: RoundhouseError
     onAdministered: reject,
   }
   return {
-    ...guardedPrincipal(service, guard, null, 'rejected'),
+    ...guardedPrincipal(node, guard, null, 'rejected'),
     authorize(need) {
       if (need !== 'anyone') reject()
     },
@@ -114,7 +142,7 @@ const allData = [
 export const anonymous = 'a caller without a name'
 
 /** A caller whose rights come from the users file and the rules, as they are at the time of each call. */
-export function guardedPrincipal(node: Service, guard: Guard, user: string | null, key: string): Principal {
+export function guardedPrincipal(node: NodePorts, guard: Guard, user: string | null, key: string): Principal {
   const may = (need: Need): boolean => {
     if (need === 'anyone' || need === 'health') return true
     if (need === 'node') return false
@@ -123,11 +151,11 @@ export function guardedPrincipal(node: Service, guard: Guard, user: string | nul
     if (need === 'client' || rights.may('admin', 'cluster')) return true
     return clusterActionOf(need) === 'read' && rights.may('read', 'cluster')
   }
-  return {
+  return withAdminister(node, guard, {
     user,
     key,
     caller: null,
-    service: guardedService(node, guard),
+    service: guardedService(node.service, guard),
     peerService: noPeerService(guard),
     authorize(need, what) {
       if (may(need)) return
@@ -142,7 +170,7 @@ export function guardedPrincipal(node: Service, guard: Guard, user: string | nul
     },
     may,
     allows: (action, object) => guard.rights().may(action, object),
-  }
+  })
 }
 
 function clusterActionOf(need: Need): 'read' | 'admin' {

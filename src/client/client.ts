@@ -5,6 +5,7 @@
 
 import { keysAmong, type ResultKind } from '../api/command-facts.ts'
 import { databaseCount } from '../api/databases.ts'
+import { type Admin, adminOf } from './cluster/admin.ts'
 import { type ClusterEventOptions, type ClusterEventPage, readClusterEvents } from './cluster/events.ts'
 import { Placement } from './cluster/placement.ts'
 import { readSlowLog, type SlowLog, type SlowLogOptions } from './cluster/slow-log.ts'
@@ -370,22 +371,24 @@ class Base<Data> extends PubSubMethods<Data> {
     )
   }
 
+  /** Every administrative call, with the messages of its RPC: `await client.admin.checkStop({ nodeId: 'node2' })`. */
+  get admin(): Admin {
+    return adminOf(this.engine, this.settings)()
+  }
+
   /** Reads the cluster's event log. */
   events(options?: ClusterEventOptions): Promise<ClusterEventPage> {
-    const { timeoutMs, signal } = this.settings
-    return readClusterEvents(this.engine, { timeoutMs, signal }, options)
+    return readClusterEvents(adminOf(this.engine, this.settings), options)
   }
 
   /** Plans rebalancing, changes the replication factor, and moves replicas and leaders. */
   get placement(): Placement {
-    const { timeoutMs, signal } = this.settings
-    return new Placement(this.engine, { timeoutMs, signal })
+    return new Placement(adminOf(this.engine, this.settings))
   }
 
   /** Returns the latest slow calls of all nodes and protocols, and where their time went. */
   slowLog(options?: SlowLogOptions): Promise<SlowLog> {
-    const { timeoutMs, signal } = this.settings
-    return readSlowLog(this.engine, { timeoutMs, signal }, options)
+    return readSlowLog(adminOf(this.engine, this.settings), options)
   }
 
   /** Creates, lists, describes, changes, truncates and deletes streams. */

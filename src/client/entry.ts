@@ -13,6 +13,7 @@ export {
   connect,
   type Reply,
 } from './client.ts'
+export type { Admin } from './cluster/admin.ts'
 export type { ClusterEvent, ClusterEventOptions, ClusterEventPage } from './cluster/events.ts'
 export type {
   FactorOptions,

@@ -34,6 +34,7 @@ import { replicaEvent } from './event-log/replica-events.ts'
 import { Fences } from './geo/fences.ts'
 import { GeoWatches } from './geo/watches.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
+import type { NodeService } from './node-service.ts'
 import { type PeerCommands, peerCommands } from './peer-commands.ts'
 import { callPeer } from './peer-methods.ts'
 import { PeerRequests } from './peer-requests.ts'
@@ -45,11 +46,8 @@ import type {
   Heartbeat,
   Identity,
   PeerService,
-  RebalanceStatus,
-  Service,
   StopBlocker,
   Transfer,
-  VerifyResult,
 } from './ports.ts'
 import { Channels } from './pubsub/channels.ts'
 import { executeOnNode } from './pubsub/commands.ts'
@@ -89,7 +87,7 @@ const stopMsMax = 3_500
  * other nodes as `PeerService`. All I/O is injected through its options, so a simulation can run many nodes in one
  * process.
  */
-export class Node implements Service, PeerService {
+export class Node implements NodeService, PeerService {
   readonly nodeId: string
   readonly host: Host
   readonly controller: Controller
@@ -128,7 +126,7 @@ export class Node implements Service, PeerService {
   private readonly view: ClusterView
   private readonly membership: Membership
   private readonly heartbeats: Heartbeats
-  private readonly administration: Administration
+  readonly administration: Administration
   private readonly peerCommands: PeerCommands
   private readonly peerRequests: PeerRequests
   private readonly sizes: SizeSurvey
@@ -703,23 +701,6 @@ export class Node implements Service, PeerService {
 
   checkStop(node: string): Promise<readonly StopBlocker[]> {
     return this.stopCheck.check(node)
-  }
-
-  leave(node: string, allowUnderReplicated: boolean): Promise<void> {
-    return this.administration.leave(node, allowUnderReplicated)
-  }
-
-  replace(dead: string, replacement: string): Promise<void> {
-    return this.administration.replace(dead, replacement)
-  }
-
-  verify(shard: number): Promise<VerifyResult> {
-    return this.administration.verify(shard)
-  }
-
-  async rebalance(action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus> {
-    if (action !== 'show') await this.administration.pauseRebalance(action === 'pause')
-    return this.view.rebalance()
   }
 
   isHealthy(): boolean {

@@ -22,12 +22,10 @@ import type {
   RowsDigest,
   SnapshotManifest,
 } from '../shard/ports.ts'
-import type { PinStatus, PlacementService } from './cluster/ports.ts'
-import type { EventLogService } from './event-log/ports.ts'
+import type { PinStatus } from './cluster/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { ScriptAccess } from './scripts/ports.ts'
-import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
 import type { Trace } from './slow-log/trace.ts'
 import type { TrackingService } from './tracking/ports.ts'
 import type { GeoWatchService, WatchService } from './watch/ports.ts'
@@ -144,28 +142,10 @@ export interface Service {
   readChunk(transfer: Transfer): Promise<Bytes>
   status(): ClusterStatus
   stats(): Readonly<Record<string, number>>
-  /** Throws UNKNOWN_NODE. */
-  slowCalls(query: SlowCallsQuery): Promise<SlowCalls>
-  /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */
-  checkStop(node: string): Promise<readonly StopBlocker[]>
-  /** Starts draining the node. The status shows the progress. */
-  leave(node: string, allowUnderReplicated: boolean): Promise<void>
-  replace(dead: string, replacement: string): Promise<void>
-  /** Compares the replicas of a data shard or of the meta shard. */
-  verify(shard: number): Promise<VerifyResult>
-  rebalance(action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus>
-  readonly placement: PlacementService
-  readonly eventLog: EventLogService
-  readonly metrics: MetricsService
-  /** Shard copies for backups (backup/shard-copies.ts). */
-  readonly copies: CopyService
-  readonly images: ImageService
   /** True if the node has joined, is not stopping, and its disk responds. Other nodes do not affect this. */
   isHealthy(): boolean
   /** True if `isHealthy` and the node can reach a quorum of at least one shard. */
   isServing(): boolean
-  /** Notes that this node is about to be stopped, and returns whether all other live nodes are too. */
-  announceTermination(): Promise<boolean>
   readonly streams: StreamService
   readonly watches: WatchService
   readonly geoWatches: GeoWatchService

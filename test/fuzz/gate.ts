@@ -15,7 +15,8 @@ import type { Clock } from '../../src/lib/clock.ts'
 import { crc32 } from '../../src/lib/crc.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { RejectionReporter } from '../../src/net/rejections.ts'
-import type { Call, CallResult, PeerService, Service } from '../../src/node/ports.ts'
+import type { NodeService } from '../../src/node/node-service.ts'
+import type { Call, CallResult, PeerService } from '../../src/node/ports.ts'
 import { PeerHandlers, type PeerHandlersOptions } from '../../src/peer/service.ts'
 import { CallMemory, Connections } from '../../src/wire/shared/connections.ts'
 import type { ProtocolOptions } from '../../src/wire/shared/options.ts'
@@ -50,7 +51,7 @@ export function unaryNow(handler: unknown, method: RawMethod, bytes: Uint8Array)
 
 /** The handlers that `create` creates, with every call made by a caller that may do everything on `service`. */
 export function handlersOn(
-  service: Service,
+  service: NodeService,
   create: (options: ProtocolOptions) => object,
   peerService: PeerService = new FakePeerService(),
 ): Record<string, unknown> {
@@ -66,7 +67,7 @@ export function handlersOn(
   return Object.fromEntries(bound)
 }
 
-export function gateOptions(node: Service): ProtocolOptions {
+export function gateOptions(node: NodeService): ProtocolOptions {
   return {
     node,
     slowLog: idleSlowLog(),

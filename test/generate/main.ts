@@ -1,9 +1,20 @@
-/** Part of `npm run generate`: writes the client's command files. With `--check`, it fails if they are out of date. */
+/** Part of `npm run generate`: writes the client's generated files. With `--check`, it fails if they are out of date. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { adminCalls } from '../../src/wire/admin/calls.ts'
 import { clientCommandFiles } from './client-commands.ts'
 
-for (const [name, text] of Object.entries(clientCommandFiles())) {
+const files = {
+  ...clientCommandFiles(),
+  'src/client/cluster/generated/access.ts': `// Generated from the definitions in src/wire/admin by \`npm run generate\`. Do not edit.
+
+export const adminAccess = {
+${adminCalls.map(([name, { need }]) => `  ${name}: '${need === 'admin' ? 'write' : 'read'}',`).join('\n')}
+} as const
+`,
+}
+
+for (const [name, text] of Object.entries(files)) {
   const path = join(import.meta.dirname, '../..', name)
   if (!process.argv.includes('--check')) writeFileSync(path, text)
   else if (readFileSync(path, 'utf8') !== text) {

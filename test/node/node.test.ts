@@ -317,7 +317,7 @@ describe('a node that lost its volume', () => {
     const [first, second] = created.machines as [SimMachine, SimMachine]
     const empty = withNewVolume(created, second)
     await run(created, 30_000)
-    void first.node!.leave('node2', true).catch(() => {})
+    void first.node!.administration.leave('node2', true).catch(() => {})
     await until(created, 'it does not leave', () => stateOf(first, 'node2') === 'left')
     start(empty, { seeds: [first.address] })
     await until(created, 'it does not come in', () => created.isSettled(3))
@@ -332,7 +332,7 @@ describe('a leaving node', () => {
     const [first, second] = created.machines as [SimMachine, SimMachine]
     await execute(created, first, call('SET', 'k', 'v'))
     const { ended } = second.node!
-    void second.node!.leave('node2', false).catch(() => {})
+    void second.node!.administration.leave('node2', false).catch(() => {})
     await until(created, 'it does not end', () => second.ended !== null)
     assert.deepEqual(await ended, { kind: 'left', hadLeft: false })
     await until(created, 'the others do not settle', () => created.isSettled(3))
@@ -352,7 +352,7 @@ describe('a leaving node', () => {
     const [first, second] = created.machines as [SimMachine, SimMachine]
     second.crash()
     await run(created, 30_000)
-    void first.node!.leave('node2', false).catch(() => {})
+    void first.node!.administration.leave('node2', false).catch(() => {})
     await until(created, 'it does not leave', () => stateOf(first, 'node2') === 'left')
     await until(created, 'the others do not settle', () => created.isSettled(3))
   })
@@ -362,7 +362,7 @@ describe('a leaving node', () => {
     const [first, second] = created.machines as [SimMachine, SimMachine]
     first.crash()
     await run(created, 30_000)
-    void second.node!.leave('node1', false).catch(() => {})
+    void second.node!.administration.leave('node1', false).catch(() => {})
     await until(created, 'it does not leave', () => stateOf(second, 'node1') === 'left')
   })
 
@@ -372,7 +372,7 @@ describe('a leaving node', () => {
       const [first, second] = created.machines as [SimMachine, SimMachine]
       second.crash()
       await run(created, 30_000)
-      void first.node!.leave('node2', false).catch(() => {})
+      void first.node!.administration.leave('node2', false).catch(() => {})
       await until(created, 'it does not leave', () => stateOf(first, 'node2') === 'left')
       if (location !== second.address) second.moveTo(location)
       start(second, {})
@@ -384,10 +384,12 @@ describe('a leaving node', () => {
   it('is rejected if too few nodes would remain for the data, or if it is the last one', async () => {
     const created = await cluster(13, 3)
     const [first] = created.machines as [SimMachine]
-    await assert.rejects(first.node!.leave('node2', false), { code: 'LEAVE_REFUSED' })
-    await assert.rejects(first.node!.leave('node9', false), { code: 'UNKNOWN_NODE' })
+    await assert.rejects(first.node!.administration.leave('node2', false), { code: 'LEAVE_REFUSED' })
+    await assert.rejects(first.node!.administration.leave('node9', false), { code: 'UNKNOWN_NODE' })
     const alone = await cluster(13, 1)
-    await assert.rejects(alone.machines[0]!.node!.leave('node1', true), { code: 'LEAVE_REFUSED' })
+    await assert.rejects(alone.machines[0]!.node!.administration.leave('node1', true), {
+      code: 'LEAVE_REFUSED',
+    })
   })
 })
 
@@ -515,9 +517,9 @@ describe('a node that lost its directory', () => {
     await execute(created, first!, call('SET', 'k', 'v'))
     const back = withNewVolume(created, third!)
     await until(created, 'dead', () => first!.node!.status().nodes.some(node => node.state === 'dead'))
-    await assert.rejects(first!.node!.replace('node1', 'node1'), { code: 'REPLACE_REFUSED' })
-    await assert.rejects(first!.node!.replace('node9', 'node1'), { code: 'UNKNOWN_NODE' })
-    const requested = first!.node!.replace('node3', 'node3')
+    await assert.rejects(first!.node!.administration.replace('node1', 'node1'), { code: 'REPLACE_REFUSED' })
+    await assert.rejects(first!.node!.administration.replace('node9', 'node1'), { code: 'UNKNOWN_NODE' })
+    const requested = first!.node!.administration.replace('node3', 'node3')
     let isGivenUp = false
     requested.then(() => {
       isGivenUp = true
@@ -556,10 +558,10 @@ describe('a node that is dead for longer than node_down_after', () => {
 
 describe('the replicas of a shard', () => {
   async function verified(cluster: SimCluster, at: SimMachine, shard: number) {
-    let result: Awaited<ReturnType<NonNullable<SimMachine['node']>['verify']>> | undefined
+    let result: Awaited<ReturnType<NonNullable<SimMachine['node']>['administration']['verify']>> | undefined
     // The call fails during a leadership transfer, so it is retried.
     const call = () =>
-      at.node!.verify(shard).then(
+      at.node!.administration.verify(shard).then(
         found => {
           result = found
         },
@@ -631,6 +633,6 @@ describe('the replicas of a shard', () => {
 
   it('are not compared if the node knows no leader or the shard does not exist', async () => {
     const created = await cluster(40, 3)
-    await assert.rejects(created.machines[0]!.node!.verify(77), { code: 'INVALID_ARGUMENT' })
+    await assert.rejects(created.machines[0]!.node!.administration.verify(77), { code: 'INVALID_ARGUMENT' })
   })
 })

@@ -155,7 +155,7 @@ describe('the event log of a simulated cluster', () => {
     start(cluster.add())
     await pass(20_000)
     assert.ok((await causes()).includes('balancing: node5 had less than an even share of the replicas'))
-    void machines[0].node!.leave('node5', false)
+    void machines[0].node!.administration.leave('node5', false)
     await pass(20_000)
     assert.ok((await causes()).includes('node5 is leaving'))
     assert.deepEqual(await events('node_down'), [])

@@ -308,7 +308,7 @@ export class FaultInjector {
     const via = this.serving()
     // A pause may be applied later than it was requested, so only the cluster metadata counts.
     if (via?.controller.metadata?.isPaused !== true) return
-    via.rebalance('resume').catch(() => {
+    via.administration.pauseRebalance(false).catch(() => {
       // The meta shard has no leader yet. This is retried later.
     })
   }
@@ -317,7 +317,7 @@ export class FaultInjector {
     for (const machine of this.emptied) {
       const via = this.serving(machine)
       if (via === null) continue
-      via.replace(machine.nodeId, machine.nodeId).then(
+      via.administration.replace(machine.nodeId, machine.nodeId).then(
         () => {
           if (!this.emptied.delete(machine)) return
           this.cluster.coverage.see('wiped')
@@ -579,7 +579,7 @@ export class FaultInjector {
       case 'hold-moves': {
         const via = this.serving()
         if (via === null) return false
-        via.rebalance('pause').catch(() => {})
+        via.administration.pauseRebalance(true).catch(() => {})
         this.later(forMs, () => this.resumeMoves())
         return true
       }
@@ -786,7 +786,7 @@ export class FaultInjector {
     if (this.leaver !== null || this.victim !== null || via === null || alive < 4) return false
     if (machine.ended === 'left') return false
     this.leaver = machine
-    via.leave(machine.nodeId, false).catch(() => {
+    via.administration.leave(machine.nodeId, false).catch(() => {
       this.leaver = null
     })
     return true

@@ -52,11 +52,11 @@ describe('a simulated cluster of three nodes', () => {
     await writeUntil('detecting the crash', () =>
       via.node!.status().nodes.some(({ state }) => state === 'dead'),
     )
-    void via.node!.replace(victim.nodeId, via.nodeId)
+    void via.node!.administration.replace(victim.nodeId, via.nodeId)
     await writeUntil('replacing', () => cluster.isSettled(15))
 
     const leaving = machines.filter(each => each !== victim && !staying.includes(each))
-    for (const { nodeId } of leaving) void via.node!.leave(nodeId, false)
+    for (const { nodeId } of leaving) void via.node!.administration.leave(nodeId, false)
     await writeUntil(
       'shrinking',
       () => leaving.every(({ ended }) => ended === 'left') && cluster.isSettled(3),

@@ -222,7 +222,7 @@ async function stallMove({ cluster, leader, followers: [leaver] }: Scene): Promi
   const spare = cluster.machines.find(each => replicaOf(each) === undefined)!
   const { nodeId } = spare === leaver ? joiner : leaver
   spare.disk.stall()
-  leader.node!.leave(nodeId, false).catch(() => {})
+  leader.node!.administration.leave(nodeId, false).catch(() => {})
   await wait(cluster, electionsMs)
   spare.disk.unstall()
   const hasMoved = () =>
@@ -241,7 +241,7 @@ async function withholdEntries({ cluster, leader, followers: [leaver] }: Scene):
   const joiner = cluster.add()
   void joiner.start({ seeds: [leader.address] })
   await wait(cluster, settleMs, () => joiner.node?.isServing() === true)
-  leader.node!.leave(leaver.nodeId, false).catch(() => {})
+  leader.node!.administration.leave(leaver.nodeId, false).catch(() => {})
   await wait(cluster, electionsMs)
   return replicaOf(joiner) === undefined ? 'no move has started' : null
 }

@@ -312,7 +312,7 @@ describe('a simulated cluster', () => {
     assert.ok(await world.run(world.nowMs + 10_000, () => isNamed() === true), 'it was not registered')
     network.isolate(joiner.address)
     let hasLeft = false
-    void first!.node!.leave(joiner.nodeId, false).then(() => {
+    void first!.node!.administration.leave(joiner.nodeId, false).then(() => {
       hasLeft = true
     })
     assert.ok(await world.run(world.nowMs + 10_000, () => hasLeft), 'it could not be let go')

@@ -2,17 +2,17 @@
 import type { Socket } from 'node:net'
 import { type Credentials, fixedCredentials } from '../../src/auth/authenticator.ts'
 import { trustedPrincipal } from '../../src/auth/principal.ts'
-import type { Service } from '../../src/node/ports.ts'
+import type { NodeService } from '../../src/node/node-service.ts'
 import { AcceptedSocket } from '../../src/wire/shared/connection-table.ts'
 import { Connection, type Connections } from '../../src/wire/shared/connections.ts'
 import { FakePeerService, FakeService } from './grpc/fake-service.ts'
 
-export function openCredentials(service: Service = new FakeService()): Credentials {
+export function openCredentials(service: NodeService = new FakeService()): Credentials {
   return fixedCredentials(trustedPrincipal({ service, peerService: new FakePeerService() }))
 }
 
 /** A connection that no listener accepted. `socket` needs only what the test makes the protocol use. */
-export function openConnection(socket: object, service: Service, connections: Connections): Connection {
+export function openConnection(socket: object, service: NodeService, connections: Connections): Connection {
   return new Connection(
     socket as Socket,
     new AcceptedSocket(socket as Socket),

@@ -33,6 +33,11 @@ export const clientRights: Rights = {
   rules: allData,
 }
 
+/** Whether the rights let a caller know that a stream exists. */
+export function knowsStream(rights: Rights, object: string): boolean {
+  return (['consume', 'produce', 'admin'] as const).some(action => rights.may(action, object))
+}
+
 export function objectOf(kind: Exclude<ObjectKind, 'cluster'>, name: string | Bytes): string {
   return `${kind}:${toLatin1(typeof name === 'string' ? fromUtf8(name) : name)}`
 }

@@ -1,8 +1,6 @@
 /** `client.events`: the cluster's event log. */
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
-import type { Engine } from '../core/engine.ts'
 import { integer, type Kind, moment, optionsOf, text } from '../core/options.ts'
-import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
+import type { AdminOf } from './admin.ts'
 
 export interface ClusterEventOptions {
   /** A Date or ms since 1970. Both ends are inclusive. */
@@ -55,8 +53,7 @@ const bigintOf = (value: number | undefined) =>
   value === undefined ? undefined : BigInt(Math.max(0, Math.floor(value)))
 
 export async function readClusterEvents(
-  engine: Engine,
-  deadline: Deadline,
+  admin: AdminOf,
   options?: ClusterEventOptions,
 ): Promise<ClusterEventPage> {
   const name = 'EVENTS'
@@ -70,7 +67,7 @@ export async function readClusterEvents(
     limit: integer(1, uint32Max),
   }
   const { since, until, kind, node = '', shard, after, limit = 0 } = optionsOf(options, known, name)
-  const call = unary(AdminClient, admin => admin.listEvents, {
+  const page = await admin(name).listEvents({
     sinceMs: bigintOf(since),
     untilMs: bigintOf(until),
     kinds: kind?.split(',') ?? [],
@@ -79,7 +76,6 @@ export async function readClusterEvents(
     after: bigintOf(after),
     limit,
   })
-  const page = await sendRequest(engine, { name, access: 'read', ...deadline }, call)
   const events = page.events.map(({ id, timeMs, nodeIds, shardId, actor, ...texts }) => ({
     id: id === undefined ? null : Number(id),
     timeMs: Number(timeMs),

@@ -1,11 +1,8 @@
 /** `client.placement`: previews and changes where replicas and leaders are. Changes need admin rights. */
 import { type PinRole, type PinState, parseNewNode, replicationFactorMax } from '../../api/placement.ts'
 import { shardCountMax } from '../../api/slot.ts'
-import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
-import type { Engine } from '../core/engine.ts'
-import type { UnaryMethod } from '../core/node-connection.ts'
 import { flag, integer, type Kind, optionsOf, text } from '../core/options.ts'
-import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
+import type { AdminOf } from './admin.ts'
 
 export interface PlanOptions {
   /** The nodes to add, each as `ID` or `ID:ZONE`. */
@@ -74,18 +71,14 @@ const names: Kind<string[]> = {
 
 /** A change resolves when it is committed. Replicas then move in the background. */
 export class Placement {
-  private readonly engine: Engine
-  private readonly deadline: Deadline
+  private readonly admin: AdminOf
 
-  constructor(engine: Engine, deadline: Deadline) {
-    this.engine = engine
-    this.deadline = deadline
+  constructor(admin: AdminOf) {
+    this.admin = admin
   }
 
   async describe(): Promise<PlacementInfo> {
-    const { replicationFactor = 0, pins } = await this.call('PLACEMENT', 'read', each => each.status, {
-      current: true,
-    })
+    const { replicationFactor = 0, pins } = await this.admin('PLACEMENT').status({ current: true })
     return {
       replicationFactor,
       pins: pins.map(({ shardId, nodeId, role, state }) => ({
@@ -103,7 +96,7 @@ export class Placement {
     const known = { add: names, remove: names, replicationFactor: factors }
     const { add = [], remove = [], replicationFactor } = optionsOf(options, known, name)
     const request = { add: add.map(parseNewNode), remove, replicationFactor }
-    const plan = await this.call(name, 'read', each => each.planRebalance, request)
+    const plan = await this.admin(name).planRebalance(request)
     return {
       ...plan,
       bytes: Number(plan.bytes),
@@ -125,7 +118,7 @@ export class Placement {
     const name = 'REPLICATION FACTOR'
     const known = { allowLowering: flag, allowUnderReplicated: flag }
     const { allowLowering = false, allowUnderReplicated = false } = optionsOf(options, known, name)
-    await this.call(name, 'write', each => each.setReplicationFactor, {
+    await this.admin(name).setReplicationFactor({
       replicationFactor: argument(name, 'factor', factors, factor),
       allowLowering,
       allowUnderReplicated,
@@ -145,25 +138,16 @@ export class Placement {
   /** Returns the shard, or all shards, to automatic balancing. */
   async unpin(shard: number | 'all'): Promise<void> {
     const shardId = shard === 'all' ? undefined : argument('UNPIN', 'shard', shards, shard)
-    await this.call('UNPIN', 'write', each => each.unpinShard, { shardId, all: shard === 'all' })
+    await this.admin('UNPIN').unpinShard({ shardId, all: shard === 'all' })
   }
 
   private async move(shard: number, role: PinRole, to: string, fromNodeId: string): Promise<void> {
-    await this.call('MOVE', 'write', each => each.moveShard, {
+    await this.admin('MOVE').moveShard({
       shardId: argument('MOVE', 'shard', shards, shard),
       role,
       toNodeId: argument('MOVE', 'to', text, to),
       fromNodeId,
     })
-  }
-
-  private call<Request, Response>(
-    name: string,
-    access: 'read' | 'write',
-    method: (admin: AdminClient) => UnaryMethod<Request, Response>,
-    request: Request,
-  ): Promise<Response> {
-    return sendRequest(this.engine, { name, access, ...this.deadline }, unary(AdminClient, method, request))
   }
 }
 

@@ -1,9 +1,8 @@
 /** `client.slowLog`: the latest slow calls of the cluster. */
 import { partsOf, type SlowPart } from '../../api/slow-calls.ts'
-import { AdminClient, type SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
-import type { Engine } from '../core/engine.ts'
+import type { SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
 import { integer, optionsOf, text } from '../core/options.ts'
-import { type Deadline, sendRequest, unary } from '../core/pending-call.ts'
+import type { AdminOf } from './admin.ts'
 
 export interface SlowLogOptions {
   /** The number of calls, from 1 to 1,024. Defaults to 100. */
@@ -45,15 +44,10 @@ export interface SlowLog {
   readonly missingNodes: readonly string[]
 }
 
-export async function readSlowLog(
-  engine: Engine,
-  deadline: Deadline,
-  options?: SlowLogOptions,
-): Promise<SlowLog> {
+export async function readSlowLog(admin: AdminOf, options?: SlowLogOptions): Promise<SlowLog> {
   const name = 'SLOWLOG'
   const { limit = 0, node = '' } = optionsOf(options, { limit: integer(1), node: text }, name)
-  const call = unary(AdminClient, admin => admin.slowLog, { nodeId: node, limit })
-  const { calls, missingNodes } = await sendRequest(engine, { name, access: 'read', ...deadline }, call)
+  const { calls, missingNodes } = await admin(name).slowLog({ nodeId: node, limit })
   return { calls: calls.map(callOf), missingNodes }
 }
 

@@ -106,10 +106,11 @@ export class GrpcCalls implements RequestService {
   addService<Methods extends Readonly<Record<string, ServerMethod<unknown>>>>(
     methods: Methods,
     handlers: Handlers<Methods>,
+    ownNeed?: Need,
   ): void {
     for (const [name, method] of Object.entries(methods)) {
       const { path } = method
-      const need = needOf(path)
+      const need = ownNeed ?? needOf(path)
       assert(need !== undefined, `needs.ts does not say who may call ${path}`)
       this.others.set(path, {
         method,

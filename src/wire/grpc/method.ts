@@ -3,6 +3,7 @@
  * so that a streaming handler can report that error in band.
  */
 
+import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Decoder, decodeMessage, hasMoreFields } from '../../net/grpc/proto-io.ts'
@@ -118,12 +119,12 @@ export function respond(
 /** Creates handlers from functions that return the encoded response. `service` is the node as the caller may use it. */
 export function unaryOf(onUnexpected: OnUnexpected) {
   return <Message>(
-    handle: (message: Message, service: Service) => Promise<Buffer> | Buffer,
+    handle: (message: Message, service: Service, principal: Principal) => Promise<Buffer> | Buffer,
   ): Handler<Arrived<Message>> =>
     ({ request, memory, principal }, callback) =>
       respond(callback, memory, onUnexpected, () => {
         if (request.message === null) throw request.error
-        return handle(request.message, principal.service)
+        return handle(request.message, principal.service, principal)
       })
 }
 

@@ -1,6 +1,7 @@
 /**
  * What each gRPC method requires of its caller. It is checked when the call's headers arrive, before any message is read.
- * What depends on the message, such as the node that a peer claims to be, is checked by the handler.
+ * What depends on the message, such as the node that a peer claims to be, is checked by the handler. An
+ * administrative call has its need in its definition.
  */
 import type { Need } from '../../auth/principal.ts'
 
@@ -16,19 +17,9 @@ const needOfService: ReadonlyMap<string, Need> = new Map([
   ['grpc.reflection.v1.ServerReflection', 'client'],
   ['grpc.reflection.v1alpha.ServerReflection', 'client'],
   ['roundhouse.v1.Peer', 'node'],
-  ['roundhouse.v1.Admin', 'admin'],
 ])
 
-const needOfMethod: ReadonlyMap<string, Need> = new Map([
-  ['/clusterpb.ClusterNode/Heartbeat', 'node'],
-  ['/roundhouse.v1.Admin/Status', 'status'],
-  ['/roundhouse.v1.Admin/Map', 'status'],
-  ['/roundhouse.v1.Admin/SlowLog', 'status'],
-  ['/roundhouse.v1.Admin/Stats', 'status'],
-  ['/roundhouse.v1.Admin/CheckStop', 'status'],
-  ['/roundhouse.v1.Admin/PlanRebalance', 'status'],
-  ['/roundhouse.v1.Admin/ListEvents', 'status'],
-])
+const needOfMethod: ReadonlyMap<string, Need> = new Map([['/clusterpb.ClusterNode/Heartbeat', 'node']])
 
 /** The need of `/package.Service/Method`; undefined if the service is not listed, in which case it cannot be served. */
 export function needOf(path: string): Need | undefined {

@@ -10,14 +10,12 @@ import { PeerHandlers, peerMethods } from '../../peer/service.ts'
 import type { Connection, Connections } from '../shared/connections.ts'
 import type { RequestService } from '../shared/http2.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { adminHandlers, adminMethods, shardsMethods } from './admin.ts'
+import { addAdmin } from './admin.ts'
 import { GrpcCalls } from './calls.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from './cluster-node.ts'
-import { eventLogHandlers, eventLogMethods } from './event-log.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
 import { PeerCalls } from './peer-calls.ts'
-import { placementHandlers, placementMethods } from './placement.ts'
 import { PubSubHandlers, pubsubMethods } from './pubsub.ts'
 import { addReflection } from './reflection.ts'
 import { streamsHandlers, streamsMethods } from './streams.ts'
@@ -48,13 +46,9 @@ export class GrpcService implements RequestService {
       },
       clock,
     })
-    const admin = adminHandlers(options, connections)
     this.calls.add(clusterNode.commandMethod())
     this.calls.addService(clusterNodeMethods, clusterNode.handlers())
-    this.calls.addService(adminMethods, admin)
-    this.calls.addService(placementMethods, placementHandlers(options))
-    this.calls.addService(eventLogMethods, eventLogHandlers(options))
-    this.calls.addService(shardsMethods, { map: admin.map })
+    addAdmin(this.calls, options, connections)
     this.calls.addService(logMethods, log.handlers())
     this.calls.addService(streamsMethods, streamsHandlers(options))
     this.calls.addService(watchMethods, watches.handlers())

@@ -2,7 +2,9 @@
  * `GET /admin-data`, in the format of Loggerhead's admin page. Memory is in MB. Go-specific metrics are replaced by the
  * closest Node.js ones: the heap size for total allocations, and calls in flight for goroutines.
  */
-import type { NodeStatus, Service } from '../../node/ports.ts'
+
+import type { NodeService } from '../../node/node-service.ts'
+import type { NodeStatus } from '../../node/ports.ts'
 import { json } from './exchange.ts'
 import type { Route } from './service.ts'
 
@@ -26,7 +28,7 @@ const states: Partial<Record<NodeStatus['state'], string>> = {
   left: 'Left',
 }
 
-export function adminDataRoute(service: Service): Route {
+export function adminDataRoute(service: NodeService): Route {
   const dataOf = async (node: NodeStatus, alive: number): Promise<AdminData> => {
     const state = states[node.state] ?? 'Alive'
     const stats = state === 'Alive' ? await statsOf(service, node.nodeId) : {}
@@ -65,7 +67,7 @@ export function adminDataRoute(service: Service): Route {
 }
 
 /** Returns no metrics if the node is slow to respond, so that a dead node does not delay the others. */
-async function statsOf(service: Service, node: string): Promise<Readonly<Record<string, number>>> {
+async function statsOf(service: NodeService, node: string): Promise<Readonly<Record<string, number>>> {
   if (node === service.nodeId) return service.stats()
   const late = new Promise<null>(resolve => setTimeout(resolve, responseMsMax, null).unref())
   const response = service.metrics.of(node, Number.MAX_SAFE_INTEGER).catch(() => null)

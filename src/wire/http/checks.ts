@@ -4,7 +4,7 @@
  * not take all nodes out of service at once.
  */
 import { stopText } from '../../api/health/lag.ts'
-import { blockerMessage } from '../grpc/admin.ts'
+import { blockerMessage } from '../admin/status-messages.ts'
 import { isLoopback } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 import { text } from './exchange.ts'

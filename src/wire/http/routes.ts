@@ -1,19 +1,17 @@
 /** The route table, shared by both HTTP versions. */
 
-import type { Service } from '../../node/ports.ts'
+import type { NodeService } from '../../node/node-service.ts'
 import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
+import { adminRoutes } from './admin.ts'
 import { adminDataRoute } from './admin-data.ts'
 import { atomicRoute } from './atomic.ts'
 import { checkRoutes } from './checks.ts'
-import { clusterRoutes } from './cluster.ts'
 import { commandRoute } from './command.ts'
 import { consumeRoute } from './consume.ts'
-import { eventLogRoute } from './event-log.ts'
 import { kvRoutes } from './kv.ts'
 import { metricsRoute } from './metrics/metrics.ts'
 import { openapiRoute } from './openapi.ts'
-import { placementRoutes } from './placement.ts'
 import { produceRoute } from './produce.ts'
 import { proglogRoutes } from './proglog.ts'
 import { runner } from './run.ts'
@@ -32,7 +30,7 @@ const namesMsMax = 1_000
  */
 export function httpRoutes(
   options: ProtocolOptions,
-  monitored: Service,
+  monitored: NodeService,
   stats: () => Readonly<Record<string, number>>,
 ): readonly Route[] {
   const run = runner(options)
@@ -45,9 +43,7 @@ export function httpRoutes(
     consumeRoute(options),
     watchRoute(options),
     subscribeRoute(options),
-    ...clusterRoutes(),
-    ...placementRoutes(),
-    eventLogRoute(options.clock),
+    ...adminRoutes(options.clock),
     adminDataRoute(monitored),
     ...checkRoutes(options.node),
     metricsRoute(options, monitored, stats),
@@ -58,7 +54,7 @@ export function httpRoutes(
 
 export function httpService(
   options: ProtocolOptions,
-  monitored: Service,
+  monitored: NodeService,
   connections: Connections,
 ): HttpService {
   const { node, clock, allowedHosts = [] } = options

@@ -5,6 +5,7 @@ import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { SlowCall } from '../../node/slow-log/ports.ts'
 import { type SlowEntry, slowLogLimits } from '../../node/slow-log/slow-log.ts'
+import { visibleSlowCalls } from '../admin/slow-log.ts'
 import { type Run, unknownSubcommand, wrongArity } from './own-command.ts'
 import { redacted, truncated } from './slow-words.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
@@ -22,9 +23,10 @@ export const slowlog: Run<RedisValue> = ({ dispatcher: { slowLog }, principal },
     }
     case 'EXPLAIN': {
       principal.authorize('monitor', 'read the slow log')
-      const { service } = principal
-      const query = { node: service.nodeId, limit: countOf('explain', args) }
-      return service.slowCalls(query).then(({ calls }) => array(calls.map(explanationOf)))
+      const query = { node: principal.service.nodeId, limit: countOf('explain', args) }
+      return principal
+        .administer(visibleSlowCalls, query)
+        .then(({ calls }) => array(calls.map(explanationOf)))
     }
     case 'LEN':
       principal.authorize('monitor', 'read the slow log')

@@ -4,13 +4,14 @@ import type { Durations } from '../../lib/durations.ts'
 import type { Rejection } from '../../net/rejections.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
-import type { PeerService, Service } from '../../node/ports.ts'
+import type { NodeService } from '../../node/node-service.ts'
+import type { PeerService } from '../../node/ports.ts'
 import type { SlowLog } from '../../node/slow-log/slow-log.ts'
 import type { AdvertiseSettings } from './advertised.ts'
 
 /** What `createServer` takes. It keeps the unrestricted node and the security settings from the protocols. */
 export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
-  readonly service: Service
+  readonly service: NodeService
   readonly peerService: PeerService
   /** Enables TLS. If they include a CA, callers are identified by their certificates. */
   readonly certificates?: CertificateWatch<NodeCertificates>
@@ -32,7 +33,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
 
 /** What a protocol may know about the node without a caller: no user data, and nothing that changes stored state. */
 export type NodeView = Pick<
-  Service,
+  NodeService,
   'nodeId' | 'status' | 'isHealthy' | 'isServing' | 'checkStop' | 'announceTermination'
 >
 

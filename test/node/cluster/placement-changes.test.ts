@@ -138,6 +138,6 @@ describe('a preview', () => {
     }
     const seeds = [scene.machine('node1').address]
     await check({ add: [{ nodeId: 'node4', zone: '' }] }, () => scene.cluster.add().start({ seeds }), 4)
-    await check({ remove: ['node2'] }, () => scene.node.leave('node2', false), 3)
+    await check({ remove: ['node2'] }, () => scene.node.administration.leave('node2', false), 3)
   })
 })

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { verdictOf } from '../../../src/api/health/verdict.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import { plainCall } from '../../../src/node/ports.ts'
-import { statusMessage } from '../../../src/wire/grpc/admin.ts'
+import { statusMessage } from '../../../src/wire/admin/status-messages.ts'
 import { SimCluster } from '../../sim/sim-cluster.ts'
 
 async function start(shardCount: number) {

@@ -163,7 +163,7 @@ describe('a leader that no other replica knows yet', () => {
     ) as [SimMachine, SimMachine]
     network.isolate(lagging.address)
     await run(cluster, 300)
-    void leader.node!.leave(leaving.nodeId, true).catch(() => {})
+    void leader.node!.administration.leave(leaving.nodeId, true).catch(() => {})
     const isMoved = () => {
       const { confState, members } = replicaOf(leader).configuration
       return confState.votersOutgoing.length === 0 && !members.some(each => each.node === leaving.nodeId)

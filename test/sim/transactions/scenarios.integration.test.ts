@@ -33,7 +33,8 @@ for (const [step, value] of [
         machines.map(({ node }) => node!.host.group(0)!.locks.size),
         [1, 1, 1],
       )
-      for (const shard of [0, 1]) assert.equal((await finished(first.verify(shard))).verdict, 'equal')
+      for (const shard of [0, 1])
+        assert.equal((await finished(first.administration.verify(shard))).verdict, 'equal')
 
       machines[0]!.crash()
       transactionLimits.abandonedMs = abandonedMs

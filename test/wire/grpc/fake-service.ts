@@ -2,6 +2,7 @@
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
+import type { NodeService } from '../../../src/node/node-service.ts'
 import type {
   Call,
   CallResult,
@@ -12,9 +13,7 @@ import type {
   MetricsService,
   PeerService,
   RebalanceStatus,
-  Service,
   Transfer,
-  VerifyResult,
 } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
 import type { KeyNotificationService, PopService } from '../../../src/node/pubsub/ports.ts'
@@ -102,17 +101,17 @@ function noCopy(id: string): never {
   throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
 }
 
-export class FakeService implements Service {
+export class FakeService implements NodeService {
   readonly nodeId = 'n1'
   readonly streams = new FakeStreams()
-  readonly placement: Service['placement'] = {
+  readonly placement: NodeService['placement'] = {
     catchUp: async () => {},
     preview: () => Promise.reject(new RoundhouseError('UNKNOWN_NODE', { node: 'n9', known: 'n1' })),
     setFactor: async ({ factor }) => void this.actions.push(`factor ${factor}`),
     move: async ({ shard, to }) => void this.actions.push(`move ${shard} ${to}`),
     unpin: async shard => void this.actions.push(`unpin ${shard}`),
   }
-  readonly eventLog: Service['eventLog'] = {
+  readonly eventLog: NodeService['eventLog'] = {
     list: async () => ({ events: [], cursor: 0, omitted: 0, isCurrent: true }),
     record: async () => {},
     backupMs: () => null,
@@ -120,15 +119,15 @@ export class FakeService implements Service {
   readonly watches = new FakeWatches()
   geoWatches: GeoWatchService = { open: () => Promise.reject(new Error('no things here')) }
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
-  readonly scanCursors: Service['scanCursors'] = { encode: () => 0, decode: async () => fromUtf8('0') }
-  readonly replication: Service['replication'] = { wait: async () => 0 }
-  readonly slowCalls: Service['slowCalls'] = async () => ({ calls: [], missing: [] })
+  readonly scanCursors: NodeService['scanCursors'] = { encode: () => 0, decode: async () => fromUtf8('0') }
+  readonly replication: NodeService['replication'] = { wait: async () => 0 }
+  readonly slowCalls: NodeService['slowCalls'] = async () => ({ calls: [], missing: [] })
   readonly pops: PopService = { take: pop => pop.pop() }
   readonly keyNotifications: KeyNotificationService = { join: async subscribe => subscribe() }
-  readonly tracking: Service['tracking'] = {
+  readonly tracking: NodeService['tracking'] = {
     open: () => ({ ready: Promise.resolve(), track() {}, untrack() {}, trackPrefix() {}, close() {} }),
   }
-  readonly images: Service['images'] = {
+  readonly images: NodeService['images'] = {
     write: async () => {},
     install: async ({ id }, authorize) => {
       authorize?.({ id, parts: [], revision: 0, keys: [[0, 1]], streams: [], lastRecordMs: 0 })
@@ -181,31 +180,26 @@ export class FakeService implements Service {
     return { fsyncs: 42 }
   }
 
-  async leave(node: string, allowUnderReplicated: boolean): Promise<void> {
-    if (node === 'n9') throw new RoundhouseError('UNKNOWN_NODE', { node, known: 'n1' })
-    this.left.push({ node, allowUnderReplicated })
-  }
-
-  async replace(dead: string, replacement: string): Promise<void> {
-    this.replaced.push({ dead, replacement })
-  }
-
-  async verify(shard: number): Promise<VerifyResult> {
-    const digest = { count: 3, sum: 0xab, mixed: 0xcd }
-    const replicas = [{ node: 'n1', replica: 7, state: 'equal', digest }] as const
-    return { shard, index: 9, verdict: 'equal', replicas }
-  }
-
-  async rebalance(action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus> {
-    this.actions.push(action)
-    return { ...noRebalance, state: 'paused', blockedBy: 'n2 is full' }
+  readonly administration: NodeService['administration'] = {
+    execute: () => Promise.reject(new Error('no metadata here')),
+    leave: async (node, allowUnderReplicated) => {
+      if (node === 'n9') throw new RoundhouseError('UNKNOWN_NODE', { node, known: 'n1' })
+      this.left.push({ node, allowUnderReplicated })
+    },
+    replace: async (dead, replacement) => void this.replaced.push({ dead, replacement }),
+    async verify(shard) {
+      const digest = { count: 3, sum: 0xab, mixed: 0xcd }
+      const replicas = [{ node: 'n1', replica: 7, state: 'equal', digest }] as const
+      return { shard, index: 9, verdict: 'equal', replicas }
+    },
+    pauseRebalance: async isPaused => void this.actions.push(isPaused ? 'pause' : 'resume'),
   }
 
   isHealthy(): boolean {
     return this.serving
   }
 
-  async checkStop(): ReturnType<Service['checkStop']> {
+  async checkStop(): ReturnType<NodeService['checkStop']> {
     return []
   }
 

@@ -17,7 +17,7 @@ import type { CallResult } from '../../../src/node/ports.ts'
 import { encodeHandshake } from '../../../src/peer/frames.ts'
 import { writeMember } from '../../../src/peer/member-codec.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
-import { nothing, someStatus } from './fake-service.ts'
+import { noRebalance, nothing, someStatus } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
 const promised = <T>(
@@ -330,7 +330,9 @@ describe('the gRPC server', () => {
       assert.equal((await rejection(none)).code, status.INVALID_ARGUMENT)
     })
 
-    it('passes Rebalance on and rejects unknown actions', async () => {
+    it('passes Rebalance on and rejects unknown actions', async t => {
+      const rebalance = { ...noRebalance, state: 'paused', blockedBy: 'n2 is full' }
+      t.mock.method(h.service, 'status', () => ({ ...someStatus, rebalance }))
       const response = await promised<{ rebalance: { state: string; blockedBy: string; etaS?: number } }>(
         done => h.admin.rebalance({ action: 'pause' }, done as never),
       )

@@ -11,8 +11,9 @@ import type { ClusterPart, Overview, PageNode, ShardRow, Size } from '../../../a
 import { slotCount } from '../../../api/slot.ts'
 import type { StatusResponse } from '../../../gen/roundhouse/v1/admin.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import type { ClusterStatus, NodeMetrics, NodeStatus, Service } from '../../../node/ports.ts'
-import { statusMessage } from '../../grpc/admin.ts'
+import type { NodeService } from '../../../node/node-service.ts'
+import type { ClusterStatus, NodeMetrics, NodeStatus } from '../../../node/ports.ts'
+import { statusMessage } from '../../admin/status-messages.ts'
 import type { HttpResponse, ResponseSink } from '../exchange.ts'
 import { GroupLags } from '../metrics/group-lag.ts'
 import { Seconds } from './seconds.ts'
@@ -49,7 +50,7 @@ interface Report {
 }
 
 export class Feed {
-  private readonly service: Service
+  private readonly service: NodeService
   private readonly clock: Clock
   private readonly lags: GroupLags
   private readonly readers = new Set<Reader>()
@@ -63,7 +64,7 @@ export class Feed {
   private updatedMs = Number.NEGATIVE_INFINITY
   private isTicking = false
 
-  constructor(service: Service, clock: Clock) {
+  constructor(service: NodeService, clock: Clock) {
     this.service = service
     this.clock = clock
     this.lags = new GroupLags(service, clock)

@@ -1,6 +1,6 @@
 /** The routes of the web UI. They are private to it and may change in any release. */
 import { RoundhouseError } from '../../../errors.ts'
-import type { Service } from '../../../node/ports.ts'
+import type { NodeService } from '../../../node/node-service.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'
@@ -11,7 +11,7 @@ import { streamUiRoutes } from './streams.ts'
 /** Prompts for credentials. No other route does so if anonymous callers have some rights. */
 const loginPath = '/login'
 
-export function webUiRoutes(options: ProtocolOptions, monitored: Service): readonly Route[] {
+export function webUiRoutes(options: ProtocolOptions, monitored: NodeService): readonly Route[] {
   const feed = new Feed(monitored, options.clock)
   return [
     {

@@ -1,0 +1,93 @@
+/**
+ * An administrative operation as data: the right that it needs, what it reports, and what it does. A protocol can run one only
+ * through `Principal.administer`, which derives the access check, the audit record and the event from the definition.
+ */
+import { hasCode } from '../errors.ts'
+import type { NewEvent } from '../node/event-log/ports.ts'
+import type { NodeService } from '../node/node-service.ts'
+import type { Checks } from './checks.ts'
+import type { Guard } from './guard.ts'
+
+/** `message` says what was done. A change with the key of an earlier one is a retry. */
+export type Change = Omit<NewEvent, 'cause' | 'actor'>
+
+/** Null reports nothing. A function reports only a success, and decides by its result. */
+type Report<Value, Result> = Value | null | ((result: Result) => Value | null)
+
+export interface Operation<Request, Result> {
+  /** See `Need` in principal.ts. */
+  readonly need: 'monitor' | 'status' | 'admin'
+  /** Checks the rights on data that the operation needs as well. */
+  readonly authorize?: (checks: Checks, request: Request) => void
+  /** Describes the operation for the audit stream. */
+  readonly audit: null | ((request: Request) => Report<string, Result>)
+  /** Describes the change for the event log. It is called before `run`, so it sees the previous state. */
+  readonly event?: (
+    request: Request,
+    node: NodeService,
+  ) => Report<Change, Result> | Promise<Report<Change, Result>>
+  readonly run: (request: Request, node: NodeService, caller: Administrator) => Result | Promise<Result>
+}
+
+export interface Administrator extends Checks {
+  /** The caller's name in the event log. */
+  readonly actor: string
+}
+
+export const adminChange = (message: string, ...nodes: string[]): Change => ({
+  kind: 'admin',
+  message,
+  nodes,
+})
+
+/** Runs an operation whose `need` has been checked. */
+export async function perform<Request, Result>(
+  { authorize, audit, event, run }: Operation<Request, Result>,
+  request: Request,
+  node: NodeService,
+  caller: Administrator,
+): Promise<Result> {
+  authorize?.(caller, request)
+  const description = audit?.(request) ?? null
+  const change = (await event?.(request, node)) ?? null
+  const running = (async () => run(request, node, caller))()
+  return audited(caller.guard, description, recorded(node, caller.actor, change, running))
+}
+
+/** Reports the outcome of `running` to the audit stream. */
+export async function audited<Result>(
+  guard: Guard,
+  report: Report<string, Result>,
+  running: Promise<Result>,
+): Promise<Result> {
+  try {
+    const result = await running
+    const description = typeof report === 'function' ? report(result) : report
+    if (description !== null) guard.onAdministered(description, null)
+    return result
+  } catch (error) {
+    if (typeof report === 'string') guard.onAdministered(report, error as Error)
+    throw error
+  }
+}
+
+/** Records a change in the event log once `running` has made it, or may have. */
+export async function recorded<Result>(
+  { eventLog }: NodeService,
+  actor: string,
+  report: Report<Change, Result>,
+  running: Promise<Result>,
+): Promise<Result> {
+  const note = (change: Change | null, doubt = '') => {
+    if (change !== null) void eventLog.record({ ...change, cause: `requested by ${actor}${doubt}`, actor })
+  }
+  try {
+    const result = await running
+    note(typeof report === 'function' ? report(result) : report)
+    return result
+  } catch (error) {
+    if (typeof report !== 'function' && hasCode(error) && error.kind === 'outcome_unknown')
+      note(report, `, but the call failed with ${error.code} and may have had no effect`)
+    throw error
+  }
+}

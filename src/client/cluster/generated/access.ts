@@ -1,0 +1,27 @@
+// Generated from the definitions in src/wire/admin by `npm run generate`. Do not edit.
+
+export const adminAccess = {
+  status: 'read',
+  map: 'read',
+  stats: 'read',
+  checkStop: 'read',
+  leave: 'write',
+  replace: 'write',
+  verify: 'write',
+  rebalance: 'write',
+  planRebalance: 'read',
+  setReplicationFactor: 'write',
+  moveShard: 'write',
+  unpinShard: 'write',
+  slowLog: 'read',
+  listEvents: 'read',
+  recordBackup: 'write',
+  cut: 'write',
+  copyShard: 'write',
+  readCopy: 'write',
+  dropCopy: 'write',
+  reportProgress: 'write',
+  restore: 'write',
+  writeImage: 'write',
+  installImage: 'write',
+} as const

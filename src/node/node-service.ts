@@ -1,0 +1,21 @@
+import type { Administration } from './cluster/administration.ts'
+import type { PlacementService } from './cluster/ports.ts'
+import type { EventLogService } from './event-log/ports.ts'
+import type { CopyService, ImageService, MetricsService, Service, StopBlocker } from './ports.ts'
+import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
+
+/** The whole node. A caller reaches what this adds to `Service` only through an operation (auth/operation.ts). */
+export interface NodeService extends Service {
+  readonly administration: Pick<Administration, keyof Administration>
+  readonly placement: PlacementService
+  readonly eventLog: EventLogService
+  readonly metrics: MetricsService
+  readonly copies: CopyService
+  readonly images: ImageService
+  /** Throws UNKNOWN_NODE. */
+  slowCalls(query: SlowCallsQuery): Promise<SlowCalls>
+  /** Returns the shards that would have no majority in sync without the node. Throws UNKNOWN_NODE. */
+  checkStop(node: string): Promise<readonly StopBlocker[]>
+  /** Notes that this node is about to be stopped, and returns whether all other live nodes are too. */
+  announceTermination(): Promise<boolean>
+}

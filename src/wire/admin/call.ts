@@ -1,0 +1,38 @@
+/**
+ * The definition of an administrative call: an operation (auth/operation.ts) on the messages of an RPC of roundhouse.v1.Admin,
+ * and its HTTP routes. grpc/admin.ts, http/admin.ts and the client's `admin` methods derive from it.
+ *
+ * Clients retry every call, so running one twice must be harmless.
+ */
+import type { Operation } from '../../auth/operation.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { AdminService } from '../../gen/roundhouse/v1/admin.ts'
+import type { ClusterStatus } from '../../node/ports.ts'
+import type { Parameter } from './parameters.ts'
+
+export interface AdminCall<Request, Response> extends Operation<Request, Response> {
+  readonly routes?: readonly AdminRoute<Request, Response>[]
+}
+
+export interface AdminRoute<Request, Response> {
+  readonly method: 'GET' | 'POST' | 'DELETE'
+  readonly path: string
+  readonly summary: string
+  /** The fields of the request that come from the query, or from a `:name` in the path. */
+  readonly parameters?: { readonly [Field in keyof Request]?: Parameter<Request[Field]> }
+  /** The fields that the route itself sets. All others keep their defaults. */
+  readonly fixed?: Partial<Request>
+  /** The body of the response. Absent: the response message, with keys in snake case. */
+  readonly json?: (response: Response, request: Request, status: () => ClusterStatus) => unknown
+}
+
+/** The calls by the names of their RPCs. */
+export type AdminCalls = {
+  readonly [Name in keyof AdminService]: AdminCall<
+    ReturnType<AdminService[Name]['requestDeserialize']>,
+    ReturnType<AdminService[Name]['responseDeserialize']>
+  >
+}
+
+export const invalid = (what: string, accepted: string) =>
+  new RoundhouseError('INVALID_ARGUMENT', { what, accepted })

@@ -1,0 +1,18 @@
+import { backupCalls } from './backup.ts'
+import type { AdminCall, AdminCalls } from './call.ts'
+import { clusterCalls } from './cluster.ts'
+import { eventLogCalls } from './event-log.ts'
+import { placementCalls } from './placement.ts'
+import { slowLogCalls } from './slow-log.ts'
+
+/** An RPC without a definition is a type error here. */
+const calls: AdminCalls = {
+  ...clusterCalls,
+  ...placementCalls,
+  ...slowLogCalls,
+  ...eventLogCalls,
+  ...backupCalls,
+}
+
+/** For the adapters, which treat all messages alike. */
+export const adminCalls = Object.entries(calls) as unknown as [keyof AdminCalls, AdminCall<object, object>][]

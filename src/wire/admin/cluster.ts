@@ -1,0 +1,119 @@
+/** The calls that show the cluster's state, and those that remove nodes, verify replicas and pause rebalancing. */
+import { nodeJson, pinJson, rebalanceJson, shardJson, statusJson } from '../../api/json/status.ts'
+import { adminChange } from '../../auth/operation.ts'
+import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import { type AdminCalls, invalid } from './call.ts'
+import { blockerMessage, mapMessage, rebalanceMessage, statusMessage } from './status-messages.ts'
+
+const view = (path: string, summary: string, json: (status: StatusResponse) => unknown) =>
+  ({ method: 'GET', path, summary, json }) as const
+
+const rebalanceActions = ['show', 'pause', 'resume']
+
+export const clusterCalls = {
+  status: {
+    need: 'status',
+    audit: null,
+    routes: [
+      view('/status', 'Returns nodes, shards, leaders and rebalancing, as `status -o json` does', statusJson),
+      view('/nodes', 'Returns the nodes of `/status`', ({ nodes }) => nodes.map(nodeJson)),
+      view('/shards', 'Returns the shards of `/status`', ({ shards }) => shards.map(shardJson)),
+      view('/rebalance', 'Returns the rebalancing part of `/status`', ({ rebalance }) =>
+        rebalanceJson(rebalance!),
+      ),
+      view('/pins', 'Returns the pins of `/status`', ({ pins }) => pins.map(pinJson)),
+    ],
+    async run({ current }, node) {
+      if (current === true) await node.placement.catchUp()
+      return statusMessage(node.status())
+    },
+  },
+  map: { need: 'status', audit: null, run: (_, node) => mapMessage(node.status()) },
+  stats: {
+    need: 'status',
+    audit: null,
+    run(_, node) {
+      const cpu = process.cpuUsage()
+      return {
+        nodeId: node.nodeId,
+        uptimeS: process.uptime(),
+        cpuS: (cpu.user + cpu.system) / 1e6,
+        rssBytes: BigInt(process.memoryUsage.rss()),
+        counters: node.stats(),
+      }
+    },
+  },
+  checkStop: {
+    need: 'status',
+    audit: null,
+    run: async ({ nodeId }, node) => ({ blockers: (await node.checkStop(nodeId)).map(blockerMessage) }),
+  },
+  leave: {
+    need: 'admin',
+    audit: ({ nodeId }) => `leave ${nodeId}`,
+    event({ nodeId }, node) {
+      const isLeaving = node.status().nodes.some(each => each.nodeId === nodeId && each.state === 'leaving')
+      return isLeaving ? null : adminChange(`the removal of ${nodeId} was started`, nodeId)
+    },
+    async run({ nodeId, allowUnderReplicated }, node) {
+      if (nodeId === '') throw invalid('node_id', 'a node ID')
+      await node.administration.leave(nodeId, allowUnderReplicated)
+      return {}
+    },
+  },
+  replace: {
+    need: 'admin',
+    audit: ({ nodeId, replacement }) => `replace ${nodeId} ${replacement}`,
+    event: ({ nodeId: dead, replacement }) =>
+      dead === replacement
+        ? adminChange(`the data directory of ${dead} was declared lost`, dead)
+        : adminChange(`${dead} was declared lost and is replaced by ${replacement}`, dead, replacement),
+    async run({ nodeId, replacement }, node) {
+      if (nodeId === '' || replacement === '')
+        throw invalid('replace', 'node IDs in both node_id and replacement')
+      await node.administration.replace(nodeId, replacement)
+      return {}
+    },
+  },
+  verify: {
+    need: 'admin',
+    audit: ({ shardId }) => `verify ${shardId}`,
+    async run({ shardId }, { administration }) {
+      const { shard, index, verdict, replicas } = await administration.verify(shardId)
+      return {
+        shardId: shard,
+        index: BigInt(index),
+        verdict,
+        replicas: replicas.map(({ node, replica, state, digest }) => ({
+          nodeId: node,
+          replica: BigInt(replica),
+          state,
+          rows: BigInt(digest?.count ?? 0),
+          digest: digest === null ? '' : hex8(digest.sum) + hex8(digest.mixed),
+        })),
+      }
+    },
+  },
+  rebalance: {
+    need: 'admin',
+    audit: ({ action }) => (action === 'show' ? null : `rebalance ${action}`),
+    event({ action }, node) {
+      const isChange = action === (node.status().rebalance.state === 'paused' ? 'resume' : 'pause')
+      return isChange ? adminChange(`rebalancing was ${action}d`) : null
+    },
+    routes: ['pause', 'resume'].map(action => ({
+      method: 'POST',
+      path: `/rebalance/${action}`,
+      summary: action === 'pause' ? 'Pauses rebalancing' : 'Resumes rebalancing',
+      fixed: { action },
+      json: ({ rebalance }) => rebalanceJson(rebalance!),
+    })),
+    async run({ action }, node) {
+      if (!rebalanceActions.includes(action)) throw invalid(`action '${action}'`, rebalanceActions.join(', '))
+      if (action !== 'show') await node.administration.pauseRebalance(action === 'pause')
+      return { rebalance: rebalanceMessage(node.status().rebalance) }
+    },
+  },
+} satisfies Partial<AdminCalls>
+
+const hex8 = (value: number) => value.toString(16).padStart(8, '0')

@@ -1,0 +1,140 @@
+/** The calls that preview or change the placement. A change responds when it is committed, and the status shows its progress. */
+import { planJson } from '../../api/json/plan.ts'
+import { pinJson } from '../../api/json/status.ts'
+import { parseNewNode, pinRoles, replicationFactorMax } from '../../api/placement.ts'
+import { adminChange } from '../../auth/operation.ts'
+import type { PlanRebalanceResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { Preview } from '../../node/cluster/ports.ts'
+import type { ClusterStatus } from '../../node/ports.ts'
+import { type AdminCalls, invalid } from './call.ts'
+import { flag, integer, list, nodeId, required, shard, text } from './parameters.ts'
+import { statusMessage } from './status-messages.ts'
+
+const factor = integer(1, replicationFactorMax)
+const pinsJson = (_response: unknown, _request: unknown, status: () => ClusterStatus) =>
+  statusMessage(status()).pins.map(pinJson)
+
+export const placementCalls = {
+  planRebalance: {
+    need: 'status',
+    audit: null,
+    routes: [
+      {
+        method: 'GET',
+        path: '/rebalance/plan',
+        summary: 'Returns what a change would move, as `rebalance plan -o json` does',
+        parameters: {
+          add: list('add', 'Comma-separated nodes to add, each as ID or ID:ZONE', parseNewNode),
+          remove: list('remove', 'Comma-separated nodes to remove', String),
+          replicationFactor: factor('replication_factor', 'A new replication factor'),
+        },
+        json: planJson,
+      },
+    ],
+    run: ({ add, remove, replicationFactor = null }, { placement }) =>
+      placement.preview({ add, remove, replicationFactor }).then(planMessage),
+  },
+  setReplicationFactor: {
+    need: 'admin',
+    audit: ({ replicationFactor }) => `replication-factor ${replicationFactor}`,
+    event: ({ replicationFactor }) => adminChange(`the replication factor was set to ${replicationFactor}`),
+    routes: [
+      {
+        method: 'POST',
+        path: '/replication-factor',
+        summary: 'Changes the replication factor',
+        parameters: {
+          replicationFactor: required(
+            factor('factor', `The new replication factor, from 1 to ${replicationFactorMax}`),
+          ),
+          allowLowering: flag('allow_lowering', 'true confirms that shards may lose replicas'),
+          allowUnderReplicated: flag(
+            'allow_under_replicated',
+            'true allows a rise above the number of nodes',
+          ),
+        },
+        json: (_, { replicationFactor }) => ({ replication_factor: replicationFactor }),
+      },
+    ],
+    async run({ replicationFactor, allowLowering, allowUnderReplicated }, { placement }) {
+      await placement.setFactor({ factor: replicationFactor, allowLowering, allowUnderReplicated })
+      return {}
+    },
+  },
+  moveShard: {
+    need: 'admin',
+    audit: ({ shardId, role, toNodeId: to, fromNodeId: from }) =>
+      `move ${role || 'replica'} of shard ${shardId}${from && ` from ${from}`} to ${to}`,
+    event({ shardId, role, toNodeId: to, fromNodeId: from }) {
+      const what = `${role === 'leader' ? 'the leader' : 'a replica'} of shard ${shardId} was pinned to ${to}`
+      const change =
+        from === '' ? adminChange(what, to) : adminChange(`${what} in place of ${from}`, from, to)
+      return { ...change, shard: shardId }
+    },
+    routes: [
+      {
+        method: 'POST',
+        path: '/pins/:shard',
+        summary: 'Moves a replica or the leader of a shard, pins it there, and returns all pins',
+        parameters: {
+          toNodeId: required(nodeId('to', 'The destination node')),
+          fromNodeId: nodeId(
+            'from',
+            'The node that gives up its replica; all replicas of the shard are then pinned',
+          ),
+          role: text('role', 'replica (the default) or leader'),
+          shardId: shard('shard'),
+        },
+        json: pinsJson,
+      },
+    ],
+    async run({ shardId, role: given, toNodeId, fromNodeId }, { placement }) {
+      if (shardId === undefined || toNodeId === '') throw invalid('move', 'shard_id and to_node_id')
+      const role = pinRoles.find(each => each === (given || 'replica'))
+      if (role === undefined) throw invalid(`role '${given}'`, pinRoles.join(' or '))
+      await placement.move({ shard: shardId, role, to: toNodeId, from: fromNodeId || null })
+      return {}
+    },
+  },
+  unpinShard: {
+    need: 'admin',
+    audit: ({ shardId, all }) => (all ? 'unpin all shards' : `unpin shard ${shardId}`),
+    event: ({ shardId, all }) => ({
+      ...adminChange(all ? 'all shards were unpinned' : `shard ${shardId} was unpinned`),
+      shard: shardId,
+    }),
+    routes: [
+      { method: 'DELETE', path: '/pins', summary: 'Unpins all shards', fixed: { all: true }, json: pinsJson },
+      {
+        method: 'DELETE',
+        path: '/pins/:shard',
+        summary: 'Unpins a shard, and returns the remaining pins',
+        parameters: { shardId: shard('shard') },
+        json: pinsJson,
+      },
+    ],
+    async run({ shardId = null, all }, { placement }) {
+      if (all === (shardId !== null)) throw invalid('unpin', 'either shard_id or all')
+      await placement.unpin(shardId)
+      return {}
+    },
+  },
+} satisfies Partial<AdminCalls>
+
+function planMessage({ moves, nodes, bytes, ...plain }: Preview): PlanRebalanceResponse {
+  return {
+    ...plain,
+    bytes: BigInt(bytes),
+    moves: moves.map(move => ({
+      shardId: move.shard,
+      fromNodeId: move.from ?? '',
+      toNodeId: move.to ?? '',
+      bytes: BigInt(move.bytes),
+    })),
+    nodes: nodes.map(node => ({
+      ...node,
+      bytesBefore: BigInt(node.bytesBefore),
+      bytesAfter: BigInt(node.bytesAfter),
+    })),
+  }
+}

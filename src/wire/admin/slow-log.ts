@@ -1,0 +1,78 @@
+/** The call that reads the slow log. */
+import { slowLogJson } from '../../api/json/slow-calls.ts'
+import { partsOf, slowCallsLimit } from '../../api/slow-calls.ts'
+import type { Operation } from '../../auth/operation.ts'
+import { keyObject, knowsStream, type Rights } from '../../auth/rules/rights.ts'
+import type { SlowCall as ProtoCall } from '../../gen/roundhouse/v1/admin.ts'
+import type { SlowCall, SlowCalls, SlowCallsQuery, Subject } from '../../node/slow-log/ports.ts'
+import { type AdminCalls, invalid } from './call.ts'
+import { integer, text } from './parameters.ts'
+
+const { max, fallback } = slowCallsLimit
+
+/** Removes the names that the caller could not list. The calls stay, because their times reveal no data. */
+export const visibleSlowCalls: Operation<SlowCallsQuery, SlowCalls> = {
+  need: 'monitor',
+  audit: null,
+  async run(query, node, { guard }) {
+    const { calls, missing } = await node.slowCalls(query)
+    const rights = guard.rights()
+    return {
+      calls: calls.map(call => (maySee(rights, call.subject) ? call : { ...call, subject: null })),
+      missing,
+    }
+  },
+}
+
+function maySee(rights: Rights, subject: Subject | null): boolean {
+  if (subject === null) return true
+  const { kind, name, database } = subject
+  if (kind === 'stream') return knowsStream(rights, `stream:${name}`)
+  return rights.may('read', kind === 'key' ? keyObject(database, name) : `geo:${name}`)
+}
+
+export const slowLogCalls = {
+  slowLog: {
+    need: 'status',
+    audit: null,
+    routes: [
+      {
+        method: 'GET',
+        path: '/slowlog',
+        summary: 'Returns the latest slow calls and where their time went, as `slowlog -o json` does',
+        parameters: {
+          limit: integer(1, max)('limit', `The number of calls, from 1 to ${max} (default ${fallback})`),
+          nodeId: text('node', 'Only the calls that clients sent to the node with this ID'),
+        },
+        json: slowLogJson,
+      },
+    ],
+    async run({ nodeId, limit }, node, caller) {
+      if (limit > max) throw invalid('limit', `at most ${max}`)
+      const query = { node: nodeId || undefined, limit: limit || fallback }
+      const { calls, missing } = await visibleSlowCalls.run(query, node, caller)
+      return { calls: calls.map(callMessage), missingNodes: [...missing] }
+    },
+  },
+} satisfies Partial<AdminCalls>
+
+function callMessage(call: SlowCall): ProtoCall {
+  return {
+    nodeId: call.node,
+    id: BigInt(call.id),
+    timeMs: BigInt(call.timeMs),
+    protocol: call.protocol,
+    client: call.client,
+    command: call.command,
+    key: Buffer.from(call.subject?.name ?? '', 'latin1'),
+    keyKind: call.subject?.kind ?? '',
+    database: call.subject?.database ?? 0,
+    errorCode: call.error,
+    durationUs: BigInt(call.durationUs),
+    partsUs: partsOf(part => BigInt(call.partsUs[part])),
+    cause: call.cause,
+    causeNode: call.causeNode,
+    shard: call.shard ?? undefined,
+    reason: call.reason,
+  }
+}
