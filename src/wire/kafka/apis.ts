@@ -5,9 +5,7 @@ import { groupApis } from './groups/apis.ts'
 import { recordApis } from './records/apis.ts'
 import { saslAuthenticate, saslHandshake } from './sasl.ts'
 import { topicApis } from './topics/apis.ts'
-import { placementApis } from './unsupported/placement.ts'
-import { securityApis } from './unsupported/security.ts'
-import { transactionApis } from './unsupported/transactions.ts'
+import { unsupportedApis } from './unsupported.ts'
 
 const advertised = [
   saslHandshake,
@@ -16,9 +14,7 @@ const advertised = [
   ...recordApis,
   ...groupApis,
   ...clusterApis,
-  ...placementApis,
-  ...securityApis,
-  ...transactionApis,
+  ...unsupportedApis,
 ]
 
 /** Every supported API, by its key. */
