@@ -23,7 +23,8 @@ let library: Library | null = null
 
 /**
  * The package's own loader is asynchronous, and a read of records is not. Its module is the one string in the file
- * that starts with WebAssembly's magic number in base64.
+ * that starts with WebAssembly's magic number in base64. That is no public interface, and all replicas need the same
+ * decoder, so package.json names an exact version.
  */
 function load(): Library {
   const path = createRequire(import.meta.url).resolve('zstddec')
