@@ -228,6 +228,7 @@ async function bind(
     lost: lost.map(({ replica }) => replica),
     keyIndexBytesMax: plan.keyIndexBytes,
     loader,
+    log,
   })
   opened.push(() => state.close())
   const scriptThreads = new ThreadPool({

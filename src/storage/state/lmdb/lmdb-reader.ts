@@ -2,8 +2,8 @@ import { isError, RoundhouseError } from '../../../errors.ts'
 import { Arena } from '../../../lib/arena.ts'
 import { assert } from '../../../lib/assert.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
+import { type Logger, silentLogger } from '../../../lib/logger.ts'
 import type { FileLoader } from '../../../system/file-loader.ts'
-import { libc } from '../../../system/libc.ts'
 import { LmdbCache } from '../pages/lmdb-cache.ts'
 import { keyBytesMax } from '../row-codec.ts'
 import { type Handle, inChunks, readChunk } from '../row-ranges.ts'
@@ -26,6 +26,14 @@ import {
   rowsName,
 } from './lmdb-env.ts'
 import type { Environment } from './state-worker-port.ts'
+
+export interface ReaderOptions {
+  /** The node's data directory. `state`, `snapshots` and `staging` are created in it. */
+  readonly directory: string
+  /** Replicas whose pages must not be read (crash-examination.ts). */
+  readonly lost?: readonly number[]
+  readonly log?: Logger
+}
 
 /** The main thread's handles of the replicas' databases, and its reads. Every read is checked, and marked (read-marks.ts). */
 export class LmdbReader {
@@ -55,7 +63,8 @@ export class LmdbReader {
   /** Whether the file has databases that the directory does not reference. */
   protected readonly hasLeftovers: boolean
 
-  constructor(environment: Environment, dataDir: string, loader: FileLoader, lost: readonly number[] = []) {
+  constructor(environment: Environment, loader: FileLoader, options: ReaderOptions) {
+    const { lost, log = silentLogger } = options
     const { path, replicasMax, isTemporary, mapBytes } = environment
     this.lost = new Set(lost)
     this.broken = new Set(lost)
@@ -66,7 +75,7 @@ export class LmdbReader {
     this.directory = openRows(this.root, directoryName)
     this.hasLeftovers = this.openAll()
     this.marks.set(reading.nothing)
-    this.cache = libc() === null ? null : new LmdbCache(dataDir, loader, id => this.nameOf(id))
+    this.cache = LmdbCache.open(options.directory, loader, id => this.nameOf(id), log)
   }
 
   /** Opens the databases that the directory references. Returns true if there are unreferenced ones. */

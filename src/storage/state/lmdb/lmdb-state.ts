@@ -25,7 +25,7 @@ import {
 } from '../state.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
 import type { PunchResult, StateUsage } from '../upkeep/state-space.ts'
-import { LmdbReader } from './lmdb-reader.ts'
+import { LmdbReader, type ReaderOptions } from './lmdb-reader.ts'
 import { chooseMapBytes } from './map-size.ts'
 import { packInTurns } from './pack-rows.ts'
 import type { ViewSource } from './read-view.ts'
@@ -43,17 +43,13 @@ import type { Environment, WorkerRequest } from './state-worker-port.ts'
  * The asynchronous writes of lmdb-js are not used. They also run on a thread, but encode every instruction on the main
  * thread in a single turn (about 100 ms for 40,000 rows), and the digest would need another read per row here.
  */
-export interface LmdbStateOptions {
-  /** The node's data directory. `state`, `snapshots` and `staging` are created in it. */
-  readonly directory: string
+export interface LmdbStateOptions extends ReaderOptions {
   /**
    * The most replicas on this node. Unused slots cost nothing measurable, even 16,384 of them. Each open database costs
    * 48 bytes per transaction.
    */
   readonly replicasMax?: number
   readonly snapshotPartBytes?: number
-  /** Replicas whose pages must not be read (crash-examination.ts). */
-  readonly lost?: readonly number[]
   /** Disables syncing, for state that is never read after this process exits. */
   readonly isTemporary?: boolean
   /** The size at which a stream partition's segment is sealed. */
@@ -86,7 +82,7 @@ class LmdbBase extends LmdbReader implements StateBase {
     const path = join(directory, 'state')
     mkdirSync(path, { recursive: true })
     const environment = { path, replicasMax, isTemporary, mapBytes: chooseMapBytes(path) }
-    super(environment, directory, loader, options.lost)
+    super(environment, loader, options)
     this.environment = environment
     this.baseDir = directory
     this.loader = loader

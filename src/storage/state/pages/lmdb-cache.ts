@@ -1,11 +1,13 @@
 /** Tells the main thread which rows and records it can read without waiting for the disk, and has the others loaded. */
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
+import type { Logger } from '../../../lib/logger.ts'
 import type { FileExtent, FileLoader } from '../../../system/file-loader.ts'
+import { libc } from '../../../system/libc.ts'
 import { CachedPages, disableReadAhead, type Extent, uncachedPart } from '../../../system/page-cache.ts'
 import { rangeBytesMax } from '../row-ranges.ts'
 import { ColdWatch } from './cold-watch.ts'
-import type { Tree } from './lmdb-layout.ts'
+import { firstMetaOf, type Tree } from './lmdb-layout.ts'
 import { TreeWalker } from './lmdb-tree.ts'
 import type { BaseCache } from './probed-rows.ts'
 
@@ -21,6 +23,8 @@ const treeAgeMsMax = 100
 /** For that long, the walker needs no system call for the pages that it has read. */
 const heldPagesPerLevel = 251
 
+const pathIn = (dataDir: string) => join(dataDir, 'state', 'data.mdb')
+
 export class LmdbCache implements BaseCache {
   private readonly dataDir: string
   private readonly path: string
@@ -34,13 +38,35 @@ export class LmdbCache implements BaseCache {
   private treesSinceMs = 0
   private missing: FileExtent[] = []
 
-  /** `nameOf` returns the name of the replica's database, if it may be read. */
-  constructor(dataDir: string, loader: FileLoader, nameOf: (replica: number) => string | null) {
+  /**
+   * `nameOf` returns the name of the replica's database, if it may be read. Returns null if this platform or the file's
+   * layout allows no checks. They only save time, so the node runs without them.
+   */
+  static open(
+    dataDir: string,
+    loader: FileLoader,
+    nameOf: LmdbCache['nameOf'],
+    log: Logger,
+  ): LmdbCache | null {
+    if (libc() === null) return null
+    const file = openSync(pathIn(dataDir), 'r')
+    if (firstMetaOf(file) !== null) return new LmdbCache(dataDir, file, loader, nameOf)
+    closeSync(file)
+    log.warn(
+      'the state file has an unknown layout, so calls wait for the disk instead of loading their rows in advance',
+      {
+        path: pathIn(dataDir),
+      },
+    )
+    return null
+  }
+
+  private constructor(dataDir: string, file: number, loader: FileLoader, nameOf: LmdbCache['nameOf']) {
     this.dataDir = dataDir
-    this.path = join(dataDir, 'state', 'data.mdb')
+    this.path = pathIn(dataDir)
     this.loader = loader
     this.nameOf = nameOf
-    this.file = openSync(this.path, 'r')
+    this.file = file
     disableReadAhead(this.file)
     this.pages = new CachedPages(this.file)
     this.walker = new TreeWalker(this.file, page => this.has(page), heldPagesPerLevel)

@@ -12,6 +12,7 @@
  *     main tree database name → tree
  *     free tree transaction u64 → count u64 | i64 …     (0: unused slot; n > 0: page n; -n: n pages from the next entry on)
  */
+import { readSync } from 'node:fs'
 
 export const headerBytes = 24
 export const nodeHeadBytes = 8
@@ -54,6 +55,12 @@ export function metaIn(page: Buffer): Meta | null {
     freeTree: treeAt(page, 48),
     mainTree: treeAt(page, 48 + treeBytes),
   }
+}
+
+export function firstMetaOf(file: number): Meta | null {
+  const first = Buffer.alloc(metaBytes)
+  readSync(file, first, 0, metaBytes, 0)
+  return metaIn(first)
 }
 
 export function treeAt(bytes: Buffer, position: number): Tree {

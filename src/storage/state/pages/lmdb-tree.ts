@@ -9,12 +9,12 @@ import type { Extent } from '../../../system/page-cache.ts'
 import {
   childOf,
   depthMax,
+  firstMetaOf,
   flagsOf,
   headerBytes,
   integerAt,
   keyEndOf,
   kindOf,
-  metaBytes,
   metaIn,
   nodeAt,
   nodeCountOf,
@@ -45,9 +45,7 @@ export class TreeWalker {
     this.slots = slots
     this.file = file
     this.mayRead = mayRead
-    const first = Buffer.alloc(metaBytes)
-    readSync(file, first, 0, metaBytes, 0)
-    const meta = metaIn(first)
+    const meta = firstMetaOf(file)
     if (meta === null) throw new Error('the state file has an unknown format')
     this.pageBytes = meta.pageBytes
   }

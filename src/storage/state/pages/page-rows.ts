@@ -14,11 +14,10 @@ import { blockBytesMax } from '../snapshots/snapshot-format.ts'
 import {
   childOf,
   depthMax,
+  firstMetaOf,
   headerBytes,
   integerAt,
   kindOf,
-  metaBytes,
-  metaIn,
   nodeAt,
   nodeCountOf,
   nodeFlags,
@@ -33,9 +32,7 @@ export function copyPages(root: Root, name: string, transaction: Transaction, bl
   const file = openSync(join((root as Root & { readonly path: string }).path, 'data.mdb'), 'r')
   try {
     disableReadAhead(file)
-    const first = Buffer.alloc(metaBytes)
-    readSync(file, first, 0, metaBytes, 0)
-    const pageBytes = metaIn(first)?.pageBytes
+    const pageBytes = firstMetaOf(file)?.pageBytes
     if (pageBytes === undefined || pageBytes > scratchBytes) return false
     // LMDB stores each name with a trailing NUL.
     const stored = root.get(`${name}\x00`, { transaction })

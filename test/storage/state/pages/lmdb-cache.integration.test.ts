@@ -1,13 +1,16 @@
 /** A probe of the real store finds exactly what a read needs: afterward, that read takes nothing from the disk. */
 import assert from 'node:assert/strict'
-import { readdirSync, rmSync, statSync } from 'node:fs'
+import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, describe, it, type TestContext } from 'node:test'
 import type { RowStore } from '../../../../src/keyspace/rows/row-store.ts'
 import { encodeRecords, recordStamp } from '../../../../src/keyspace/streams/record.ts'
 import { emptyBytes } from '../../../../src/lib/bytes.ts'
+import { silentLogger } from '../../../../src/lib/logger.ts'
 import { LmdbStateStore } from '../../../../src/storage/state/lmdb/lmdb-state.ts'
+import { LmdbCache } from '../../../../src/storage/state/pages/lmdb-cache.ts'
 import { probeEnded } from '../../../../src/storage/state/pages/probed-rows.ts'
+import { FileLoader } from '../../../../src/system/file-loader.ts'
 import { threadReads } from '../../../../src/system/page-cache.ts'
 import { temporaryDirectory } from '../../../lib/cluster-node.ts'
 import { evict } from '../../../lib/page-cache.ts'
@@ -101,5 +104,21 @@ describe('a snapshot whose files are evicted', () => {
     snapshot.read(name, 1_000, 1_000_000)
     assert.equal(threadReads().sectors, before)
     snapshot.release()
+  })
+})
+
+describe('a state file with an unknown layout', () => {
+  it('has no cache, and is reported once', () => {
+    const other = join(directory, 'other')
+    mkdirSync(join(other, 'state'), { recursive: true })
+    writeFileSync(join(other, 'state', 'data.mdb'), Buffer.alloc(8_192, 1))
+    const warnings: string[] = []
+    const log = { ...silentLogger, warn: (message: string) => void warnings.push(message) }
+    assert.equal(
+      LmdbCache.open(other, new FileLoader(), () => null, log),
+      null,
+    )
+    assert.equal(warnings.length, 1)
+    assert.match(warnings[0]!, /unknown layout/)
   })
 })
