@@ -6,7 +6,8 @@
 import { type Clock, sleep } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
-import type { Session, StreamService } from '../node/ports.ts'
+import type { Session } from '../node/ports.ts'
+import type { StreamService } from '../node/streams/ports.ts'
 
 export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, timeoutMs: 5_000 } as const
 

@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1, quote } from '../lib/bytes.ts'
-import type { Service } from '../node/ports.ts'
+import type { Service } from '../node/service.ts'
 import type { Guard } from './guard.ts'
 import { type Action, objectOf } from './rules/rights.ts'
 

@@ -6,8 +6,9 @@
 import { shardOfDatabase, singleShardDatabases } from '../api/databases.ts'
 import { databaseSizes, sizesIn } from '../commands/server/databases.ts'
 import { hasCode } from '../errors.ts'
-import { type Call, type CallResult, plainCall, type Service } from '../node/ports.ts'
+import { type Call, type CallResult, plainCall } from '../node/ports.ts'
 import { stoppedEarly } from '../node/routing/call-outcome.ts'
+import type { Service } from '../node/service.ts'
 import { keyObject, type Rights } from './rules/rights.ts'
 
 const timeoutMs = 10_000

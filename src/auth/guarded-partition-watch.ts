@@ -1,6 +1,6 @@
 import { setMaxListeners } from 'node:events'
 import type { PartitionLocation } from '../metadata/partition-slots.ts'
-import type { PartitionWatch } from '../node/ports.ts'
+import type { PartitionWatch } from '../node/streams/ports.ts'
 import type { Guard } from './guard.ts'
 
 /** A watch outlives the request that adds a partition, so `authorize` runs again for all of them when the rules change. */

@@ -10,17 +10,12 @@ import { checkDatabase } from '../commands/shared/databases.ts'
 import { RoundhouseError } from '../errors.ts'
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import { defaultStream } from '../metadata/streams.ts'
-import {
-  type Call,
-  type CallResult,
-  changedCall,
-  type PeerService,
-  type Service,
-  type StreamService,
-} from '../node/ports.ts'
+import { type Call, type CallResult, changedCall, type PeerService } from '../node/ports.ts'
 import { executeOnNode } from '../node/pubsub/commands.ts'
 import { notifiedKey } from '../node/pubsub/key-notifications.ts'
 import type { ChannelService, Subscriber } from '../node/pubsub/ports.ts'
+import type { Service } from '../node/service.ts'
+import type { StreamService } from '../node/streams/ports.ts'
 import type {
   GeoWatchService,
   OpenWatch,

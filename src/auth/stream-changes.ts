@@ -1,7 +1,7 @@
 /** The methods that administer a stream. The access checks, audit records and events of every protocol derive from this table. */
 import { snakeJson } from '../api/json/snake.ts'
 import type { StreamRecord } from '../metadata/metadata.ts'
-import type { StreamChanges, StreamService } from '../node/ports.ts'
+import type { StreamChanges, StreamService } from '../node/streams/ports.ts'
 import type { Change } from './operation.ts'
 
 interface StreamChange<Result> {

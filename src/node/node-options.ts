@@ -7,8 +7,9 @@ import type { Hash64 } from '../ring/ring.ts'
 import type { HostLimits } from '../shard/loop/host-options.ts'
 import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica/replica-options.ts'
+import type { ClockMemory, NodeDisk, QuarantineStore } from './cluster/ports.ts'
 import type { BacklogStore } from './event-log/ports.ts'
-import type { ClockMemory, NodeDisk, Peers, QuarantineStore } from './ports.ts'
+import type { Peers } from './ports.ts'
 import type { ScriptThreads } from './scripts/ports.ts'
 
 /** A node's identity, settings and I/O dependencies. */

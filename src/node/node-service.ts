@@ -1,7 +1,8 @@
+import type { CopyService, ImageService } from './backup/ports.ts'
 import type { Administration } from './cluster/administration.ts'
-import type { PlacementService } from './cluster/ports.ts'
+import type { MetricsService, PlacementService, StopBlocker } from './cluster/ports.ts'
 import type { EventLogService } from './event-log/ports.ts'
-import type { CopyService, ImageService, MetricsService, Service, StopBlocker } from './ports.ts'
+import type { Service } from './service.ts'
 import type { SlowCalls, SlowCallsQuery } from './slow-log/ports.ts'
 
 /** The whole node. A caller reaches what this adds to `Service` only through an operation (auth/operation.ts). */

@@ -10,7 +10,7 @@ import { writeLines } from '../backup/format/shard-file.ts'
 import type { RowStore } from '../keyspace/rows/row-store.ts'
 import type { Disk } from '../log/ports.ts'
 import { metaGroup } from '../metadata/metadata.ts'
-import type { QuarantineStore } from '../node/ports.ts'
+import type { QuarantineStore } from '../node/cluster/ports.ts'
 
 const directoryName = 'quarantine'
 const extension = '.jsonl.gz'

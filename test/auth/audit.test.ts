@@ -6,7 +6,7 @@ import { RoundhouseError } from '../../src/errors.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import { silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import type { Batch, StreamService } from '../../src/node/ports.ts'
+import type { Batch, StreamService } from '../../src/node/streams/ports.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 /** A clock on which waits return immediately. */

@@ -4,7 +4,8 @@ import { flushPermitted } from '../../src/auth/databases.ts'
 import { keyObject, type Rights } from '../../src/auth/rules/rights.ts'
 import { databaseSizes } from '../../src/commands/server/databases.ts'
 import { RoundhouseError } from '../../src/errors.ts'
-import { type Call, plainCall, type Service } from '../../src/node/ports.ts'
+import { type Call, plainCall } from '../../src/node/ports.ts'
+import type { Service } from '../../src/node/service.ts'
 import { Shard } from '../commands/shard.ts'
 
 describe('FLUSHALL of a caller that may not write every database', () => {

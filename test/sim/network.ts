@@ -7,9 +7,9 @@ import type {
   Identity,
   PeerService,
   Peers,
-  Service,
   Transfer,
 } from '../../src/node/ports.ts'
+import type { Service } from '../../src/node/service.ts'
 import { payloadBytes } from '../../src/raft/types.ts'
 import type { PeerMessage, RoundFrame } from '../../src/shard/ports.ts'
 import type { World } from './world.ts'

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { crc32 } from '@node-rs/crc32'
 import type { Bytes } from '../../lib/bytes.ts'
 import { disposable, dispose } from '../../lib/disposable.ts'
-import type { ImageService, InstallOutcome } from '../../node/ports.ts'
+import type { ImageService, InstallOutcome } from '../../node/backup/ports.ts'
 
 /** The size at which the pieces of a part are sent. */
 const chunkBytes = 1024 * 1024

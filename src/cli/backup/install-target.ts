@@ -6,7 +6,7 @@ import type { Attempt } from '../../client/core/failure.ts'
 import { hasCode, isErrorCode, RemoteError } from '../../errors.ts'
 import { AdminClient, AdminService, WriteImageRequest } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
-import type { InstallOutcome } from '../../node/ports.ts'
+import type { InstallOutcome } from '../../node/backup/ports.ts'
 import type { Nodes } from '../core/connection.ts'
 import { BulkConnections } from './bulk-connection.ts'
 

@@ -6,9 +6,9 @@ import { requireLevel } from '../../metadata/feature-level.ts'
 import type { ImageUpload } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
-import type { ImageChunk, ImageService, InstallOutcome, InstallRequest } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { ImageChunk, ImageService, InstallOutcome, InstallRequest } from './ports.ts'
 
 interface Upload {
   readonly files: ImageUpload

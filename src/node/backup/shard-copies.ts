@@ -18,11 +18,12 @@ import {
   type PeerRequest,
   type PeerResponse,
 } from '../peer-methods.ts'
-import type { ClusterBarrier, CopyService, ShardBarrier, ShardCopy, Transfer } from '../ports.ts'
+import type { Transfer } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Admission } from '../transactions/admission.ts'
 import { BarrierCopies } from './barrier-copies.ts'
+import type { ClusterBarrier, CopyService, ShardBarrier, ShardCopy } from './ports.ts'
 
 interface Held {
   readonly snapshot: Snapshot

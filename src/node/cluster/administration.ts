@@ -4,10 +4,10 @@ import { sleep } from '../../lib/clock.ts'
 import type { ReplaceRequest } from '../../metadata/commands.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
-import type { VerifyResult } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { Controller } from './controller.ts'
 import type { NodeTable } from './node-table.ts'
+import type { VerifyResult } from './ports.ts'
 import type { Verifier } from './verifier.ts'
 
 /**

@@ -1,6 +1,6 @@
 import type { Clock } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
-import type { ClockMemory } from '../ports.ts'
+import type { ClockMemory } from './ports.ts'
 
 /**
  * The cluster time. Leaders timestamp entries with it, so it governs expiry, retention and sessions.

@@ -25,9 +25,9 @@ import type { Settled } from '../../shard/writes/proposal.ts'
 import { causeOfMove } from '../event-log/move-cause.ts'
 import type { NewEvent } from '../event-log/ports.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { QuarantineStore } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { nextStep } from './next-step.ts'
+import type { QuarantineStore } from './ports.ts'
 import { planRebalance, type RebalancePlan, targetPlacement } from './rebalancer.ts'
 
 /**

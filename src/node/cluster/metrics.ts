@@ -18,9 +18,10 @@ import { type Hash64, Ring } from '../../ring/ring.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { Jobs } from '../backup/jobs.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { MetricsService, NodeMetrics, Peers, RingLayout } from '../ports.ts'
+import type { Peers } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import type { Router } from '../routing/router.ts'
+import type { MetricsService, NodeMetrics, RingLayout } from './ports.ts'
 
 type Sizes = NonNullable<NodeMetrics['sizes']>
 

@@ -13,12 +13,11 @@ import {
   pinsOf,
   rejection,
 } from '../../metadata/placement.ts'
-import type { MetricsService } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Survey } from './next-sizes.ts'
 import { checkShard, pinsAfterMove } from './pins.ts'
-import type { ClusterChange, MoveRequest, PlacementService, Preview } from './ports.ts'
+import type { ClusterChange, MetricsService, MoveRequest, PlacementService, Preview } from './ports.ts'
 import { previewChange } from './preview.ts'
 import type { RebalanceInput } from './rebalancer.ts'
 

@@ -1,7 +1,200 @@
-/** What the client protocols need for an operator's changes to the placement. */
+/** The cluster as operators see and change it: its status, metrics and placement. */
+
+import type { Job } from '../../api/byte-progress.ts'
 import type { NewNode, PinRole, PinState } from '../../api/placement.ts'
-import type { PinRecord } from '../../metadata/metadata.ts'
+import type { DiskState, MemberRecord, ReplicaLag } from '../../gossip/member.ts'
+import type { BackupRecord, PinRecord } from '../../metadata/metadata.ts'
 import type { FactorRequest } from '../../metadata/placement.ts'
+import type { ReplicaState, RowsDigest } from '../../shard/ports.ts'
+
+export interface ReplicationService {
+  /**
+   * Waits until, in every shard, `wanted` followers have all writes that were acknowledged before the call, or until the
+   * timeout or the signal. Returns the lowest number of such followers in any shard.
+   */
+  wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number>
+}
+
+/** Node metrics and the ring layout, for display to operators. */
+export interface MetricsService {
+  /** Returns a node's metrics after the second `after`, or all of them for 0. Rejects if the node does not respond. */
+  of(node: string, after: number): Promise<NodeMetrics>
+  /** Returns null until the cluster metadata is known. */
+  ring(): RingLayout | null
+  /** Adds a backup or a restore to this node's metrics for a few seconds. */
+  report(job: Job): Promise<void>
+}
+
+export interface NodeMetrics {
+  /** The last second in `rows`, in cluster time since 1970, or 0 if there is none yet. */
+  readonly second: number
+  /** One row per second, oldest first: reads, writes, failures, then latency buckets (lib/durations.ts). */
+  readonly rows: readonly (readonly number[])[]
+  /** Operations per second for each slot (api/heat.ts). */
+  readonly heat: string
+  /** How far the node's wall clock is ahead of the cluster time. */
+  readonly clockAheadMs: number
+  /** The size of each local replica. Absent in responses from an older release. */
+  readonly sizes?: readonly (readonly [shard: number, keys: number, bytes: number])[]
+  /** Absent in responses from an older release. */
+  readonly jobs?: readonly Job[]
+  readonly stats: Readonly<Record<string, number>>
+}
+
+export interface RingLayout {
+  readonly replicationFactor: number
+  /** Virtual nodes in ring order: the position from 0 to 1, and the node. */
+  readonly tokens: readonly (readonly [at: number, node: string])[]
+  /** Each shard's position on the ring, from which its nodes are chosen. */
+  readonly points: readonly number[]
+}
+
+export interface ClusterStatus {
+  readonly clusterId: string
+  /** Increases with every change of the cluster metadata. */
+  readonly epoch: number
+  /** The cluster's feature level, or 0 until the metadata is known. */
+  readonly level: number
+  /** The cluster time in ms since 1970, or 0 until this node knows it. */
+  readonly timeMs: number
+  readonly shardCount: number
+  readonly replicationFactor?: number
+  readonly nodes: readonly NodeStatus[]
+  readonly shards: readonly ShardStatus[]
+  readonly meta: ShardStatus
+  /** The replicas that are not in sync, by shard. */
+  readonly lagging: readonly ReplicaLag[]
+  readonly rebalance: RebalanceStatus
+  /** Ordered by shard. Absent: none. */
+  readonly pins?: readonly PinStatus[]
+  /** Client calls are rejected until the restore completes. */
+  readonly isRestoring: boolean
+  /** Scheduled backups, latest first. */
+  readonly backups: readonly BackupRecord[]
+}
+
+export interface NodeStatus {
+  readonly nodeId: string
+  readonly address: string
+  readonly clientAddress: string
+  readonly state: MemberRecord['state']
+  readonly zone: string
+  readonly replicas: number
+  readonly leaders: number
+  /** The size of its replicas, and the free space of its disk. Absent if unknown. */
+  readonly bytes?: { readonly data: number; readonly free: number }
+  /** Absent if the disk is healthy. */
+  readonly disk?: DiskState
+  /** Time since the responding node last received anything from it. Absent if unknown. */
+  readonly silentMs?: number
+  /** The highest feature level that it allows. */
+  readonly level: number
+  /** The higher level that its release supports, if `feature_level_max` holds it back. */
+  readonly releaseLevel?: number
+  /** The version of its program. Absent if unknown. */
+  readonly version?: string
+  /** Its Redis Cluster port, on the hosts of its addresses. 0 or absent if disabled. */
+  readonly redisClusterPort?: number
+  /** Digest of its access rules. Empty or absent if it has none. */
+  readonly rules?: string
+  /** Where a second process with a copy of the node's data directory was recently rejected. */
+  readonly duplicateAddress?: string
+  /** The number of its replicas that held committed entries which the cluster has lost. */
+  readonly divergedReplicas?: number
+  /** The node refuses connections. This is known before gossip suspects the node. */
+  readonly isUnreachable?: boolean
+  /** How far the node's wall clock is ahead of the cluster time. */
+  readonly clockAheadMs?: number
+  /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
+  readonly certificateExpiresMs?: number
+}
+
+/** Tracks the cluster time by the machine's boot clock, which survives process restarts and system sleep. */
+export interface ClockMemory {
+  /** Returns the saved time plus the time elapsed since, in ms since 1970, or null if unknown. */
+  load(): number | null
+  keep(clusterMs: number): void
+}
+
+/** The state of a node's disk. */
+export interface NodeDisk {
+  readonly state: Exclude<DiskState, 'hung'>
+  readonly freeBytes: number
+}
+
+export interface ShardStatus {
+  readonly shardId: number
+  /** Half-open range of slots. */
+  readonly slots: readonly [from: number, to: number]
+  readonly term: number
+  readonly leader: string | null
+  /** How long this node has known no leader. Absent while it knows one. */
+  readonly leaderlessMs?: number
+  /** The keys that have been locked for over 3 s, and the shard that decides the oldest of their transactions. */
+  readonly locked?: { readonly keys: number; readonly primary: number }
+  readonly voters: readonly string[]
+  readonly learners: readonly string[]
+  readonly applied: number
+}
+
+/** A shard that needs a node to keep running. Only `only_voter` does not end by itself. */
+export interface StopBlocker {
+  readonly shard: number
+  readonly reason: 'not_in_sync' | 'no_leader' | 'changing_voters' | 'only_voter'
+  /** The other voters that are not in sync. */
+  readonly lagging: readonly ReplicaLag[]
+}
+
+export interface RebalanceStatus {
+  readonly state: 'idle' | 'running' | 'paused' | 'blocked'
+  readonly movesDone: number
+  readonly movesTotal: number
+  /** The remaining moves to nodes that are down or full. Absent: 0. */
+  readonly movesBlocked?: number
+  readonly bytesDone: number
+  readonly bytesTotal: number
+  readonly bytesPerSecond: number
+  readonly etaSeconds: number | null
+  readonly blockedBy: string | null
+}
+
+/** Keeps the data of diverged replicas for the operator. */
+export interface QuarantineStore {
+  /** Saves the rows durably and returns where they are. `streams` maps stream IDs to names. */
+  save(
+    group: number,
+    replica: number,
+    rows: ReplicaState,
+    streams: ReadonlyMap<number, string>,
+  ): Promise<string>
+  /** The number of saved replicas that the operator has not removed. */
+  count(): number
+}
+
+export interface ReplicaDigest {
+  readonly node: string
+  readonly replica: number
+  /**
+   * - equal: it matches the others.
+   * - odd: it differs from the majority and was quarantined.
+   * - disputed: there is no majority.
+   * - waiting: it did not reach the entry in time.
+   * - silent: its node did not respond.
+   * - passed: it moved past the entry without computing a digest.
+   * - unknown, quarantined: the node has no usable replica.
+   */
+  readonly state: 'equal' | 'odd' | 'disputed' | 'waiting' | 'silent' | 'passed' | 'unknown' | 'quarantined'
+  readonly digest: RowsDigest | null
+}
+
+export interface VerifyResult {
+  readonly shard: number
+  /** The index at which the replicas were compared. */
+  readonly index: number
+  /** `incomplete` means that the digests received agree, but some are missing. */
+  readonly verdict: 'equal' | 'differs' | 'incomplete'
+  readonly replicas: readonly ReplicaDigest[]
+}
 
 /** A change resolves when it is committed, and the status then shows its progress. Each one can be repeated. */
 export interface PlacementService {

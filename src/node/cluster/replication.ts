@@ -5,9 +5,10 @@
 import { hasCode } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
 import { callPeer, type ShardProgress } from '../peer-methods.ts'
-import { type Call, type CallResult, plainCall, type ReplicationService } from '../ports.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { ReplicationService } from './ports.ts'
 
 export interface ReplicationOptions extends NodeContext {
   readonly execute: (call: Call) => Promise<CallResult>

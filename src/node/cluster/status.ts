@@ -13,10 +13,10 @@ import {
 } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import { type Configuration, nodesOf } from '../../shard/replica/configuration.ts'
-import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../ports.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import { pinStatus } from './pins.ts'
+import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from './ports.ts'
 
 /** Releases before 0.5 gossip no version, and drop it from the records that they relay. */
 const releaseOfLevel: Readonly<Record<number, string>> = { 2: '0.2', 3: '0.3', 4: '0.4', 5: '0.5' }

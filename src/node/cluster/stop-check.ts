@@ -8,8 +8,8 @@ import { hasCode, RoundhouseError } from '../../errors.ts'
 import { nodesOf } from '../../shard/replica/configuration.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type ShardSync, type SyncReport } from '../peer-methods.ts'
-import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { ClusterStatus, NodeStatus, ShardStatus, StopBlocker } from './ports.ts'
 
 export interface StopCheckOptions extends Pick<NodeContext, 'nodeId' | 'host' | 'peers' | 'addressOf'> {
   readonly status: () => Pick<ClusterStatus, 'nodes' | 'shards' | 'meta'>

@@ -3,8 +3,8 @@ import { sleep } from '../../lib/clock.ts'
 import type { RowsDigest } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import { callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
-import type { ReplicaDigest, VerifyResult } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { ReplicaDigest, VerifyResult } from './ports.ts'
 
 /**
  * Checks that the replicas of a shard hold the same rows. The leader commits a VERIFY entry, and each replica

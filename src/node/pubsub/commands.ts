@@ -15,8 +15,9 @@ import { commands, parseSpanningCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { type Call, type CallResult, plainCall, type Service } from '../ports.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { startRead } from '../redis-streams/blocking-read.ts'
+import type { Service } from '../service.ts'
 import { lengthCommands } from './waiting-pops.ts'
 
 type Ports = Pick<Service, 'execute' | 'channels' | 'pops' | 'status'>

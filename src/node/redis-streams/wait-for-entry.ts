@@ -1,8 +1,9 @@
 import { RoundhouseError } from '../../errors.ts'
 import { parseId } from '../../keyspace/redis-streams/ids.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { plainCall, type Service } from '../ports.ts'
+import { plainCall } from '../ports.ts'
 import { type ElementWait, firstReady } from '../pubsub/commands.ts'
+import type { Service } from '../service.ts'
 import { readersToWake, type StreamReader, tailCall, tailIn } from './tail.ts'
 
 export interface EntryWait extends Omit<ElementWait, 'type'> {

@@ -12,7 +12,7 @@ import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
 import { type Packed, PackedWalk, unpack } from '../../lib/packed.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import type { Hash64 } from '../../ring/ring.ts'
-import type { ProducedRecord } from '../ports.ts'
+import type { ProducedRecord } from './ports.ts'
 
 /** The limits for producers. Exceeding one fails with TOO_LARGE or INVALID_ARGUMENT. */
 export const produceLimits = {

@@ -17,10 +17,10 @@ import {
   revisionOf,
 } from '../../metadata/streams.ts'
 import { checkConfigs, configsField, withCompression } from '../../metadata/topic-configs.ts'
-import type { StreamChanges, StreamOptions } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { named, type StreamNames } from './names.ts'
+import type { StreamChanges, StreamOptions } from './ports.ts'
 
 type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random'>
 

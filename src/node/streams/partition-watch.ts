@@ -11,7 +11,7 @@ import type { PartitionLocation } from '../../metadata/partition-slots.ts'
 import type { Host } from '../../shard/loop/host.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { Settled } from '../../shard/writes/proposal.ts'
-import type { PartitionWatch, WatchedPartition } from '../ports.ts'
+import type { PartitionWatch, WatchedPartition } from './ports.ts'
 import { emptyRead, type PartitionRange, rangeAt, type StreamTails, type TailListener } from './tails.ts'
 
 export interface WatchOptions {

@@ -21,27 +21,7 @@ import { checkStreamName, type DeleteStreamRequest } from '../../metadata/stream
 import { compressionOf, usesAppendTime } from '../../metadata/topic-configs.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
 import type { WaitRequest } from '../peer-methods.ts'
-import {
-  type Batch,
-  type Call,
-  type CallResult,
-  type CopiedRecord,
-  type EncodedBatch,
-  type FoundTime,
-  type LogServer,
-  type PartitionStatus,
-  type PartitionWatch,
-  type Produced,
-  type ProducedEncoded,
-  type ProducedRecord,
-  plainCall,
-  type ReadOptions,
-  type ReadRecords,
-  type StreamChanges,
-  type StreamDescription,
-  type StreamOptions,
-  type StreamService,
-} from '../ports.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
@@ -55,6 +35,24 @@ import { compressCopied, compressRecords } from './compress.ts'
 import { goneOf, maintenanceLimits, StreamMaintenance } from './maintenance.ts'
 import { named, StreamNames } from './names.ts'
 import { ShardedWatch } from './partition-watch.ts'
+import type {
+  Batch,
+  CopiedRecord,
+  EncodedBatch,
+  FoundTime,
+  LogServer,
+  PartitionStatus,
+  PartitionWatch,
+  Produced,
+  ProducedEncoded,
+  ProducedRecord,
+  ReadOptions,
+  ReadRecords,
+  StreamChanges,
+  StreamDescription,
+  StreamOptions,
+  StreamService,
+} from './ports.ts'
 import { StreamTails } from './tails.ts'
 
 /**

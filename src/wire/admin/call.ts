@@ -7,7 +7,7 @@
 import type { Operation } from '../../auth/operation.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { AdminService } from '../../gen/roundhouse/v1/admin.ts'
-import type { ClusterStatus } from '../../node/ports.ts'
+import type { ClusterStatus } from '../../node/cluster/ports.ts'
 import type { Parameter } from './parameters.ts'
 
 export interface AdminCall<Request, Response> extends Operation<Request, Response> {

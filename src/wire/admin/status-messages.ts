@@ -14,7 +14,7 @@ import type {
   RebalanceStatus,
   ShardStatus,
   StopBlocker,
-} from '../../node/ports.ts'
+} from '../../node/cluster/ports.ts'
 
 export function mapMessage(status: ClusterStatus): MapResponse {
   const { clusterId, epoch, shardCount, nodes, shards, timeMs, lagging } = status

@@ -11,8 +11,8 @@ import { ByteReader } from '../../lib/byte-reader.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { varintBytes } from '../../lib/varint.ts'
 import { type Decoder, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import type { Produced, ProducedRecord } from '../../node/ports.ts'
 import { produceLimits } from '../../node/streams/batch.ts'
+import type { Produced, ProducedRecord } from '../../node/streams/ports.ts'
 
 /** A decoded ProduceRequest. */
 export interface ArrivedBatch extends Pick<ProduceRequest, 'stream' | 'session' | 'sequence' | 'ackedBelow'> {

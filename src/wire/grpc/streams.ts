@@ -24,7 +24,7 @@ import {
 import { checkedPartitioner } from '../../metadata/streams.ts'
 import { compressionOf, configsField, withCompression } from '../../metadata/topic-configs.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import type { PartitionStatus, StreamService } from '../../node/ports.ts'
+import type { PartitionStatus, StreamService } from '../../node/streams/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Handlers } from './call.ts'
 import { producedRecordOf } from './log-codec.ts'

@@ -18,7 +18,7 @@ import {
 import { fromLatin1 } from '../../lib/bytes.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
-import type { Service } from '../../node/ports.ts'
+import type { Service } from '../../node/service.ts'
 import type { OpenWatch, WatchOptions, WatchResult } from '../../node/watch/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Call, Handlers } from './call.ts'

@@ -1,7 +1,7 @@
 /** The interface between a Kafka connection and the handlers of its requests. */
 import type { Principal } from '../../auth/principal.ts'
-import type { Service } from '../../node/ports.ts'
 import type { CallOrder } from '../../node/routing/call-order.ts'
+import type { Service } from '../../node/service.ts'
 import type { Trace } from '../../node/slow-log/trace.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { ConcurrencyClass } from '../shared/pipeline.ts'

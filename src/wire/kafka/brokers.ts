@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { featureLevels } from '../../feature-levels.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { ClusterStatus, NodeStatus, ShardStatus } from '../../node/ports.ts'
+import type { ClusterStatus, NodeStatus, ShardStatus } from '../../node/cluster/ports.ts'
 
 export interface Broker {
   readonly nodeId: number

@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto'
 import { shardOfSlot } from '../../api/slot.ts'
 import type { Clock } from '../../lib/clock.ts'
-import type { NodeStatus, ShardStatus } from '../../node/ports.ts'
+import type { NodeStatus, ShardStatus } from '../../node/cluster/ports.ts'
 import type { NodeAddresses } from '../shared/advertised.ts'
 import type { NodeView } from '../shared/options.ts'
 

@@ -3,7 +3,8 @@ import type { Command } from '../../commands/command.ts'
 import { redisValue } from '../../commands/redis/reply.ts'
 import type { RedisValue } from '../../commands/redis/value.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Call, CallReceiver, CallResult, Service } from '../../node/ports.ts'
+import type { Call, CallReceiver, CallResult } from '../../node/ports.ts'
+import type { Service } from '../../node/service.ts'
 import { startCall } from '../shared/start-call.ts'
 
 /**

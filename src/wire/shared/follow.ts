@@ -1,8 +1,8 @@
 /** Reading a partition from a position and waiting at its end, for every protocol that streams records. */
 import { isError, isTransient } from '../../errors.ts'
 import type { PartitionLocation } from '../../metadata/partition-slots.ts'
-import { offsetAt, type ReadRecords, type StreamService } from '../../node/ports.ts'
 import type { Trace } from '../../node/slow-log/trace.ts'
+import { offsetAt, type ReadRecords, type StreamService } from '../../node/streams/ports.ts'
 
 export type Position =
   | { readonly kind: 'offset'; readonly offset: number }

@@ -2,7 +2,8 @@ import xxhash from 'xxhash-wasm'
 import { partitionOfKey } from '../../api/streams/partitioner.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { partitionsFor } from '../../metadata/partition-growth.ts'
-import type { Session, StreamService } from '../../node/ports.ts'
+import type { Session } from '../../node/ports.ts'
+import type { StreamService } from '../../node/streams/ports.ts'
 
 export interface Partitioner {
   readonly partitions: number

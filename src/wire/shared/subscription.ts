@@ -7,9 +7,9 @@ import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { Fifo } from '../../lib/fifo.ts'
-import type { Service } from '../../node/ports.ts'
 import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { Subscriber } from '../../node/pubsub/ports.ts'
+import type { Service } from '../../node/service.ts'
 import type { CallMemory } from './connections.ts'
 
 export const subscriptionLimits = {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import { ClusterClock } from '../../../src/node/cluster/cluster-clock.ts'
-import type { ClockMemory } from '../../../src/node/ports.ts'
+import type { ClockMemory } from '../../../src/node/cluster/ports.ts'
 
 const minuteMs = 60_000
 const hourMs = 60 * minuteMs

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { plainCall, type RebalanceStatus } from '../../../src/node/ports.ts'
+import type { RebalanceStatus } from '../../../src/node/cluster/ports.ts'
+import { plainCall } from '../../../src/node/ports.ts'
 import { SimCluster, type SimMachine, type SimSettings } from '../../sim/sim-cluster.ts'
 
 const mebibyte = 1024 * 1024

@@ -2,19 +2,10 @@
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
+import type { CopyService } from '../../../src/node/backup/ports.ts'
+import type { ClusterStatus, MetricsService, RebalanceStatus } from '../../../src/node/cluster/ports.ts'
 import type { NodeService } from '../../../src/node/node-service.ts'
-import type {
-  Call,
-  CallResult,
-  ClusterStatus,
-  CopyService,
-  Heartbeat,
-  Identity,
-  MetricsService,
-  PeerService,
-  RebalanceStatus,
-  Transfer,
-} from '../../../src/node/ports.ts'
+import type { Call, CallResult, Heartbeat, Identity, PeerService, Transfer } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
 import type { KeyNotificationService, PopService } from '../../../src/node/pubsub/ports.ts'
 import type { GeoWatchService } from '../../../src/node/watch/ports.ts'

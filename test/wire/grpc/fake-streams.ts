@@ -7,6 +7,7 @@ import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
 import { Slices } from '../../../src/lib/slices.ts'
 import type { StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { PartitionLocation } from '../../../src/metadata/partition-slots.ts'
+import { encodeBatch } from '../../../src/node/streams/batch.ts'
 import type {
   Batch,
   CopiedRecord,
@@ -21,8 +22,7 @@ import type {
   StreamOptions,
   StreamService,
   WatchedPartition,
-} from '../../../src/node/ports.ts'
-import { encodeBatch } from '../../../src/node/streams/batch.ts'
+} from '../../../src/node/streams/ports.ts'
 
 interface FakeStream {
   record: StreamRecord

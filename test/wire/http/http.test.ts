@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
-import type { StopBlocker } from '../../../src/node/ports.ts'
+import type { StopBlocker } from '../../../src/node/cluster/ports.ts'
 import { someLag } from '../grpc/fake-service.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'

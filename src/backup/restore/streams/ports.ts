@@ -1,7 +1,7 @@
 /** What the restore of streams needs and returns. It needs feature level 7. */
 import type { Bytes } from '../../../lib/bytes.ts'
 import type { StreamToPublish, StreamToStage } from '../../../metadata/staged-streams.ts'
-import type { ImageService } from '../../../node/ports.ts'
+import type { ImageService } from '../../../node/backup/ports.ts'
 import type { Manifest, ShardEntry, StreamEntry } from '../../format/manifest.ts'
 
 /** A physical backup. Its manifest may lack shards; their partitions are then restored empty. */

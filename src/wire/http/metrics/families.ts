@@ -6,7 +6,7 @@
  */
 import { lagByNode, type NodeLag } from '../../../api/health/lag.ts'
 import type { DurationCounts, Durations } from '../../../lib/durations.ts'
-import type { ClusterStatus, NodeStatus } from '../../../node/ports.ts'
+import type { ClusterStatus, NodeStatus } from '../../../node/cluster/ports.ts'
 import { lagMessage } from '../../admin/status-messages.ts'
 import type { Measured } from '../../shared/options.ts'
 import { type GroupLag, lagLimits } from './group-lag.ts'

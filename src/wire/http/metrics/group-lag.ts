@@ -5,7 +5,9 @@
 import { partitionLag, totalLag } from '../../../api/group-lag.ts'
 import { type Bytes, toLatin1, toUtf8 } from '../../../lib/bytes.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { plainCall, type Service, type StreamDescription, type StreamService } from '../../../node/ports.ts'
+import { plainCall } from '../../../node/ports.ts'
+import type { Service } from '../../../node/service.ts'
+import type { StreamDescription, StreamService } from '../../../node/streams/ports.ts'
 
 export interface GroupLag {
   readonly stream: string

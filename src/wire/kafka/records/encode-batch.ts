@@ -8,7 +8,7 @@ import { plainBytes } from '../../../lib/bytes.ts'
 import { codecNumbers } from '../../../lib/compression/codecs.ts'
 import type { Slices } from '../../../lib/slices.ts'
 import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
-import { offsetAt, type ReadRecords } from '../../../node/ports.ts'
+import { offsetAt, type ReadRecords } from '../../../node/streams/ports.ts'
 import { batchAt, batchAttributes, batchMagic } from './batch-format.ts'
 
 export interface FetchedBatches {

@@ -5,7 +5,7 @@
  * other, so no more is read than the response holds.
  */
 import type { PartitionLocation } from '../../../metadata/partition-slots.ts'
-import type { ReadRecords, StreamService, WatchedPartition } from '../../../node/ports.ts'
+import type { ReadRecords, StreamService, WatchedPartition } from '../../../node/streams/ports.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 import { batchAt } from './batch-format.ts'

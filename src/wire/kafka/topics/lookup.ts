@@ -4,7 +4,7 @@ import { objectOf } from '../../../auth/rules/rights.ts'
 import { hasCode } from '../../../errors.ts'
 import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { defaultStream, streamLimits } from '../../../metadata/streams.ts'
-import type { StreamOptions } from '../../../node/ports.ts'
+import type { StreamOptions } from '../../../node/streams/ports.ts'
 import type { RequestContext } from '../api.ts'
 import { KafkaError } from '../errors.ts'
 

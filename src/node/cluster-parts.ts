@@ -1,0 +1,289 @@
+import { thisRelease } from '../commands/machine/release.ts'
+import { Detector, defaultSettings } from '../gossip/detector.ts'
+import type { Bytes } from '../lib/bytes.ts'
+import { Intervals } from '../lib/intervals.ts'
+import { metaCommands } from '../metadata/commands.ts'
+import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
+import { Host } from '../shard/loop/host.ts'
+import type { Replica } from '../shard/replica/replica.ts'
+import { Administration } from './cluster/administration.ts'
+import { ClusterClock } from './cluster/cluster-clock.ts'
+import { Controller } from './cluster/controller.ts'
+import { Heartbeats } from './cluster/heartbeats.ts'
+import { Membership } from './cluster/membership.ts'
+import { NodeTable } from './cluster/node-table.ts'
+import { ProcessGuard } from './cluster/process-guard.ts'
+import { SizeSurvey } from './cluster/size-survey.ts'
+import { ClusterView } from './cluster/status.ts'
+import { Verifier } from './cluster/verifier.ts'
+import { EventLog } from './event-log/event-log.ts'
+import { Observer } from './event-log/observer.ts'
+import { replicaEvent } from './event-log/replica-events.ts'
+import type { NodeOptions } from './node-options.ts'
+import { callPeer } from './peer-methods.ts'
+import type { Transfer } from './ports.ts'
+import { requireAddress } from './require.ts'
+import type { NodeContext } from './routing/context.ts'
+import { SessionPressure } from './session-pressure.ts'
+import { Ticker } from './ticker.ts'
+import type { Resolver } from './transactions/resolver.ts'
+
+/** The longest time for which an idle node delays its periodic tasks (ticker.ts). */
+const restMsMax = 250
+const requestTimeoutMs = 3_000
+
+/**
+ * Creates and connects the components that make a node a member of its cluster: gossip, the metadata, the event log and the
+ * replicas. The constructor calls none of the abstract methods, because the subclasses do not exist yet.
+ */
+export abstract class ClusterParts {
+  readonly nodeId: string
+  readonly host: Host
+  readonly controller: Controller
+  readonly detector: Detector
+  readonly eventLog: EventLog
+  protected readonly observer: Observer
+  /** They run from `start` until the node stops. */
+  readonly intervals: Intervals
+  protected readonly options: NodeOptions
+  protected readonly nodes: NodeTable
+  protected readonly view: ClusterView
+  protected readonly membership: Membership
+  protected readonly heartbeats: Heartbeats
+  readonly administration: Administration
+  protected readonly sizes: SizeSurvey
+  protected readonly verifier: Verifier
+  protected readonly sessionPressure: SessionPressure
+  protected readonly clusterClock: ClusterClock
+  protected readonly ticker: Ticker
+  protected isStopping = false
+  protected isReady = false
+  protected readonly processGuard: ProcessGuard
+  protected readonly context: NodeContext
+
+  constructor(options: NodeOptions) {
+    this.options = options
+    this.nodeId = options.nodeId
+    this.intervals = new Intervals(options.clock)
+    const { clock, random, peers, log, nodeId } = options
+    const { commands, level } = options.release ?? thisRelease
+    const self = {
+      nodeId,
+      storeId: options.storeId,
+      peerAddress: options.peerAddress,
+      clientAddress: options.clientAddress,
+      zone: options.zone,
+      ...(options.redisClusterPort ? { redisClusterPort: options.redisClusterPort } : {}),
+      ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
+      ...(options.version === undefined ? {} : { version: options.version }),
+      incarnation: options.startCount,
+    }
+    const gossip = defaultSettings(options.heartbeatIntervalMs, options.gossipPeerCount)
+    this.detector = new Detector(self, gossip, random, clock.now())
+    const nodes = new NodeTable(
+      options,
+      this.detector,
+      () => this.controller.metadata,
+      () => this.host.isDiskHung,
+    )
+    this.nodes = nodes
+    this.clusterClock = new ClusterClock({
+      nodeId,
+      clock,
+      log,
+      stampedMs: () => this.host.stampedMs,
+      hasOthers: () => nodes.others.length > 0,
+      ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
+    })
+    this.eventLog = new EventLog({
+      nodeId,
+      startCount: options.startCount,
+      version: options.version ?? '',
+      clock,
+      log,
+      store: options.eventBacklog,
+      timeMs: () => this.clusterClock.timeMs,
+      level: () => this.controller.metadata?.level ?? 1,
+      rows: key => this.controller.row(key),
+      hasLeader: () => this.host.group(metaGroup)?.leaderNode != null && this.view.hasQuorum(metaGroup),
+      send: reports => this.controller.execute('META.EVENTS', { reports }),
+    })
+    this.observer = new Observer({
+      node: options,
+      events: this.eventLog,
+      detector: this.detector,
+      metadata: () => this.controller.metadata,
+      disk: () => nodes.diskOf(nodeId),
+      hasQuorum: group => this.view.hasQuorum(group),
+    })
+    this.ticker = new Ticker({
+      clock,
+      tickMs: options.tickMs,
+      intervals: this.intervals,
+      // A rest must not delay gossip or sweeps by more than a fraction of their interval.
+      restMsMax: Math.min(restMsMax, options.heartbeatIntervalMs / 4, options.cleanupIntervalMs / 4),
+      host: () => this.host,
+      hasWork: () => this.hasCalls() || this.controller.hasOpenWork,
+    })
+    const { memory } = options
+    const host = new Host({
+      nodeId,
+      journal: options.journal,
+      state: options.state,
+      outbox: peers,
+      clock,
+      random,
+      log,
+      raft: options.raft,
+      tickMs: options.tickMs,
+      ...(options.hostLimits === undefined ? {} : { limits: options.hostLimits }),
+      uncommittedBytesMax: memory?.uncommittedBytes,
+      memtablesBytesMax: memory?.memtablesBytes,
+      longRunner: options.scriptThreads,
+      schedule: options.schedule,
+      ticker: this.ticker,
+      tableOf: group => (group === metaGroup ? metaCommands : commands),
+      clusterMs: voters => this.clusterClock.nowMs(voters),
+      level: () => this.controller.metadata?.level ?? 1,
+      fetch: (node, request) => this.fetch(node, request),
+      fetchBytesPerSecond: options.rebalanceBytesPerSecond,
+      yieldsToClients: () => this.view.yieldsToClients(),
+      isHurried: group => this.view.isHurried(group),
+      reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
+      freeSpace: {
+        isFull: () => options.disk?.state === 'full',
+        freeBytes: () => options.disk?.freeBytes ?? Number.POSITIVE_INFINITY,
+        // This comes from gossip, so a leader learns it a few rounds late. That is safe: what it sends in the meantime
+        // fits between "nearly full" and "full", and a full node drops it.
+        isNearlyFull: node => nodes.isDiskFull(node),
+        isOfUsers: group => group !== metaGroup,
+      },
+      onFatal: error => this.fail(error),
+      onNotice: notice => this.eventLog.note(replicaEvent(nodeId, notice)),
+      onProgress: replicas => {
+        for (const replica of replicas) {
+          if (replica.group === metaGroup) this.controller.refresh()
+          else this.progressed(replica)
+        }
+      },
+    })
+    this.host = host
+    const context: NodeContext = {
+      nodeId,
+      host,
+      peers,
+      clock,
+      random,
+      log,
+      commands,
+      hash64: options.hash64,
+      metadata: () => this.controller.metadata,
+      shardCount: () => this.controller.metadata?.settings.shardCount ?? null,
+      meta: (command, request) => this.administration.execute(command, request),
+      candidates: shard => this.view.candidates(shard),
+      leaderOf: shard => this.view.leaderOf(shard)?.nodeId ?? null,
+      isDown: node => nodes.isDown(node),
+      isSilent: node => !this.detector.isResponsive(node, Number.POSITIVE_INFINITY),
+      addressOf: node => nodes.addressOf(node),
+      clientAddressOf: node => nodes.clientAddressOf(node),
+      timeMs: () => this.clusterClock.timeMs,
+      timeoutMsMax: options.messageTimeoutMs,
+    }
+    this.context = context
+    this.sizes = new SizeSurvey({
+      ...context,
+      bytesMin: options.sizedBytesMin ?? Number.POSITIVE_INFINITY,
+      isLost: node => nodes.isLost(node),
+      spareBytes: () => options.spareBytes?.() ?? null,
+      fullestBytes: () => Math.max(...this.detector.view.records().map(({ load }) => load.storedBytes)),
+      record: request => this.controller.execute('META.SIZES', request),
+    })
+    this.controller = new Controller({
+      ...context,
+      isLost: node => nodes.isLost(node),
+      isFull: node => nodes.isDiskFull(node),
+      isStopping: node => this.detector.view.member(node)?.isStopping === true,
+      isDiskUnusable: node => ['full', 'hung'].includes(nodes.diskOf(node)),
+      movesMax: options.rebalanceMovesMax,
+      quarantine: options.quarantine,
+      members: () => nodes.known,
+      measureForJoin: () => (this.sizes.isNeeded ? this.sizes.update(true) : null),
+      onMetadata: metadata => this.onMetadata(metadata),
+      onEvent: event => this.eventLog.note(event),
+    })
+    this.processGuard = new ProcessGuard({
+      node: options,
+      detector: this.detector,
+      metadata: () => this.controller.metadata,
+      onAdmitted: () => {
+        if (this.isStopping) return
+        this.heartbeats.sendToAll()
+        void this.heartbeats.search()
+        if (this.isReady) void this.membership.announce()
+      },
+      onFatal: error => this.fail(error),
+    })
+    this.membership = new Membership({
+      mayAnnounce: () => this.processGuard.mayAnnounce,
+      node: options,
+      host,
+      controller: this.controller,
+      isStopping: () => this.isStopping,
+      addresses: () => nodes.known.flatMap(node => nodes.addressOf(node) ?? []),
+      onMembers: members => nodes.note(members),
+      onLeft: () => this.left(),
+      onFatal: error => this.fail(error),
+    })
+    this.verifier = new Verifier({ ...context, intervalMs: options.verifyIntervalMs })
+    this.sessionPressure = new SessionPressure({
+      leaders: () => [...host.all()].filter(replica => replica.isLeader),
+      level: () => this.controller.metadata?.level ?? 1,
+      log,
+    })
+    this.view = new ClusterView(host, this.controller, this.detector, clock, this.clusterClock)
+    this.heartbeats = new Heartbeats({
+      processGuard: this.processGuard,
+      node: options,
+      host,
+      controller: this.controller,
+      detector: this.detector,
+      nodes,
+      membership: this.membership,
+      clusterClock: this.clusterClock,
+      view: this.view,
+      operations: () => this.operations(),
+      storedBytes: () => this.sizes.storedBytes(),
+      overdueLocks: () => this.overdueLocks(),
+    })
+    this.administration = new Administration(options, this.controller, nodes, this.verifier)
+    peers.onRefused(node => {
+      host.onConnectionRefused(node)
+      this.view.noteRefused(node)
+      this.observer.refused(node)
+    })
+  }
+
+  protected abstract fail(error: Error): void
+  protected abstract left(): void
+  protected abstract onMetadata(metadata: ClusterMetadata): void
+  /** Called when a replica of a data shard has made progress. */
+  protected abstract progressed(replica: Replica): void
+  protected abstract hasCalls(): boolean
+  protected abstract operations(): number
+  protected abstract overdueLocks(): ReturnType<Resolver['overdueLocks']>
+
+  private async fetch(node: string, request: Transfer): Promise<Bytes> {
+    const address = requireAddress(node, this.nodes.addressOf(node))
+    return this.options.peers.fetchChunk(address, request, requestTimeoutMs * 3)
+  }
+
+  private reportFailure(node: string, group: number, receiver: number): void {
+    const address = this.nodes.addressOf(node)
+    if (address === null) return
+    callPeer(this.options.peers, address, 'snapshot-failed', { group, receiver }, requestTimeoutMs).catch(
+      () => {
+        // The sender also notices when its snapshot is no longer being read.
+      },
+    )
+  }
+}
