@@ -34,6 +34,8 @@ export interface MemoryPlan {
   readonly recentWritesBytes: number
   /** The arguments of the calls in flight. Beyond it, connections are slowed down. */
   readonly heavyCallsBytes: number
+  /** The large requests that the clients of all nodes have in flight. One leader must be able to take them all. */
+  readonly requestsBytes: number
   /** Hard limits. Beyond them, calls are rejected, messages to a node are dropped, or a connection is closed. */
   readonly callsBytes: number
   /** The scripts and long commands that run in threads, together. Beyond it, the largest fails. */
@@ -62,6 +64,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     scriptBodiesBytes: share(128, 4),
     recentWritesBytes: share(32, 32),
     heavyCallsBytes: share(64),
+    requestsBytes: share(8, 128),
     scriptRunsBytes: share(2.5, 1024),
     callsBytes: share(4, 256),
     uncommittedBytes: share(8, 256),

@@ -385,7 +385,12 @@ async function bind(
     slowLog: node.slowLog,
     clock: systemClock,
     openFilesMax: openFiles,
-    limits: { connectionBytesMax: plan.connectionBytes, allBytesMax: plan.allConnectionsBytes },
+    limits: {
+      requestBytesMax: plan.requestsBytes,
+      connectionBytesMax: plan.connectionBytes,
+      allBytesMax: plan.allConnectionsBytes,
+    },
+    nodeCount: () => node.controller.metadata?.nodes.length ?? 1,
     isShortOfMemory: () => router.callBytes > plan.heavyCallsBytes || memory.isUnderPressure(),
     isFull: () => router.isFull,
     advertise: {

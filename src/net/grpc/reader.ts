@@ -41,6 +41,18 @@ export class GrpcReader {
     return this.bytes === 0
   }
 
+  get heldBytes(): number {
+    return this.bytes
+  }
+
+  /** The size of the incomplete message, or 0 while that is unknown. */
+  get expectedBytes(): number {
+    const [first] = this.parts
+    return first === undefined || first.length < framePrefixBytes
+      ? 0
+      : framePrefixBytes + readUint32(first, 1)
+  }
+
   push(chunk: Buffer): void {
     this.bytes += chunk.length
     if (chunk.length >= smallBytes || this.parts.length === 0) {

@@ -80,6 +80,8 @@ interface Continued {
 export abstract class Connection {
   abstract readonly isServer: boolean
   readonly socket: Duplex
+  /** Whether streams start with `narrowWindowBytes`. */
+  isNarrow = false
   protected readonly output: Output
   protected readonly streams = new ChurnMap<number, Stream>()
   /** ID of the last stream that was opened. */

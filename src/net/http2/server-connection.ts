@@ -4,7 +4,7 @@ import { Connection, type ConnectionOptions, headerListBytesMax, protocol } from
 import { ConnectionError, encodeSettings, errorCodes, frameTypes, preface, settings } from './frame.ts'
 import type { HeaderList } from './hpack.ts'
 import { areFields, contentLengthOf, isRequest } from './request.ts'
-import { Stream, type StreamReceiver } from './stream.ts'
+import { narrowWindowBytes, Stream, type StreamReceiver } from './stream.ts'
 
 const streamMax = 2 ** 31 - 1
 /** Payload of the ping that follows the first GOAWAY. Its ack shows that the client has read all earlier frames. */
@@ -75,6 +75,23 @@ export class ServerConnection extends Connection {
     this.socket.once('close', () => clearTimeout(this.lastCallTimer!))
   }
 
+  /**
+   * Narrows the receive window of all streams, or restores it (section 6.9.2). A thousand streams with full windows could
+   * send hundreds of megabytes before any request is complete. Closing the connection's window instead would deadlock, because
+   * the client decides which stream uses it.
+   */
+  setNarrow(isNarrow: boolean): void {
+    if (isNarrow === this.isNarrow || this.isClosed) return
+    this.isNarrow = isNarrow
+    const window = isNarrow ? narrowWindowBytes : this.receiveWindowBytes
+    this.output.frames(encodeSettings([[settings.initialWindowSize, window]]))
+    const owed = this.receiveWindowBytes - narrowWindowBytes
+    for (const stream of this.streams.values()) {
+      stream.owe(isNarrow ? owed : -owed)
+      stream.returnCredit()
+    }
+  }
+
   override resetStream(id: number, code: number): void {
     super.resetStream(id, code)
     this.broken.add(id)
@@ -122,6 +139,7 @@ export class ServerConnection extends Connection {
       this.reject(id, errorCodes.protocol)
     else {
       const stream = new Stream(this, id, this.streamWindow, receiveWindowBytes, isLast, length)
+      if (this.isNarrow) stream.owe(receiveWindowBytes - narrowWindowBytes)
       this.streams.set(id, stream)
       stream.serve(open(stream, headers))
     }

@@ -10,6 +10,11 @@ export interface StreamReceiver {
   headers?(list: HeaderList): void
   /** Part of the body arrived. `bytes` is a view of a socket read. */
   data(bytes: Buffer): void
+  /**
+   * Whether the peer gets its whole window back, only a narrow one, or nothing for now. Defaults to `all`. After anything
+   * else, the receiver must call `returnCredit` when it wants more data.
+   */
+  wantsCredit?(isNarrow: boolean): Credit
   /** The peer has finished sending. */
   complete(): void
   /** The OS has accepted all of our output. */
@@ -17,6 +22,11 @@ export interface StreamReceiver {
   /** Called once, when both sides have ended the stream or it was aborted by a reset or a closed connection. */
   closed(wasAborted: boolean): void
 }
+
+export type Credit = 'all' | 'narrow' | 'none'
+
+/** The receive window of each stream while the connection is narrowed (server-connection.ts). */
+export const narrowWindowBytes = 4 * 1024
 
 const noReceiver: StreamReceiver = { data: () => {}, complete: () => {}, closed: () => {} }
 
@@ -32,6 +42,8 @@ export interface StreamConnection {
   readonly isServer: boolean
   readonly sendWindow: number
   readonly creditBytesMin: number
+  readonly receiveWindowBytes: number
+  readonly isNarrow: boolean
   headers(stream: number, block: Uint8Array, isLast: boolean): void
   data(stream: number, bytes: Uint8Array, isLast: boolean, head?: Uint8Array): void
   windowUpdate(stream: number, bytes: number): void
@@ -207,6 +219,14 @@ export class Stream {
     this.forgetIfDone()
   }
 
+  /**
+   * The peer's window for this stream has shrunk by `bytes` or, if that is negative, grown again. The difference is owed like
+   * consumed bytes. The enforced window stays, because data under the old setting may still arrive.
+   */
+  owe(bytes: number): void {
+    this.credit += bytes
+  }
+
   /** Adjusts the send window. Returns false if it exceeds the protocol's maximum. */
   grow(bytes: number): boolean {
     this.sendWindow += bytes
@@ -293,11 +313,15 @@ export class Stream {
     this.receiver.closed(wasAborted)
   }
 
-  private returnCredit(): void {
+  returnCredit(): void {
     if (this.isHeld || this.isClosed || this.isRemoteOver) return
-    if (this.credit < this.connection.creditBytesMin) return
-    this.receiveWindow += this.credit
-    this.connection.windowUpdate(this.id, this.credit)
-    this.credit = 0
+    const { connection } = this
+    if (this.credit < connection.creditBytesMin) return
+    const wanted = this.receiver.wantsCredit?.(connection.isNarrow) ?? 'all'
+    const bytes = this.credit - (wanted === 'all' ? 0 : connection.receiveWindowBytes - narrowWindowBytes)
+    if (wanted === 'none' || bytes < narrowWindowBytes / 2) return
+    this.receiveWindow += bytes
+    connection.windowUpdate(this.id, bytes)
+    this.credit -= bytes
   }
 }

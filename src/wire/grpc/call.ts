@@ -13,8 +13,9 @@ import { framePrefixBytes, writeMessage } from '../../net/grpc/frame.ts'
 import { GrpcReader } from '../../net/grpc/reader.ts'
 import type { Respond, ServerCall, ServerMethod } from '../../net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../net/grpc/status.ts'
-import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
+import { creditOf } from '../shared/http2.ts'
 import { grpcLimits } from './limits.ts'
 import { okTrailers, responseHeaders, statusAlone, statusTrailers } from './response-headers.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
@@ -159,6 +160,14 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.deliver()
   }
 
+  wantsCredit(isNarrow: boolean): Credit {
+    const { reader } = this
+    // The sender of a bulk transfer is trusted, and limits its own requests in flight.
+    if (this.hasResponded || reader instanceof BulkReader) return 'all'
+    if (this.hasRequest || this.isInflating) return 'narrow'
+    return creditOf(this.stream, this.memory, isNarrow, reader.heldBytes, reader.expectedBytes)
+  }
+
   taken(): void {
     this.closed()
   }
@@ -212,6 +221,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     if (inflated !== null) return inflated
     const message = this.reader.next()
     if (message === null) return null
+    this.memory.endRequest()
     this.memory.add(-framePrefixBytes - message.length)
     if (!this.reader.isCompressed) return message
     this.inflate(message)

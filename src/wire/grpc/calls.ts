@@ -21,10 +21,10 @@ import { GrpcReader } from '../../net/grpc/reader.ts'
 import type { Respond, ServerMethod } from '../../net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../net/grpc/status.ts'
 import { type HeaderList, headerOf } from '../../net/http2/hpack.ts'
-import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import { peerMethods } from '../../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
-import type { RequestService } from '../shared/http2.ts'
+import { creditOf, type RequestService } from '../shared/http2.ts'
 import { encodings, GrpcCall, type Handler, type Handlers, isEncoding } from './call.ts'
 import { DeferredReceiver } from './deferred-receiver.ts'
 import { grpcLimits } from './limits.ts'
@@ -263,7 +263,15 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     }
   }
 
+  wantsCredit(isNarrow: boolean): Credit {
+    const { stream, reader } = this
+    if (stream.hasResponded) return 'all'
+    if (this.message !== null) return 'narrow'
+    return creditOf(stream, this.memory, isNarrow, reader.heldBytes, reader.expectedBytes)
+  }
+
   complete(): void {
+    this.memory.endRequest()
     if (this.stream.hasResponded) return
     if (this.message === null) {
       this.respond(statusOf(notOneMessage()))

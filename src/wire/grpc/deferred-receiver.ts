@@ -1,4 +1,4 @@
-import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
 
 /** Holds a request while its password is checked. Meanwhile the client can send no more than the stream's window. */
 export class DeferredReceiver implements StreamReceiver {
@@ -30,6 +30,7 @@ export class DeferredReceiver implements StreamReceiver {
       receiver.data(part)
     }
     if (this.isComplete) receiver.complete()
+    this.stream.returnCredit()
   }
 
   data(bytes: Buffer): void {
@@ -39,6 +40,11 @@ export class DeferredReceiver implements StreamReceiver {
     }
     this.parts.push(Buffer.from(bytes))
     this.onBuffered(bytes.length)
+  }
+
+  wantsCredit(isNarrow: boolean): Credit {
+    if (this.receiver === null) return 'none'
+    return this.receiver.wantsCredit?.(isNarrow) ?? 'all'
   }
 
   complete(): void {

@@ -102,6 +102,7 @@ export class OrderedWindow<Request extends Sized> {
     this.bytes += slot.bytes
     this.memory.handOver()
     this.memory.add(requestBytes)
+    this.memory.addRunning(requestBytes)
     this.memory.markRunning()
     const responded = this.handle(request)
     if (responded instanceof Promise) void responded.then(response => this.fill(slot, response))
@@ -117,6 +118,7 @@ export class OrderedWindow<Request extends Sized> {
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
     this.memory.ended()
+    this.memory.addRunning(-slot.requestBytes)
     this.memory.add(bytes)
     this.bytes -= slot.bytes
     slot.bytes = slot.requestBytes + bytes

@@ -7,19 +7,21 @@ import type { Protocol, Session } from '../shared/listener.ts'
 import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
-import { failure } from './failure.ts'
+import { errorResponse, failure } from './failure.ts'
 import { sinkOf } from './response-sink.ts'
 import type { Responder } from './service.ts'
 
 export const http1Limits = {
   /** `Last-Event-ID` may hold a cursor for thousands of shards. */
   headerBytesMax: 64 * 1024,
-  /** Time limits for the headers and for the whole request, which may carry a large value over a slow link. */
+  /** Time limits for the headers and for the body, which may be a large value on a slow link. */
   headersMsMax: 10_000,
   requestMsMax: 60_000,
   /** Idle time allowed between requests. */
   idleMsMax: 60_000,
-  /** How often the header and request timeouts are checked. */
+  /** Pipelined requests without a response. Beyond it, the socket is not read. */
+  pipelinedMax: 256,
+  /** How often the header timeout is checked. */
   checkMs: 1_000,
   /** Idle time allowed between requests while the node stops. */
   drainIdleMs: 500,
@@ -36,6 +38,7 @@ export class Http1Protocol implements Protocol {
   readonly admitsPerRequest = true
   private readonly service: Responder
   private readonly messageTimeoutMs: number
+  private readonly requestMsMax: number
   private readonly server: Server
   private readonly sessions = new WeakMap<object, Http1Session>()
 
@@ -47,10 +50,12 @@ export class Http1Protocol implements Protocol {
     this.service = service
     this.messageTimeoutMs = messageTimeoutMs
     const { headerBytesMax, headersMsMax, requestMsMax, idleMsMax, checkMs } = { ...http1Limits, ...limits }
+    this.requestMsMax = requestMsMax
     this.server = createServer({
       maxHeaderSize: headerBytesMax,
       headersTimeout: headersMsMax,
-      requestTimeout: requestMsMax,
+      // node:http would count the time for which this node holds a body back.
+      requestTimeout: 0,
       keepAliveTimeout: idleMsMax,
       connectionsCheckingInterval: checkMs,
     })
@@ -68,9 +73,11 @@ export class Http1Protocol implements Protocol {
   }
 
   accept(connection: Connection): Session {
-    const session = new Http1Session(connection)
+    const session = new Http1Session(connection, this.requestMsMax)
     this.sessions.set(connection.socket, session)
     this.server.emit('connection', connection.socket)
+    // node:http resumes the socket after each request, so this must follow its listeners.
+    connection.socket.on('resume', () => session.pace())
     return session
   }
 
@@ -97,14 +104,25 @@ export class Http1Protocol implements Protocol {
 class Http1Session implements Session {
   readonly connection: Connection
   readonly exchanges = new Set<Http1Exchange>()
+  readonly requestMsMax: number
   isDraining = false
+  private isPaused = false
 
-  constructor(connection: Connection) {
+  constructor(connection: Connection, requestMsMax: number) {
     this.connection = connection
+    this.requestMsMax = requestMsMax
     // node:http reports the close only to the response that it is writing, not to those pipelined behind it.
     connection.socket.once('close', () => {
       for (const exchange of this.exchanges) exchange.closed()
     })
+  }
+
+  /** Stops reading while too many requests are pipelined. All but the last of them are complete, so they end. */
+  pace(): void {
+    const wasPaused = this.isPaused
+    this.isPaused = this.exchanges.size > http1Limits.pipelinedMax
+    if (this.isPaused) this.connection.socket.pause()
+    else if (wasPaused) this.connection.socket.resume()
   }
 
   drain(): void {
@@ -141,6 +159,8 @@ class Http1Exchange implements IncomingRequest {
   private isOver = false
   private hasResponded = false
   private isFollowed = false
+  /** Wakes the reader of the body. */
+  private wake: () => void = () => {}
 
   constructor(message: IncomingMessage, response: ServerResponse, session: Http1Session) {
     const { method = 'GET', url = '/' } = message
@@ -154,6 +174,7 @@ class Http1Exchange implements IncomingRequest {
     this.connection = session.connection
     this.memory = session.connection.startCall()
     session.exchanges.add(this)
+    session.pace()
   }
 
   get query(): URLSearchParams {
@@ -171,28 +192,52 @@ class Http1Exchange implements IncomingRequest {
 
   async body(bytesMax: number): Promise<Buffer> {
     const parts: Buffer[] = []
-    let bytes = Number(this.header('content-length') ?? 0)
+    const declared = Number(this.header('content-length') ?? 0)
+    let bytes = declared
     const rejectAbove = () => {
       if (bytes > bytesMax) throw new RoundhouseError('TOO_LARGE', { what: 'body', bytes, max: bytesMax })
     }
     rejectAbove()
     if (this.header('expect') !== undefined) this.response.writeContinue()
     bytes = 0
+    const timer = this.message.complete ? null : setTimeout(() => this.timeOut(), this.session.requestMsMax)
     try {
       for await (const part of this.message as AsyncIterable<Buffer>) {
         bytes += part.length
         rejectAbove()
         this.memory.received(part.length)
         parts.push(part)
+        if (await this.waitForBudget(bytes, declared || 2 * bytes)) timer?.refresh()
       }
+      if (this.hasResponded) throw new Error('the request has timed out')
     } catch (error) {
       if (error instanceof RoundhouseError) throw error
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'request',
         accepted: 'a complete body, but this one was truncated',
       })
+    } finally {
+      if (timer !== null) clearTimeout(timer)
     }
+    this.memory.budgetRequest()
     return parts.length === 1 ? parts[0]! : Buffer.concat(parts)
+  }
+
+  /** While the body is not consumed, node:http does not read the socket. Returns whether it had to wait. */
+  private async waitForBudget(heldBytes: number, expectedBytes: number): Promise<boolean> {
+    if (this.message.complete || this.isOver) return false
+    const { source } = this.memory
+    if (source.isSmall(expectedBytes) || source.mayRead(heldBytes, expectedBytes)) return false
+    await new Promise<void>(resolve => {
+      this.wake = source.onReady = resolve
+    })
+    return true
+  }
+
+  private timeOut(): void {
+    if (this.memory.source.isWaiting) return
+    const why = `the body of the request did not arrive within ${this.session.requestMsMax} ms`
+    this.respond(errorResponse(408, 'REQUEST_TIMEOUT', why))
   }
 
   respond({ status, headers = {}, body, follow }: HttpResponse): void {
@@ -230,7 +275,9 @@ class Http1Exchange implements IncomingRequest {
     this.isOver = true
     this.memory.close()
     if (!this.hasResponded) this.abandonment.abort()
+    this.wake()
     this.session.exchanges.delete(this)
+    this.session.pace()
     this.session.endWhenIdle()
   }
 }

@@ -5,9 +5,9 @@
 import { RoundhouseError } from '../../errors.ts'
 import { errorCodes } from '../../net/http2/frame.ts'
 import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
-import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
-import type { RequestService } from '../shared/http2.ts'
+import { creditOf, type RequestService } from '../shared/http2.ts'
 import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
@@ -105,7 +105,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     while (true) {
       const bytes = Math.max(declared, this.bytes)
       if (bytes > bytesMax) throw new RoundhouseError('TOO_LARGE', { what: 'body', bytes, max: bytesMax })
-      if (this.isComplete) return Buffer.concat(this.parts)
+      if (this.isComplete) return Buffer.concat(this.parts.splice(0))
       if (this.isClosed)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: 'request',
@@ -147,7 +147,14 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     this.changed()
   }
 
+  wantsCredit(isNarrow: boolean): Credit {
+    if (this.hasResponded) return 'none'
+    const expected = Number(this.header('content-length') ?? 2 * this.bytes)
+    return creditOf(this.stream, this.memory, isNarrow, this.bytes, expected)
+  }
+
   complete(): void {
+    this.memory.budgetRequest()
     this.isComplete = true
     this.changed()
   }

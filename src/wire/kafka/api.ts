@@ -23,6 +23,8 @@ export interface ClientConnection {
   newTrace(): Trace
   /** Counts memory toward the connection's limit. A negative amount releases it. */
   charge(bytes: number): void
+  /** While it is true, requests should not expand further. */
+  readonly isOverBudget: boolean
   /** Responds to the requests that have started, and closes. `reason` is logged. */
   close(reason: string): void
   /** Logs why a request has failed, for a response that has no field for a message. */

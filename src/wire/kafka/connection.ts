@@ -79,6 +79,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
     }
   }
 
+  expectedBytes(): number {
+    return this.frames?.expectedBytes ?? 0
+  }
+
   concurrencyOf(request: Request): ConcurrencyClass {
     if (request instanceof Malformed || request.length < 2 || this.sasl.state !== 'idle')
       return exclusiveClass
@@ -100,6 +104,10 @@ export class KafkaConnection implements PipelineProtocol<Request>, ClientConnect
 
   charge(bytes: number): void {
     this.pipeline.charge(bytes)
+  }
+
+  get isOverBudget(): boolean {
+    return this.connection.isOverBudget
   }
 
   close(reason: string): void {

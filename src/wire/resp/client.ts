@@ -178,6 +178,10 @@ export class RespClient implements PipelineProtocol<Request> {
     return this.parser.incompleteBytes
   }
 
+  expectedBytes(): number {
+    return this.parser.expectedBytes
+  }
+
   concurrencyOf(request: Request): ConcurrencyClass {
     if (request.kind !== 'command') return exclusiveClass
     return concurrencyOf(request, this.transaction)

@@ -1,13 +1,14 @@
 /**
  * A connection of any protocol: who is at its other end, and how much memory it may make this node hold.
  *
- * Each call is charged a fixed cost, its request bytes as they arrive, and its response until that has been sent. Two
+ * Each call is charged a fixed cost, its request bytes as they arrive, and its response until that has been sent. Three
  * rules limit the total:
  *
+ * - Requests are read only as fast as they finish (request-budget.ts).
  * - Unread responses cause back-pressure. A running call is expected to return as much as the largest recent response,
  *   and a call waits until there is space for that. A client that does not read delays only its own calls, until they
  *   fail with OVERLOADED. A call that waits behind running ones does not time out.
- * - Estimates can be wrong, and the client chooses the size of its requests. A connection that exceeds its hard limit
+ * - Estimates can be wrong, and a client may keep sending without reading. A connection that exceeds its hard limit
  *   is closed. If all connections together exceed theirs, the largest is closed. Its calls then have an unknown
  *   outcome, as after any broken connection.
  *
@@ -24,12 +25,15 @@ import type { AddressChooser, AddressKind } from './advertised.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
 import { Pace } from './pace.ts'
+import { budgetLimits, RequestBudget, RequestSource, Share } from './request-budget.ts'
 
 /** The approximate fixed cost of an open call: its stream, headers and timers. */
 export const callBytes = 8 * 1024
 /** The expected size of a response until the connection has seen real ones. */
 export const firstResponseBytes = 256 * 1024
 
+/** A connection that holds less is not crowded, whatever the others hold. */
+const crowdedBytesMin = 64 * 1024
 const throttledRetryMs = 10
 const recheckMsMin = 100
 
@@ -63,6 +67,7 @@ export class Connection {
   isForceClosed = false
   readonly credentials: Credentials
   readonly accepted: AcceptedSocket
+  readonly share = new Share(reason => this.connections.forceClose(this, reason))
   private readonly connections: Connections
   private chosenKind: AddressKind | null = null
 
@@ -96,6 +101,17 @@ export class Connection {
   /** The part of `isThrottled` that concerns the number of calls. */
   get isNodeFull(): boolean {
     return !this.accepted.isNode && this.connections.isFull()
+  }
+
+  /** Whether it holds so much that it should receive nothing without a reservation. */
+  get isCrowded(): boolean {
+    if (this.bytes < crowdedBytesMin || this.accepted.isNode) return false
+    const { budget, bytes } = this.connections
+    return this.bytes > budget.shareBytesMax || bytes > budget.bytesMax
+  }
+
+  get isOverBudget(): boolean {
+    return this.connections.budget.isExceeded(this.share)
   }
 
   /** Returns OVERLOADED if this connection is in the reserve, which clients may not use. */
@@ -148,6 +164,9 @@ export class CallMemory {
   /** Requests that have started and not finished. */
   private running = 0
   private isClosed = false
+  private ownSource: RequestSource | null = null
+  /** The part of `requestBytes` that counts as running in the request budget. */
+  private budgetedBytes = 0
 
   constructor(connections: Connections, connection: Connection | null) {
     this.connections = connections
@@ -166,6 +185,34 @@ export class CallMemory {
 
   get isThrottled(): boolean {
     return this.connection?.isThrottled === true
+  }
+
+  /** This call's part in the request budget. Most calls are small and never need one. */
+  get source(): RequestSource {
+    const { connection, connections } = this
+    this.ownSource ??=
+      connection === null || connection.accepted.isNode
+        ? new RequestSource(null, new Share(() => {}))
+        : new RequestSource(connections.budget, connection.share)
+    return this.ownSource
+  }
+
+  /** Ends the reservation for a request that is now complete, if it had one. */
+  endRequest(): void {
+    this.ownSource?.endRequest()
+  }
+
+  /** Counts the bytes received so far as a running request, until `responded`. */
+  budgetRequest(): void {
+    this.endRequest()
+    if (this.requestBytes <= budgetLimits.smallBytes) return
+    this.addRunning(this.requestBytes - this.budgetedBytes)
+    this.budgetedBytes = this.requestBytes
+  }
+
+  /** Counts requests that have started or, if `bytes` is negative, ended, in the request budget. */
+  addRunning(bytes: number): void {
+    if (!this.isClosed) this.source.addRunning(bytes)
   }
 
   /** Returns a limit for the requests of a streaming call. */
@@ -207,6 +254,7 @@ export class CallMemory {
       start()
       return
     }
+    this.budgetRequest()
     const run = () => {
       this.waiting = null
       this.expectedBytes = connection.responseBytes
@@ -233,6 +281,7 @@ export class CallMemory {
   responded(bytes: number): void {
     const { connection } = this
     if (connection === null || this.isClosed) return
+    this.ownSource?.close()
     this.unreadBytes += bytes
     connection.unreadBytes += bytes
     if (this.expectedBytes > 0) {
@@ -250,6 +299,7 @@ export class CallMemory {
     const { connection } = this
     if (connection === null || this.isClosed) return
     this.add(-this.bytes)
+    this.ownSource?.close()
     this.isClosed = true
     connection.lingering += this.running
     connection.unreadBytes -= this.unreadBytes
@@ -268,14 +318,16 @@ export class Connections {
   readonly limits: ConnectionLimits
   readonly rejections: RejectionReporter
   readonly table: ConnectionTable
+  readonly budget: RequestBudget
   readonly isShortOfMemory: () => boolean
   readonly isFull: () => boolean
   /** Without it, every client gets client addresses. */
   readonly addresses: AddressChooser | null
   slowSubscribers = 0
+  /** Total bytes charged to all connections. */
+  bytes = 0
   /** The connections that a protocol serves, each with the function that closes it. */
   private readonly open = new Map<Connection, () => void>()
-  private bytes = 0
   private forcedCloses = 0
   private waits = 0
 
@@ -286,7 +338,9 @@ export class Connections {
     isShortOfMemory: () => boolean = () => false,
     addresses: AddressChooser | null = null,
     isFull: () => boolean = () => false,
+    nodeCount: () => number = () => 1,
   ) {
+    this.budget = new RequestBudget(limits, clock, nodeCount)
     this.isFull = isFull
     this.addresses = addresses
     this.isShortOfMemory = isShortOfMemory
@@ -307,6 +361,7 @@ export class Connections {
       connections_cut: this.forcedCloses,
       slow_subscribers: this.slowSubscribers,
       calls_waited: this.waits,
+      requests_delayed: this.budget.waits,
       calls_bytes: this.bytes,
     }
   }

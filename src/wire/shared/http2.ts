@@ -6,14 +6,42 @@
 import { errorCodes } from '../../net/http2/frame.ts'
 import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
 import { ServerConnection } from '../../net/http2/server-connection.ts'
-import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import type { Credit, Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import { grpcLimits } from '../grpc/limits.ts'
-import type { Connection } from './connections.ts'
+import type { CallMemory, Connection } from './connections.ts'
 import type { Protocol, Session } from './listener.ts'
 
 export interface RequestService {
   /** Returns the receiver of the request, or null without touching `stream` if it is for another service. */
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null
+}
+
+/**
+ * Applies the request budget to a stream's flow control. Of its incomplete request of `expectedBytes`, `heldBytes` have
+ * arrived.
+ */
+export function creditOf(
+  stream: Stream,
+  { source }: CallMemory,
+  isNarrow: boolean,
+  heldBytes: number,
+  expectedBytes: number,
+): Credit {
+  const isBetweenRequests = heldBytes === 0
+  // A full window for each idle stream would undo the narrowing.
+  if (isBetweenRequests && isNarrow) {
+    source.endRequest()
+    return 'narrow'
+  }
+  source.onReady = () => {
+    stream.returnCredit()
+    if (isBetweenRequests) source.endRequest()
+  }
+  // The window admits this much, however small the requests are.
+  const bytes = Math.max(expectedBytes, grpcLimits.receiveWindowBytes)
+  if (!source.mayRead(heldBytes, bytes)) return source.isSmall(expectedBytes) ? 'narrow' : 'none'
+  if (isBetweenRequests) source.endRequest()
+  return 'all'
 }
 
 const firstLine = Buffer.from('PRI * HTTP/2.0\r\n')
@@ -55,9 +83,16 @@ export class Http2Protocol implements Protocol {
       onSettings: () => held.spoke(),
       onClosed: () => {},
     })
+    held.socket.on('data', () => {
+      if (held.isCrowded) connection.setNarrow(true)
+    })
     return {
       drain: () => connection.drain(),
-      tick: () => connection.tick(),
+      tick: () => {
+        // Only now, because clients limit how often the settings may change.
+        if (!held.isCrowded) connection.setNarrow(false)
+        connection.tick()
+      },
       forceClose: reason =>
         connection.destroy(reason === 'overload' ? errorCodes.enhanceYourCalm : errorCodes.cancel),
     }

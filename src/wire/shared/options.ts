@@ -25,6 +25,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly isShortOfMemory?: () => boolean
   /** The same, for a node that has enough calls in flight. */
   readonly isFull?: () => boolean
+  /** The number of nodes in the cluster. Defaults to 1. */
+  readonly nodeCount?: () => number
   /** Without it, every client is told the client addresses of the nodes. */
   readonly advertise?: AdvertiseSettings
   /** Overrides of `connectionLimits`. */
@@ -111,6 +113,10 @@ export interface ConnectionLimits {
   readonly handshakeMsMax: number
   /** Unread and expected responses of one connection. Beyond it, its calls wait. */
   readonly unreadBytesMax: number
+  /** The large requests that all nodes together read and run at a time. Beyond it, senders wait (request-budget.ts). */
+  readonly requestBytesMax: number
+  /** A client that stops this long in the middle of a request is disconnected, if others wait for that memory. */
+  readonly stalledMsMax: number
   /** The memory that one connection may hold. Beyond it, the connection is closed. */
   readonly connectionBytesMax: number
   /** The memory that all connections may hold. Beyond it, the largest connection is closed. */
@@ -121,6 +127,8 @@ export const connectionLimits: ConnectionLimits = {
   connectionsMax: 10_000,
   handshakeMsMax: 10_000,
   unreadBytesMax: 16 * 1024 * 1024,
+  requestBytesMax: 128 * 1024 * 1024,
+  stalledMsMax: 10_000,
   connectionBytesMax: 256 * 1024 * 1024,
   allBytesMax: 512 * 1024 * 1024,
 }

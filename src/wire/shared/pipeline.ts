@@ -4,7 +4,8 @@
  *
  *   socket → input (unparsed) → backlog (parsed) → slots (started, in order) → socket
  *
- * Everything in these queues counts toward the memory limit of the connection (connections.ts), which closes it.
+ * Input is parsed only as the request budget allows (request-budget.ts), and unparsed input pauses the socket. Everything in
+ * these queues also counts toward the hard limit of the connection (connections.ts).
  */
 import type { Clock } from '../../lib/clock.ts'
 import { Fifo } from '../../lib/fifo.ts'
@@ -13,6 +14,7 @@ import { writeAtOnce } from '../../net/socket-write.ts'
 import type { CallMemory, Connection } from './connections.ts'
 import type { Session } from './listener.ts'
 import { Pace } from './pace.ts'
+import type { RequestSource } from './request-budget.ts'
 
 export const pipelineLimits = {
   /** Started requests whose responses are not written yet. Beyond it, no further input is parsed. */
@@ -52,6 +54,8 @@ export const localClass: ConcurrencyClass = { group: 'local', returnsData: false
 export interface PipelineProtocol<Request> {
   /** Passes each complete request to `Pipeline.enqueue`. Returns the bytes that it holds of an incomplete one. */
   parse(chunk: Buffer): number
+  /** The known or estimated size of the incomplete request. Defaults to what has arrived. */
+  expectedBytes?(): number
   /** Called after the last chunk of a client that has ended its input. */
   parseEnd?(): void
   /** Called when the request is next in line, possibly more than once. */
@@ -90,6 +94,7 @@ export class Pipeline<Request> implements Session {
   private readonly clock: Clock
   private readonly lingerMs: number
   private readonly memory: CallMemory
+  private readonly source: RequestSource
   private readonly input = new Fifo<Buffer>()
   private readonly backlog = new Fifo<Queued<Request>>()
   private readonly slots = new Fifo<Slot>()
@@ -125,6 +130,8 @@ export class Pipeline<Request> implements Session {
     this.clock = clock
     this.lingerMs = lingerMs
     this.memory = connection.startCall()
+    this.source = this.memory.source
+    this.source.onReady = () => this.advance()
     this.runningLimit = new Pace(clock, pipelineLimits.requestsMax, pipelineLimits.requestsMax)
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
@@ -152,13 +159,15 @@ export class Pipeline<Request> implements Session {
   enqueue(request: Request, bytes: number): void {
     if (this.state !== 'open') return
     this.connection.spoke()
+    this.source.endRequest()
     this.backlog.push({ request, bytes })
     this.memory.add(bytes)
   }
 
   /** Counts memory that a running request has allocated or, if `bytes` is negative, released. */
   charge(bytes: number): void {
-    if (this.state !== 'closed') this.memory.add(bytes)
+    this.memory.add(bytes)
+    this.memory.addRunning(bytes)
   }
 
   /** Queues a message that no request asked for, behind the responses of all started requests that are not blocked. */
@@ -188,7 +197,7 @@ export class Pipeline<Request> implements Session {
     return sent
   }
 
-  /** Set while a request waits without limit. The socket is then read on, or a client that closes would go unnoticed. */
+  /** Set while a request waits without limit. The socket is then read ahead, so that a close is noticed. */
   setBlocked(isBlocked: boolean): void {
     this.isBlocked = isBlocked
     if (isBlocked && this.slots.length > 1) this.flushSoon()
@@ -240,19 +249,31 @@ export class Pipeline<Request> implements Session {
 
   private parseNext(): boolean {
     if (this.slots.length > pipelineLimits.requestsMax) return false
-    // The end of a running request resumes parsing.
-    if (this.running > 0 && this.connection.isThrottled) return false
-    const chunk = this.input.shift()
+    // The end of a running request resumes parsing. A request with a reservation is read to its end, because others wait.
+    if (this.running > 0 && this.source.state === 'idle' && this.connection.isThrottled) return false
+    const chunk = this.input.first
     if (chunk === undefined) {
       if (this.inputState !== 'ended') return false
       this.inputState = 'parsed'
       this.protocol.parseEnd?.()
       return true
     }
+    if (!this.mayParse(chunk)) return false
+    this.input.shift()
     this.memory.add(-chunk.length - chunkOverheadBytes - this.incompleteBytes)
     this.incompleteBytes = this.protocol.parse(chunk)
     this.memory.add(this.incompleteBytes)
+    // A request that is being skipped holds nothing.
+    if (this.incompleteBytes === 0) this.source.endRequest()
     return true
+  }
+
+  private mayParse({ length }: Buffer): boolean {
+    const { source, incompleteBytes } = this
+    // Few enough small requests are running. This is the common case, and it touches nothing that connections share.
+    if (source.isSmall(incompleteBytes + length)) return true
+    // With nothing of the next request parsed, the reservation covers just this chunk.
+    return source.mayRead(incompleteBytes, Math.max(length, this.protocol.expectedBytes?.() ?? 0))
   }
 
   private startNext(): boolean {
@@ -284,7 +305,9 @@ export class Pipeline<Request> implements Session {
       this.running++
     }
     if (returnsData) this.runningReads++
+    this.memory.addRunning(bytes)
     this.protocol.start(request, response => {
+      this.memory.addRunning(-bytes)
       if (!isLocal) {
         this.running--
         this.runningLimit.ended()
@@ -383,12 +406,15 @@ export class Pipeline<Request> implements Session {
 
   /**
    * Input that cannot be parsed yet pauses the socket, which slows the client down. But a blocking client sends its whole
-   * pipeline before it reads anything, and pausing it would deadlock. So once it has stalled, its input is buffered.
+   * pipeline before it reads anything, and pausing it would deadlock. So once it has stalled, its input is buffered, unless
+   * that waits for the request budget, which needs nothing from the client.
    */
   private pace(): void {
     if (this.state === 'closed') return
     const { socket } = this.connection
-    if (this.input.length === 0 || this.isBlocked || this.isStalled) {
+    const isBuffering =
+      (this.isStalled && !this.source.isWaiting) || (this.isBlocked && !this.connection.isCrowded)
+    if (this.input.length === 0 || isBuffering) {
       if (socket.isPaused()) socket.resume()
       return
     }
@@ -418,6 +444,7 @@ export class Pipeline<Request> implements Session {
   }
 
   private dropInput(): void {
+    this.source.endRequest()
     for (const chunk of this.input) this.memory.add(-chunk.length - chunkOverheadBytes)
     for (const { bytes } of this.backlog) this.memory.add(-bytes)
     this.input.clear()

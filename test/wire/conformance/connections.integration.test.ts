@@ -98,6 +98,38 @@ for (const endpoint of endpoints)
       assert.equal((await node.counters()).connections_cut, 0)
     })
 
+    // Together they send more than the hard limit. A Loggerhead line has at most 64 KiB.
+    const [writes, bytes] = endpoint.port?.startsWith('loggerhead') ? [25, 60_000] : [2, 700_000]
+    // The other ports of a protocol run the same code.
+    const loads =
+      endpoint.port === undefined || endpoint.port === 'loggerhead-write'
+        ? ([
+            [1, 100, 60_000],
+            [4, writes, bytes],
+          ] as const)
+        : []
+    for (const [senders, writes, bytes] of loads)
+      it(`stops reading from ${senders} fast senders of ${bytes} bytes, serves a small request, and loses nothing`, async t => {
+        const limits = { requestBytesMax: 64 * 1024, allBytesMax: 5 * mebibyte }
+        const node = await startNode(t, endpoint, limits)
+        const release = deferred<void>()
+        let isHolding = true
+        node.service.onExecute = async call => {
+          if (isHolding) await release.promise
+          return resultOf(call)
+        }
+        const clients = await Promise.all(Array.from({ length: senders }, () => node.connect()))
+        const outcomes = clients.flatMap(client => Array.from({ length: writes }, () => client.write(bytes)))
+        await settled(node)
+        await until('a sender waits', async () => (await node.counters()).requests_delayed! > 0)
+        assert.ok(node.service.calls.length < outcomes.length / 2)
+        isHolding = false
+        assert.equal(await (await node.connect()).request(), 'ok')
+        release.resolve()
+        assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
+        assert.deepEqual(node.rejections, [])
+      })
+
     for (const state of ['isShortOfMemory', 'isFull'])
       it(`slows a client down while the node reports ${state}, and rejects nothing`, async t => {
         const node = await startNode(t, endpoint, {}, { [state]: () => true, clock: new ManualClock() })
@@ -110,6 +142,28 @@ for (const endpoint of endpoints)
         assert.equal(await settled(node), 1)
         release.resolve()
         assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
+      })
+
+    if (endpoint.port === undefined && endpoint.alpn !== 'h2')
+      it('serves a large request while another client has stopped in the middle of one, and then that one', async t => {
+        const node = await startNode(t, endpoint, { requestBytesMax: 256 * 1024 })
+        const slow = await node.connect()
+        const rest: Buffer[] = []
+        const { socket } = slow
+        const write = t.mock.method(
+          socket,
+          'write',
+          (part: string | Buffer) => rest.push(Buffer.from(part)) > 0,
+        )
+        const outcome = slow.write(700_000)
+        await until('the request is encoded', () => rest.length > 0)
+        write.mock.restore()
+        const request = Buffer.concat(rest)
+        socket.write(request.subarray(0, 200_000))
+        await until('its start has arrived', async () => (await node.counters()).calls_bytes! > 200_000)
+        assert.equal(await (await node.connect()).write(700_000), 'ok')
+        socket.write(request.subarray(200_000))
+        assert.equal(await outcome, 'ok')
       })
 
     it('rejects an oversized request with an error and runs nothing of it', async t => {

@@ -24,6 +24,8 @@ export interface Client {
   readonly socket: Socket
   /** Sends a request that makes the node execute one command on the key or namespace `k`. Requests may overlap. */
   request(): Promise<Outcome>
+  /** Like `request`, for a write of about `bytes`. The read port of Loggerhead gets a read of that size. */
+  write(bytes: number): Promise<Outcome>
   /** Sends a request that exceeds the protocol's size limit. */
   oversized(): Promise<Outcome>
   /** While false, the client reads no responses. */
@@ -92,7 +94,8 @@ function orderedClient(
   socket: Socket,
   read: ReadResponse,
   request: string,
-  oversized: readonly (string | Buffer)[],
+  write: (value: Buffer) => readonly (string | Buffer)[],
+  oversized = write(tooLarge),
 ): Client {
   const waiting = new Fifo<(outcome: Outcome) => void>()
   const early = new Fifo<Outcome>()
@@ -119,6 +122,7 @@ function orderedClient(
   return {
     socket,
     request: () => send([request]),
+    write: bytes => send(write(tooLarge.subarray(0, bytes))),
     oversized: () => send(oversized),
     setReading: isReading => void (isReading ? socket.resume() : socket.pause()),
   }
@@ -147,8 +151,8 @@ const readResp: ReadResponse = text => {
 }
 
 function respClient(socket: Socket, login?: string): Client {
-  const oversized = [`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${tooLarge.length}\r\n`, tooLarge, '\r\n']
-  const client = orderedClient(socket, readResp, 'GET k\r\n', oversized)
+  const set = (value: Buffer) => [`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${value.length}\r\n`, value, '\r\n']
+  const client = orderedClient(socket, readResp, 'GET k\r\n', set)
   if (login === undefined) return client
   // The first request is pipelined behind AUTH, whose own reply is skipped.
   socket.write(`AUTH ${login.replace(':', ' ')}\r\n`)
@@ -167,11 +171,14 @@ const readLoggerhead: ReadResponse = text => {
   return [found.index + found[0].length, found[1]!.startsWith('"') ? errorOutcome(found[1]!) : 'ok']
 }
 
-const loggerheadClient = (request: string) => (socket: Socket) =>
-  orderedClient(socket, readLoggerhead, request, [tooLarge, '\n'])
+/** `long` is a request that ends with a number, which zeros may follow. */
+const loggerheadClient = (request: string, long: string) => (socket: Socket) =>
+  orderedClient(socket, readLoggerhead, request, value => [long, Buffer.alloc(value.length, '0'), '\n'])
 
 const outcomeOfHttp: Readonly<Record<number, Outcome>> = {
   200: 'ok',
+  201: 'ok',
+  204: 'ok',
   401: 'unauthenticated',
   403: 'denied',
   413: 'too-large',
@@ -189,9 +196,8 @@ const readHttp1: ReadResponse = text => {
 function http1Client(socket: Socket, login?: string): Client {
   const head = (method: string) =>
     `${method} /kv/k HTTP/1.1\r\nhost: localhost\r\n${login === undefined ? '' : `authorization: ${basic(login)}\r\n`}`
-  return orderedClient(socket, readHttp1, `${head('GET')}\r\n`, [
-    `${head('PUT')}content-length: ${tooLarge.length}\r\n\r\n`,
-  ])
+  const put = ({ length }: Buffer) => `${head('PUT')}content-length: ${length}\r\n\r\n`
+  return orderedClient(socket, readHttp1, `${head('GET')}\r\n`, value => [put(value), value], [put(tooLarge)])
 }
 
 const outcomeOfGrpc: Readonly<Record<number, Outcome>> = {
@@ -209,7 +215,7 @@ function http2Client(
   socket: Socket,
   login: string | undefined,
   request: Http2Request,
-  oversized: Http2Request,
+  write: (value: Buffer) => Http2Request,
 ): Client {
   const session = connectHttp2('http://localhost', { createConnection: () => socket, maxSessionMemory: 100 })
   session.on('error', () => {})
@@ -236,7 +242,8 @@ function http2Client(
   return {
     socket,
     request: () => send(request),
-    oversized: () => send(oversized),
+    write: bytes => send(write(tooLarge.subarray(0, bytes))),
+    oversized: () => send(write(tooLarge)),
     setReading(isReading) {
       if (isReading) reading.resolve()
       else reading = deferred<void>()
@@ -256,10 +263,10 @@ function grpcRequest(value: Buffer): Http2Request {
   ]
 }
 
-const grpcRequests = [grpcRequest(Buffer.alloc(0)), grpcRequest(tooLarge)] as const
-const http2Requests: readonly [Http2Request, Http2Request] = [
+const grpcRequests = [grpcRequest(Buffer.alloc(0)), grpcRequest] as const
+const http2Requests: readonly [Http2Request, (value: Buffer) => Http2Request] = [
   [{ ':path': '/kv/k' }, null],
-  [{ ':method': 'PUT', ':path': '/kv/k' }, tooLarge],
+  value => [{ ':method': 'PUT', ':path': '/kv/k' }, value],
 ]
 
 export const endpoints: readonly Endpoint[] = [
@@ -300,12 +307,12 @@ export const endpoints: readonly Endpoint[] = [
     name: 'Loggerhead on the read port',
     port: 'loggerhead-read',
     hasLogin: false,
-    client: loggerheadClient('GET k id\n'),
+    client: loggerheadClient('GET k id\n', 'POLY k 0 0 1 1.'),
   },
   {
     name: 'Loggerhead on the write port',
     port: 'loggerhead-write',
     hasLogin: false,
-    client: loggerheadClient('SAVE k id 1 2\n'),
+    client: loggerheadClient('SAVE k id 1 2\n', 'SAVE k id 1 2.'),
   },
 ]

@@ -32,16 +32,13 @@ export function kafkaClient(socket: Socket, login?: string): Client {
   const topicWith = <Partition>(partition: Partition) => ({
     topics: [{ name: 'k', partitions: [partition] }],
   })
+  const write = (bytes: number) =>
+    send(() => client.call(produceSchema, topicWith({ partition: 0, records: batchOf(['x'.repeat(bytes)]) })))
   return {
     socket,
     request: () => send(() => client.call(fetchSchema, topicWith({ partition: 0, fetchOffset: 0 }), 12)),
-    oversized: () =>
-      send(() =>
-        client.call(
-          produceSchema,
-          topicWith({ partition: 0, records: batchOf(['x'.repeat(17 * 1024 * 1024)]) }),
-        ),
-      ),
+    write,
+    oversized: () => write(17 * 1024 * 1024),
     setReading: isReading => void (isReading ? socket.resume() : socket.pause()),
   }
 }

@@ -20,12 +20,13 @@ export interface TestNode extends Harness {
 export function resultOf({ command }: Call, value: Buffer = Buffer.from('v')): CallResult {
   const replies: Readonly<Record<string, CallResult['reply']>> = {
     GET: { kind: 'value', value },
+    'GEO.WITHIN': { kind: 'list', items: [], cursor: Buffer.from('0') },
     GETREV: { kind: 'list', items: [{ value }, { value: Buffer.from('1') }] },
   }
   return { reply: replies[command] ?? { kind: 'nil' }, revision: 1, lagMs: 0 }
 }
 
-/** Gives the stream `k` one record, whose value each read gets by executing GET. */
+/** Gives the stream `k` one record, whose value each read gets by executing GET. Each Kafka batch executes SET. */
 async function serveStreamFromKey(service: FakeService): Promise<void> {
   const { streams } = service
   await streams.create({
@@ -37,6 +38,10 @@ async function serveStreamFromKey(service: FakeService): Promise<void> {
   })
   const range = { start: 0, end: 1 }
   streams.rangeOf = async () => range
+  streams.produceEncoded = async ({ records }) => {
+    await service.execute(plainCall('SET', [Buffer.from('k'), records.bytes], 1_000))
+    return { offset: 0, start: 0, timestampMs: 0 }
+  }
   streams.read = async () => {
     const { reply } = await service.execute(plainCall('GET', [Buffer.from('k')], 1_000))
     const { value } = reply as { readonly value: Uint8Array }

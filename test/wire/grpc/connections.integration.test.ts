@@ -391,6 +391,24 @@ describe('reflection', () => {
   })
 })
 
+describe('streaming calls that send faster than their requests finish', () => {
+  it('are slowed down together, and get every response', async () => {
+    await withServer({ requestBytesMax: 256 * 1024, connectionBytesMax: 6 * 1024 * 1024 }, async h => {
+      const wait = deferred<void>()
+      h.service.onExecute = () => wait.promise.then(() => value('v'))
+      const fast = session(h)
+      const set = framed({ command: 'SET', key: 'k', args: [Buffer.alloc(100_000)] })
+      const streams = Array.from({ length: 10 }, () => call(fast, 'StreamCommand'))
+      for (const stream of streams) stream.end(Buffer.concat(Array.from({ length: 8 }, () => set)))
+      await until('they wait', async () => (await h.counters()).requests_delayed! > 0)
+      wait.resolve()
+      assert.deepEqual(new Set(await Promise.all(streams.map(ended))), new Set([status.OK]))
+      assert.deepEqual([h.service.calls.length, h.rejections], [80, []])
+      fast.destroy()
+    })
+  })
+})
+
 describe('a connection that holds too much memory', () => {
   const part = Buffer.alloc(256 * 1024)
 

@@ -70,7 +70,7 @@ export class FakeStreams implements StreamService {
     return stream.record
   }
 
-  produceEncoded = kafkaOnly
+  produceEncoded: StreamService['produceEncoded'] = kafkaOnly
   newProducerId = kafkaOnly
   search = kafkaOnly
 

@@ -312,6 +312,11 @@ export const families: readonly Family[] = [
     'Commands delayed because their client was not reading responses.',
     'calls_waited',
   ),
+  counter(
+    'requests_delayed_total',
+    'Times that reading from a client paused because it sent faster than its requests finished.',
+    'requests_delayed',
+  ),
 
   counter(
     'transactions_committed_total',

@@ -12,14 +12,10 @@ import { compressionOf, decodeBatch } from './decode-batch.ts'
 import type { ResolvedTopic } from './partitions.ts'
 import { applyTopicRules } from './topic-rules.ts'
 
-export const appendLineLimits = {
-  /** The size of the converted batches in flight. Beyond it the next one waits, because a small request can expand a lot. */
-  bytesMax: 32 * 1024 * 1024,
-  /** The partitions whose failed first batch is remembered. */
-  failedMax: 10_000,
-} as const
+/** The partitions whose failed first batch is remembered. */
+const failedMax = 10_000
 
-type Connection = Pick<ClientConnection, 'order' | 'charge' | 'newTrace'>
+type Connection = Pick<ClientConnection, 'order' | 'charge' | 'isOverBudget' | 'newTrace'>
 type Target = Pick<EncodedBatch, 'partition' | 'timeoutMs' | 'signal'>
 type Appended = Awaited<ReturnType<StreamService['produceEncoded']>>
 
@@ -27,6 +23,7 @@ export class AppendLine {
   private readonly connection: Connection
   /** Resolves when every earlier batch has started or failed. */
   private started: Promise<void> = Promise.resolve()
+  /** The size of the converted batches in flight. */
   private bytes = 0
   private released: Deferred<void> | null = null
   /** The partitions where the batch with sequence 0 has failed, and none has succeeded since. */
@@ -78,7 +75,8 @@ export class AppendLine {
   }
 
   private async ready(batch: Buffer): Promise<void> {
-    while (this.bytes > appendLineLimits.bytesMax) {
+    // A small request can expand a lot.
+    while (this.bytes > 0 && this.connection.isOverBudget) {
       this.released = deferred<void>()
       await this.released.promise
     }
@@ -96,8 +94,7 @@ export class AppendLine {
       this.failed.delete(name)
       return appended
     } catch (error) {
-      if (batch.sequence?.sequence === 0 && this.failed.size < appendLineLimits.failedMax)
-        this.failed.add(name)
+      if (batch.sequence?.sequence === 0 && this.failed.size < failedMax) this.failed.add(name)
       if (hasCode(error, 'PRODUCER_UNKNOWN') && !this.failed.has(name) && isOlderThanStream(streams, batch))
         throw new KafkaError('UNKNOWN_PRODUCER_ID', error.message)
       if (hasCode(error, 'PRODUCER_FORGOTTEN') && this.failed.has(name))

@@ -24,7 +24,7 @@ import { Trace } from '../../../../src/node/slow-log/trace.ts'
 import { compressRecords } from '../../../../src/node/streams/compress.ts'
 import type { StreamService } from '../../../../src/node/streams/ports.ts'
 import { errorCodes, type KafkaErrorName } from '../../../../src/wire/kafka/errors.ts'
-import { AppendLine, appendLineLimits } from '../../../../src/wire/kafka/records/append-line.ts'
+import { AppendLine } from '../../../../src/wire/kafka/records/append-line.ts'
 import { decodeBatch } from '../../../../src/wire/kafka/records/decode-batch.ts'
 import { encodeBatches } from '../../../../src/wire/kafka/records/encode-batch.ts'
 import { batchOf, type KafkaRecord, kafkaRecord, recordsOf, sealed } from './batches.ts'
@@ -244,7 +244,14 @@ describe('the batches of a connection', () => {
     const charge = (bytes: number) => {
       held.bytes += bytes
     }
-    const line = new AppendLine({ order: new CallOrder(), newTrace: () => new Trace(), charge })
+    const line = new AppendLine({
+      order: new CallOrder(),
+      newTrace: () => new Trace(),
+      charge,
+      get isOverBudget() {
+        return held.bytes > 2_500_000
+      },
+    })
     const streams = {
       produceEncoded,
       keepsCompression: () => false,
@@ -265,10 +272,10 @@ describe('the batches of a connection', () => {
       return { offset, start: 0 }
     })
     const batch = batchOf(['x'.repeat(1_000_000)], { attributes: 1, compress: gzipSync })
-    const appended = Array.from({ length: 36 }, () => append(batch))
-    while (held.bytes <= appendLineLimits.bytesMax) await setImmediate()
+    const appended = Array.from({ length: 5 }, () => append(batch))
+    while (started < 3) await setImmediate()
     for (let turn = 0; turn < 5; turn++) await setImmediate()
-    assert.equal(started, 34)
+    assert.equal(started, 3)
     gate.resolve()
     assert.deepEqual(
       (await Promise.all(appended)).map(({ offset }) => offset),
