@@ -92,4 +92,9 @@ export const featureLevels = {
   operationCounts: 6,
   /** An earlier release would close the stream on which it gets a report for the slow log. */
   slowLogReports: 6,
+
+  /** A shard rejects retention and compaction that follow outdated settings, and the event `maintenance_failed`. */
+  settingsRevisions: 7,
+  /** A copy with gaps keeps every record, even if a later one has the same key. */
+  exactCopies: 7,
 } as const

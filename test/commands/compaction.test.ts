@@ -217,3 +217,65 @@ describe('a compacted partition', () => {
     )
   })
 })
+
+describe('a partition whose settings have changed', () => {
+  it('rejects deletions under earlier revisions, whatever the order of the changes', () => {
+    const shard = new Shard()
+    append(shard, record('a', '1'), record('a', '2'), record('a', '3'))
+    for (const revision of ['2', '1']) shard.call('STREAM.REVISE', 'prices/1', '1', '1', revision)
+    const trim = (revision: string) => shard.call('STREAM.TRIM.CHECKED', ...partitionArgs, revision, '1')
+    const compact = (revision: string) =>
+      shard.call('STREAM.COMPACT.CHECKED', ...partitionArgs, revision, '0', '1', '2', '0')
+    for (const remove of [trim, compact]) assert.throws(() => remove('1'), rejection('STREAM_CHANGED'))
+    assert.equal(readFrom(shard, 0).length, 3)
+    assert.deepEqual([trim('2'), compact('3')], [1, 2])
+    shard.call('STREAM.DROP', '2')
+    shard.call('STREAM.REVISE', ...partitionArgs, '3')
+    assert.deepEqual(
+      Object.keys(shard.dump()).filter(row => row.startsWith('csettings')),
+      [],
+    )
+  })
+
+  it('keeps every copied record, until compaction removes exactly those that are due', () => {
+    const copied = fc.array(fc.tuple(fc.constantFrom('a', 'b'), fc.constantFrom('', 'v')), { minLength: 1 })
+    const time = fc.nat(12)
+    fc.assert(
+      fc.property(copied, time, time, (records, supersededMs, tombstoneMs) => {
+        const shard = new Shard()
+        shard.level = 7
+        // Record i has the offset 2i + 1 and the timestamp i.
+        const parts = records.flatMap(([key, value], i) => [String(2 * i + 1), String(i), record(key, value)])
+        shard.call('STREAM.PLACE', ...partitionArgs, '0', ...parts)
+        const all = records.map(([key, value], i): [number, string] => [2 * i + 1, `${key}=${value}`])
+        assert.deepEqual(readFrom(shard, 0), all)
+
+        const end = String(2 * records.length)
+        const compact = (...times: number[]) => {
+          const [superseded, tombstone] = times.map(String) as [string, string]
+          for (
+            let steps = 0;
+            toUtf8(list(shard, 'STREAM.COMPACTABLE', superseded, tombstone).cursor!).endsWith(' 1');
+          ) {
+            assert.ok(++steps <= 2)
+            shard.call('STREAM.COMPACT.CHECKED', ...partitionArgs, '0', superseded, end, end, tombstone)
+          }
+          return readFrom(shard, 0)
+        }
+        const nextOf = (i: number) => records.findIndex(([key], j) => j > i && key === records[i]![0])
+        const left = compact(supersededMs, tombstoneMs)
+        for (const [i, [key, value]] of records.entries()) {
+          const isSuperseded = nextOf(i) !== -1 && nextOf(i) < supersededMs
+          const isLeft = left.some(([offset]) => offset === 2 * i + 1)
+          if (value !== '' || i >= tombstoneMs || isSuperseded) assert.equal(isLeft, !isSuperseded)
+          else if (!isLeft) assert.ok(!left.some(([offset, text]) => offset < 2 * i && text[0] === key))
+        }
+        assert.deepEqual(
+          compact(100, 100),
+          all.filter(([, text], i) => nextOf(i) === -1 && (text.endsWith('v') || i === all.length - 1)),
+        )
+      }),
+      { seed: 1 },
+    )
+  })
+})

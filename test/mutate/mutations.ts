@@ -925,6 +925,14 @@ export const mutations: readonly Mutation[] = [
     replace: 'if (start === found.start) return found.start',
   },
   {
+    name: 'outdated-settings-followed',
+    reason:
+      "A shard applies a compaction that was planned before an acknowledged change of the stream's settings.",
+    file: 'src/keyspace/streams/partitions.ts',
+    find: 'return revision < readCount(this.keys.rows, settingsRow(stream))',
+    replace: 'return revision + 1 < readCount(this.keys.rows, settingsRow(stream))',
+  },
+  {
     name: 'read-at-applied',
     reason: 'A new leader serves reads at its applied index instead of the commit index.',
     file: 'src/raft/raft.ts',

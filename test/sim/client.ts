@@ -290,8 +290,10 @@ export class Client {
       const before = served.get(key) ?? 0
       const shard = shardOfSlot(slotOf(args[0] ?? emptyBytes), this.cluster.settings.shardCount)
       const own = node.host.group(shard)
-      // Only a node may send a compressed batch, on behalf of its client.
-      const entrance = call.command === 'STREAM.COMPRESSED' ? node.router : node
+      // Only a node may send these commands.
+      const entrance = /^STREAM\.(COMPRESSED|REVISE|COMPACT\.CHECKED)$/.test(call.command)
+        ? node.router
+        : node
       entrance.execute(call).then(result => {
         // A node without its own replica may call a different node each time.
         if (read === 'stale' && own?.halted === null && own === node.host.group(shard)) {

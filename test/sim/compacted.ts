@@ -1,7 +1,9 @@
 /**
  * A partition that arbitrary clients compact under load, based on what any replica reports. An offset must never have
- * two contents, offsets must increase, and a record may disappear only if a later one has the same key.
+ * two contents, offsets must increase, and a record may disappear only if a later one has the same key. Once a
+ * change of its settings is acknowledged, no step that was planned under earlier settings may be applied.
  */
+import { featureLevels } from '../../src/feature-levels.ts'
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
@@ -14,6 +16,9 @@ const keys = ['a', 'b', 'c'] as const
 const recordsMax = 4
 const readBytesMax = 400
 
+const checksSettings = ({ machines }: SimCluster) =>
+  machines.some(({ node }) => (node?.controller.metadata?.level ?? 1) >= featureLevels.settingsRevisions)
+
 export class CompactedStream {
   private readonly cluster: SimCluster
   private readonly violated: (text: string) => void
@@ -22,6 +27,8 @@ export class CompactedStream {
   private readonly content = new Map<number, string>()
   private readonly acknowledged = new Set<number>()
   private tokens = 0
+  /** The revisions of the settings that were last started and acknowledged. */
+  private readonly revisions = { started: 0, acknowledged: 0 }
 
   constructor(cluster: SimCluster, violated: (text: string) => void) {
     this.cluster = cluster
@@ -69,16 +76,38 @@ export class CompactedStream {
   /** Compacts as a leader does, and as a deposed leader still might. */
   private async compact(client: Client): Promise<void> {
     const kind = client.random.next() < 0.5 ? 'stale' : 'linearizable'
-    const args = [...partitionArgs, String(Number.MAX_SAFE_INTEGER), '0']
+    const revision = this.revisions.started
+    const beforeMs = String(Number.MAX_SAFE_INTEGER)
+    const args = [...partitionArgs, beforeMs, '0']
     const requested = await client.read('STREAM.COMPACTABLE', args, kind)
     if (requested.kind !== 'done') return this.rejection(requested, 'a look at what to compact')
     if (requested.reply.kind !== 'list') return
     const [from, to] = toUtf8(requested.reply.cursor ?? emptyBytes).split(' ')
     if (from === to) return
     const retained = requested.reply.items.flatMap(({ key, value }) => [key!, value!])
-    const outcome = await client.write('STREAM.COMPACT', [...partitionArgs, from!, to!, '0', ...retained])
+    const step = [from!, to!, '0', ...retained]
+    const isChecked = this.tokens % 2 === 0 && checksSettings(this.cluster)
+    // The node is slow, and the settings change before it proposes its step.
+    if (isChecked && this.tokens % 4 === 0) await this.changeSettings(client)
+    const { acknowledged } = this.revisions
+    const outcome = isChecked
+      ? await client.write('STREAM.COMPACT.CHECKED', [...partitionArgs, String(revision), beforeMs, ...step])
+      : await client.write('STREAM.COMPACT', [...partitionArgs, ...step])
+    const isOutdated = outcome.kind === 'rejected' && outcome.error?.code === 'STREAM_CHANGED'
+    if (isOutdated && revision < this.revisions.started) return
     if (outcome.kind !== 'done') return this.rejection(outcome, 'a compaction')
+    if (isChecked && revision < acknowledged)
+      this.violated(
+        `compacted: a step of revision ${revision} was applied after ${acknowledged} was acknowledged`,
+      )
     this.cluster.coverage.see('streamCompacted')
+  }
+
+  private async changeSettings(client: Client): Promise<void> {
+    const revision = ++this.revisions.started
+    const outcome = await client.write('STREAM.REVISE', [...partitionArgs, String(revision)])
+    if (outcome.kind !== 'done') return this.rejection(outcome, 'a change of settings')
+    this.revisions.acknowledged = Math.max(this.revisions.acknowledged, revision)
   }
 
   private async readAll(client: Client): Promise<boolean> {

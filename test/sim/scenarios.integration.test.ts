@@ -5,7 +5,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { thisRelease } from '../../src/commands/machine/release.ts'
-import type { RoundhouseError } from '../../src/errors.ts'
+import { RoundhouseError } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { CopyService } from '../../src/node/backup/ports.ts'
@@ -119,7 +119,7 @@ describe('a rolling upgrade', () => {
 })
 
 describe('a stream that keeps the last record of each key', () => {
-  it('is compacted automatically and rejects records without a key', async () => {
+  it('is compacted automatically, rejects records without a key, and stops when compaction is turned off', async () => {
     const cluster = new SimCluster(5, { isWatched: true, shardCount: 2 })
     const { world, machines } = cluster
     const settled = async <T>(call: Promise<T>): Promise<PromiseSettledResult<T>> => {
@@ -165,6 +165,27 @@ describe('a stream that keeps the last record of each key', () => {
     assert.deepEqual(await read(), [0, 1, 2, 3, 4])
     await world.run(world.nowMs + 45_000)
     assert.deepEqual(await read(), [2, 3, 4])
+
+    // The leader has confirmed the settings, and is slow to propose its step.
+    const leader = machines.find(({ node }) => node!.host.group(location.shard)?.isLeader)!.node!
+    const execute = leader.router.execute.bind(leader.router)
+    const held: (() => Promise<unknown>)[] = []
+    let isReachable = true
+    leader.router.execute = async call => {
+      if (!isReachable) throw new RoundhouseError('NO_LEADER', { shard: location.shard, waitedMs: 1 })
+      if (call.command !== 'STREAM.COMPACT.CHECKED') return execute(call)
+      return new Promise(() => held.push(() => execute(call)))
+    }
+    await done(streams.change('prices', { compactAfterMs: 1_000 }))
+    await done(produce('a', '3'))
+    assert.ok(await world.run(world.nowMs + 20_000, () => held.length > 0))
+    // The first attempt fails after the catalog has the change, so only its retry reaches the shard.
+    isReachable = false
+    await assert.rejects(done(leader.streams.change('prices', { compactAfterMs: null })), /repeat the change/)
+    isReachable = true
+    await done(streams.change('prices', { compactAfterMs: null }))
+    await assert.rejects(done(held[0]!()), /was changed/)
+    assert.ok((await read()).includes(2), 'the superseded record stays')
     cluster.census()
     assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
   })

@@ -32,6 +32,7 @@ export const clusterEventKinds = {
   upgrade: { topic: 'membership', severity: 'info' },
   admin: { topic: 'administration', severity: 'info' },
   stream: { topic: 'streams', severity: 'info' },
+  maintenance_failed: { topic: 'maintenance', severity: 'error' },
   flush: { topic: 'flushes', severity: 'warning' },
   events_dropped: { topic: 'dropped', severity: 'warning' },
 } as const satisfies Record<string, { readonly topic: string; readonly severity: Severity }>

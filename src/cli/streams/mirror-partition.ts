@@ -30,6 +30,7 @@ export interface PartitionOptions {
   readonly skipGaps: boolean
   /** The source is a single log without streams, such as Proglog, and knows only that protocol's fields. */
   readonly isPlainLog: boolean
+  readonly beforeAppend: () => Promise<void>
 }
 
 export interface PartitionProgress {
@@ -133,7 +134,7 @@ export class PartitionMirror {
   private async rangeOf(
     side: 'source' | 'target',
   ): Promise<{ readonly start: number; readonly end: number }> {
-    const partitions = await this.ranges[side].all()
+    const { partitions } = await this.ranges[side].all()
     const found = partitions.find(each => each.partition === this.options.partition)
     if (found === undefined) throw this.rejection(`there is no such partition at ${this[side].address}`)
     if (found.error !== '') throw new RoundhouseError('NOT_READY', { why: found.error })
@@ -276,6 +277,7 @@ export class PartitionMirror {
       hasGaps ||= Number(offset) > due
       due = Number(offset) + 1
     }
+    await this.options.beforeAppend()
     const nowMs = BigInt(Date.now())
     // A plain log has no timestamps, so the time of copying is used.
     const timed = records.map(each => (each.timestampMs === 0n ? { ...each, timestampMs: nowMs } : each))

@@ -96,6 +96,8 @@ interface Mirrored {
   readonly ranges: RangesOfBoth
   /** The partitions that have started, in order. */
   readonly parts: PartitionMirror[]
+  /** Whether the copy is compacted. */
+  isCompacted: boolean
 }
 
 class Mirror {
@@ -181,9 +183,14 @@ class Mirror {
           source: new StreamRanges(this.source, name),
           target: new StreamRanges(this.target, name),
         }
-        mirrored = { id, ranges, parts: [] }
+        mirrored = {
+          id,
+          ranges,
+          parts: [],
+          isCompacted: !isPlainLog && existing.compactAfterMs !== undefined,
+        }
         this.streams.set(name, mirrored)
-        startUpTo(existing, mirrored)
+        startUpTo(existing.partitions, mirrored)
       }
       if (mirrored.id !== id) throw new RoundhouseError('MIRROR', { partition: name, why: recreatedText })
       if (mirrored.parts.length < stream.partitions && (await this.extend(stream, mirrored)))
@@ -202,8 +209,8 @@ class Mirror {
     }
   }
 
-  /** Returns the number of partitions that the copy has. */
-  private async create(source: Stream): Promise<number> {
+  /** Returns the copy, which may have existed before. */
+  private async create(source: Stream): Promise<Stream> {
     const request = {
       name: source.name,
       partitions: source.partitions,
@@ -233,7 +240,22 @@ class Mirror {
         partition: source.name,
         why: `its partitioner is ${atTarget} here but ${atSource} at the source`,
       })
-    return stream?.partitions ?? source.partitions
+    return stream ?? source
+  }
+
+  /** Runs before each append, because the copy must not compact records that the source keeps. */
+  private async followCompaction(name: string, mirrored: Mirrored): Promise<void> {
+    if (!mirrored.isCompacted) return
+    const { stream: source } = await mirrored.ranges.source.all()
+    if (source?.id !== mirrored.id || source.compactAfterMs !== undefined) return
+    const request = { name, compactAfterMs: 0n }
+    const { stream } = await this.target.call('write', StreamsClient, streams => streams.change, request)
+    if (stream?.compactAfterMs !== undefined)
+      throw new RoundhouseError('MIRROR', {
+        partition: name,
+        why: 'it is compacted here but not at the source; set its cleanup.policy to delete, and restart the mirror',
+      })
+    mirrored.isCompacted = false
   }
 
   /** Partitions cannot be removed again, so the copy gains some only after it has proved to be a copy. */
@@ -254,14 +276,16 @@ class Mirror {
   }
 
   /** Starts the stream's next partition. */
-  private start(stream: string, { id, ranges, parts }: Mirrored, isPlainLog: boolean): void {
+  private start(stream: string, mirrored: Mirrored, isPlainLog: boolean): void {
+    const { id, ranges, parts } = mirrored
     const partition = parts.length
     if (this.parts.size >= partitionsMax)
       throw new UsageError([
         `more than ${partitionsMax} partitions: choose some of the streams with --streams`,
       ])
     const skipGaps = this.input.options['skip-gaps'] === true
-    const options = { stream, streamId: id, partition, once: this.once, skipGaps, isPlainLog }
+    const beforeAppend = () => this.followCompaction(stream, mirrored)
+    const options = { stream, streamId: id, partition, once: this.once, skipGaps, isPlainLog, beforeAppend }
     const mirror = new PartitionMirror(options, this.source, this.target, ranges, this.stop.signal)
     parts.push(mirror)
     this.parts.set(`${stream}/${partition}`, mirror)

@@ -3,7 +3,7 @@
  * share a call that has not been sent yet. A call that is already in flight is too old, because it may miss changes that
  * the caller has seen.
  */
-import { type StreamPartition, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { type DescribeStreamResponse, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import type { Nodes } from '../core/connection.ts'
 
 export class StreamRanges {
@@ -12,27 +12,22 @@ export class StreamRanges {
   /** Settles with the call in flight, and never rejects. */
   private last: Promise<unknown> = Promise.resolve()
   /** The next call, which starts when that one has finished. */
-  private next: Promise<readonly StreamPartition[]> | null = null
+  private next: Promise<DescribeStreamResponse> | null = null
 
   constructor(nodes: Nodes, stream: string) {
     this.nodes = nodes
     this.stream = stream
   }
 
-  /** The ranges of all partitions, read after this call was made. */
-  all(): Promise<readonly StreamPartition[]> {
+  /** The stream and the ranges of all its partitions, read after this call was made. */
+  all(): Promise<DescribeStreamResponse> {
     if (this.next !== null) return this.next
     const next = this.last.then(() => {
       this.next = null
-      return this.describe()
+      return this.nodes.call('read', StreamsClient, streams => streams.describe, { name: this.stream })
     })
     this.last = next.catch(() => {})
     this.next = next
     return next
-  }
-
-  private async describe(): Promise<readonly StreamPartition[]> {
-    const request = { name: this.stream }
-    return (await this.nodes.call('read', StreamsClient, streams => streams.describe, request)).partitions
   }
 }

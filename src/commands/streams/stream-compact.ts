@@ -1,9 +1,10 @@
 import { RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { decodeStored } from '../../keyspace/streams/record.ts'
 import { RecordPositions } from '../../keyspace/streams/record-positions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { write } from '../command.ts'
+import { type Reply, write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
@@ -25,25 +26,31 @@ export const streamCompact = write({
       ? featureLevels.recordExtensions
       : 1,
   mayBeAtomic: false,
-  check(args) {
-    if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.COMPACT', usage })
-    partitionOf(args)
-    amountOf(args[5]!, 'time')
-    const { from, to, offsets, records } = retainedOf(args)
-    let min = from
-    for (const offset of [...offsets, to]) {
-      if (offset < min)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `offset ${offset}`,
-          accepted: `ascending offsets from ${from} to ${to}`,
-        })
-      min = offset + 1
-    }
-    records.forEach(checkStored)
-  },
-  run: (keyspace, args) =>
-    count(keyspace.partitions.compact(partitionOf(args), retainedOf(args), amountOf(args[5]!, 'time'))),
+  check: args => checkStep('STREAM.COMPACT', usage, args),
+  run: (keyspace, args) => runStep(keyspace, args, Number.MAX_SAFE_INTEGER),
 })
+
+export function checkStep(command: string, usage: string, args: readonly Bytes[]): void {
+  if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command, usage })
+  partitionOf(args)
+  amountOf(args[5]!, 'time')
+  const { from, to, offsets, records } = retainedOf(args)
+  let min = from
+  for (const offset of [...offsets, to]) {
+    if (offset < min)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `offset ${offset}`,
+        accepted: `ascending offsets from ${from} to ${to}`,
+      })
+    min = offset + 1
+  }
+  records.forEach(checkStored)
+}
+
+export function runStep({ partitions }: Keyspace, args: readonly Bytes[], supersededMs: number): Reply {
+  const cutoffs = { supersededMs, tombstoneMs: amountOf(args[5]!, 'time') }
+  return count(partitions.compact(partitionOf(args), retainedOf(args), cutoffs))
+}
 
 function retainedOf(args: readonly Bytes[]) {
   const offsets: number[] = []

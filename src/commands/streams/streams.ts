@@ -23,6 +23,7 @@ import { streamCompact } from './stream-compact.ts'
 import { streamCopy, streamCopyCompressed } from './stream-copy.ts'
 import { streamPlace } from './stream-place.ts'
 import { streamProduce, streamProduceOnce } from './stream-produce.ts'
+import { streamCompactChecked, streamRevise, streamTrimChecked } from './stream-settings.ts'
 
 const streamAppend = write({
   name: 'STREAM.APPEND',
@@ -203,8 +204,8 @@ const streamCompactable = read({
     amountOf(args[4]!, 'time')
   },
   run(keyspace, args) {
-    const [beforeMs, deletedBeforeMs] = [amountOf(args[3]!, 'time'), amountOf(args[4]!, 'time')]
-    const step = keyspace.partitions.nextStep(partitionOf(args), beforeMs, deletedBeforeMs)
+    const cutoffs = { supersededMs: amountOf(args[3]!, 'time'), tombstoneMs: amountOf(args[4]!, 'time') }
+    const step = keyspace.partitions.nextStep(partitionOf(args), cutoffs)
     const { from, to, offsets, records, isSweepDue } = step
     return {
       kind: 'list',
@@ -234,4 +235,7 @@ export const streamCommands = [
   streamCompressed,
   streamCopyCompressed,
   streamFetch,
+  streamRevise,
+  streamTrimChecked,
+  streamCompactChecked,
 ]

@@ -20,6 +20,7 @@ import type { RowStore } from './row-store.ts'
  *  'c' flushed …                   databases whose keys are deleted but not swept, see flushes.ts
  *  'c' image                       the ID of the last image that was loaded, see image.ts
  *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
+ *  'c' settings stream(8)          the lowest revision of its settings that may delete records, see streams/partitions.ts
  *  'c' streams                     deleted streams, see streams/partitions.ts
  *  'd' database(1) …               the rows of a database other than 0, see database-rows.ts
  *  'e' due(8) 'f' key              –   the hash's earliest field expiry, or earlier
@@ -51,7 +52,7 @@ import type { RowStore } from './row-store.ts'
  *  'l' generation(12) position(8)  an element of a list
  *  'm' …                           cluster metadata, in the meta shard
  *  'n' generation(12) node(8)      a node of a sorted set's tree, see counted-tree.ts
- *                                  partition: see streams/producer-times.ts
+ *                                  partition: see streams/producer-times.ts and streams/compacted.ts
  *  'o' …                           consumer groups, see groups/rows.ts
  *  'p' stream(8) partition(8)      start(8) end(8) timestamp ms(8) …, see partitions.ts
  *  'r' …                           receipts of single-use writes, see receipts.ts
@@ -119,6 +120,7 @@ export const systemRows = {
   receiptHorizon: prefixes.clock + 'receiptHorizon',
   groups: prefixes.clock + 'groups',
   groupGeneration: prefixes.clock + 'groupGeneration',
+  settings: prefixes.clock + 'settings',
   streams: prefixes.clock + 'streams',
   transacted: prefixes.clock + 'transacted',
   raised: prefixes.clock + 'raised',

@@ -1,5 +1,5 @@
 import { firstWhere } from '../../lib/bisect.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { rowNameOfBytes } from '../rows/element-names.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { emptyRow, endOf, numberKey, prefixes, readNumber, readNumberKey, writeNumber } from '../rows/rows.ts'
@@ -7,16 +7,18 @@ import { timestampOf } from './record.ts'
 import { RecordPositions } from './record-positions.ts'
 
 /**
- * The compacted prefix of a partition: the latest record of each key, stored in rows. The partition's log starts after
- * it. The rows are laid out like a collection's, so that one garbage row deletes them all (rows/rows.ts):
+ * The compacted prefix of a partition, which is stored in rows and may have gaps. The partition's log starts after it.
+ * The rows are laid out like a collection's, so that one garbage row deletes them all (rows/rows.ts):
  *
  * ```
  *  'l' generation(12) offset(8)              a stored record
- *  'f' generation(12) key                    offset(8) of the key's record; long keys as in rows/element-names.ts
+ *  'f' generation(12) key                    offset(8) of the key's latest record; long keys as in rows/element-names.ts
  *  'x' generation(12) timestamp(8) offset(8) –   a tombstone (a record with a null value), removed after a delay
+ *  'n' generation(12) timestamp(8) offset(8) –   a record that was superseded at that time, and is still stored
  * ```
  *
- * Invariant: a keyed record is stored only while an 'f' row points to it. A record without a key is never superseded.
+ * Invariant: a keyed record is stored only while an 'f' or 'n' row points to it. A record without a key is never superseded.
+ * Only copies create 'n' rows: they need the gaps, but must lose nothing, because the stream may no longer be compacted.
  */
 export interface CompactedPart {
   readonly generation: string
@@ -30,6 +32,20 @@ export interface FoundRecords {
   readonly offsets: number[]
   readonly records: Bytes[]
 }
+
+interface TimedRow {
+  readonly row: string
+  readonly offset: number
+  readonly timestampMs: number
+}
+
+/** What compaction may remove: records superseded before the first time, and tombstones from before the second. */
+export interface Cutoffs {
+  readonly supersededMs: number
+  readonly tombstoneMs: number
+}
+
+export const keepAll: Cutoffs = { supersededMs: 0, tombstoneMs: 0 }
 
 export class CompactedRows {
   private readonly rows: RowStore
@@ -50,14 +66,16 @@ export class CompactedRows {
     return { generation, to, records, bytes }
   }
 
-  /** Adds a record after all existing ones, and removes the previous record with the same key. */
-  add(offset: number, stored: Bytes): void {
+  /** Adds a record after all existing ones, and, if it is from before `supersededMs`, removes the previous one with its key. */
+  add(offset: number, stored: Bytes, supersededMs: number): void {
     const { rows, generation } = this
     const at = positions.of(stored)
     if (at.key >= 0) {
       const row = this.keyRow(stored, at)
       const earlier = rows.get(row)
-      if (earlier !== undefined) this.takeAway(readNumber(earlier, 0))
+      if (earlier !== undefined && at.timestampMs < supersededMs) this.takeAway(readNumber(earlier, 0))
+      else if (earlier !== undefined)
+        rows.put(prefixes.node + generation + numberKey(at.timestampMs) + toLatin1(earlier), emptyRow)
       const offsetBytes = new Uint8Array(8)
       writeNumber(offsetBytes, 0, offset)
       rows.put(row, offsetBytes)
@@ -69,23 +87,20 @@ export class CompactedRows {
     this.bytes += stored.length
   }
 
-  /**
-   * Removes records before `start` and tombstones older than `deletedBeforeMs`, up to `rowsMax` of each. A tombstone
-   * that is the partition's last record stays, so that a read below `end` always returns a record.
-   */
-  sweep(start: number, deletedBeforeMs: number, end: number, rowsMax: number): void {
+  /** Removes records before `start` and those past the cutoffs, up to `rowsMax` of each kind. */
+  sweep(start: number, cutoffs: Cutoffs, end: number, rowsMax: number): void {
     const { rows } = this
     for (const offset of this.trimmed(start, rowsMax)) this.remove(offset)
-    for (const { row, offset } of this.deletions(deletedBeforeMs, end, rowsMax)) {
+    for (const { row, offset } of this.due(cutoffs, end, rowsMax)) {
       rows.delete(row)
-      // A later record with the same key may have removed it already.
+      // A trim or a later record with the same key may have removed it already.
       if (rows.get(this.recordRow(offset)) !== undefined) this.remove(offset)
     }
   }
 
   /** Returns true if `sweep` has work to do. */
-  isDue(start: number, deletedBeforeMs: number, end: number): boolean {
-    return this.trimmed(start, 1).length + this.deletions(deletedBeforeMs, end, 1).length > 0
+  isDue(start: number, cutoffs: Cutoffs, end: number): boolean {
+    return this.trimmed(start, 1).length + this.due(cutoffs, end, 1).length > 0
   }
 
   /** Reads records at or after an offset. The first one is returned even if it exceeds `bytesMax`. */
@@ -112,11 +127,11 @@ export class CompactedRows {
     return null
   }
 
-  /** Returns the start offset that would drop about `bytes`, but at most `rowsMax` records. */
-  startWithout(bytes: number, from: number, to: number, rowsMax: number): number {
+  /** Returns the start offset that would drop about `bytes`, but at most `rowsMax` records. Trimmed ones count first. */
+  startWithout(bytes: number, to: number, rowsMax: number): number {
     let left = bytes
     let rows = 0
-    for (const [row, stored] of this.rows.range(this.recordRow(from), this.end)) {
+    for (const [row, stored] of this.rows.range(this.recordRow(0), this.end)) {
       if (left <= 0 || rows++ >= rowsMax) return this.offsetOf(row)
       left -= stored.length
     }
@@ -136,13 +151,23 @@ export class CompactedRows {
     return found
   }
 
-  private deletions(beforeMs: number, end: number, rowsMax: number): { row: string; offset: number }[] {
-    const found: { row: string; offset: number }[] = []
-    const prefix = prefixes.fieldDue + this.generation
+  private due({ supersededMs, tombstoneMs }: Cutoffs, end: number, rowsMax: number): TimedRow[] {
+    // A tombstone stays as long as a record that it has superseded, which would otherwise become the key's latest again.
+    const [oldest] = this.timed(prefixes.node, tombstoneMs, end, 1)
+    return [
+      ...this.timed(prefixes.node, supersededMs, end, rowsMax),
+      ...this.timed(prefixes.fieldDue, oldest?.timestampMs ?? tombstoneMs, end, rowsMax),
+    ]
+  }
+
+  private timed(namespace: string, beforeMs: number, end: number, rowsMax: number): TimedRow[] {
+    const found: TimedRow[] = []
+    const prefix = namespace + this.generation
     for (const [row] of this.rows.range(prefix, prefix + numberKey(beforeMs))) {
       if (found.length >= rowsMax) break
       const offset = readNumberKey(row, prefix.length + 8)
-      if (offset !== end - 1) found.push({ row, offset })
+      // The partition's last record stays, so that a read below `end` always returns a record.
+      if (offset !== end - 1) found.push({ row, offset, timestampMs: readNumberKey(row, prefix.length) })
     }
     return found
   }
@@ -150,7 +175,10 @@ export class CompactedRows {
   private remove(offset: number): void {
     const stored = this.takeAway(offset)
     const at = positions.of(stored)
-    if (at.key >= 0) this.rows.delete(this.keyRow(stored, at))
+    if (at.key < 0) return
+    const row = this.keyRow(stored, at)
+    const latest = this.rows.get(row)
+    if (latest !== undefined && readNumber(latest, 0) === offset) this.rows.delete(row)
   }
 
   private takeAway(offset: number): Bytes {

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
+import { featureLevels } from '../../feature-levels.ts'
 import { type Bytes, fromLatin1, readUint32, toLatin1, toUtf8, writeUint32 } from '../../lib/bytes.ts'
 import { crc32 } from '../../lib/crc.ts'
 import { type Packed, PackedWalk, pack } from '../../lib/packed.ts'
@@ -11,13 +12,15 @@ import {
   endOf,
   numberKey,
   prefixes,
+  readCount,
   readNumber,
   readNumberKey,
   systemRows,
+  writeCount,
   writeNumber,
 } from '../rows/rows.ts'
 import { ChangedPartitions } from './changed-partitions.ts'
-import { type CompactedPart, CompactedRows, lastOfKeys } from './compacted.ts'
+import { type CompactedPart, CompactedRows, type Cutoffs, keepAll, lastOfKeys } from './compacted.ts'
 import { spanAt } from './compressed-batch.ts'
 import { expandRun } from './expand.ts'
 import { ProducerTimes } from './producer-times.ts'
@@ -31,6 +34,7 @@ import { keepRecord, recordStamp, stampEndAt } from './record.ts'
  *  'p' stream id(8) partition(8)  →  form(1) start(7) end(8) timestamp ms(8) chain(4) birth(8) [compacted] routing key
  *                                    compacted, if form is 1: generation(12) to(8) records(8) bytes(8)
  *  'c' streams                    →  next(8), then each live stream ID below it(8), ascending
+ *  'c' settings stream id(8)      →  the revision of the stream's settings(8), if they have changed
  * ```
  *
  * Offsets are dense from 0 and never reused, because `end` never decreases. Compaction removes superseded records and
@@ -111,7 +115,7 @@ export interface CopiedRecord {
 const fixedBytes = 36
 const compactedBytes = 36
 /** Limits of one compaction step, which must fit in one entry. */
-const stepLimits = { records: 1_000, bytes: 1024 * 1024 }
+export const stepLimits = { records: 1_000, bytes: 1024 * 1024 }
 /**
  * `end` must remain a safe integer, and this leaves room for as many appends again. Checked on apply, by every replica.
  */
@@ -261,7 +265,7 @@ export class Partitions {
     } else if (compacted !== null) {
       const retained = new CompactedRows(rows, compacted)
       // Later compaction steps remove whatever exceeds this budget.
-      retained.sweep(start, 0, found.end, limits.sweepRowsMax)
+      retained.sweep(start, keepAll, found.end, limits.sweepRowsMax)
       compacted = retained.partTo(compacted.to)
     }
     this.store(id, { ...found, start, compacted })
@@ -275,15 +279,16 @@ export class Partitions {
   // --- Compaction -----------------------------------------------------------------------------------------------------
 
   /**
-   * Reads the first log records older than `beforeMs` and decides which of them `compact` retains. Only the leader runs
+   * Reads the first log records older than `supersededMs` and decides which of them `compact` retains. Only the leader runs
    * this, outside of apply, because a replica that failed to read its log would otherwise diverge.
    */
-  nextStep(id: PartitionId, beforeMs: number, deletedBeforeMs: number): CompactionStep {
+  nextStep(id: PartitionId, cutoffs: Cutoffs): CompactionStep {
+    const beforeMs = cutoffs.supersededMs
     const found = this.find(id) ?? empty
     const { start, end, timestampMs, birth, compacted } = found
     const from = logStart(found)
     const isSweepDue =
-      compacted !== null && new CompactedRows(this.keys.rows, compacted).isDue(start, deletedBeforeMs, end)
+      compacted !== null && new CompactedRows(this.keys.rows, compacted).isDue(start, cutoffs, end)
     const until = beforeMs > timestampMs ? end : this.seekInLog(id, found, beforeMs)
     if (until <= from) return { from, to: from, offsets: [], records: [], isSweepDue }
     const to = Math.min(until, from + stepLimits.records)
@@ -300,14 +305,14 @@ export class Partitions {
   compact(
     id: PartitionId,
     { from, to, offsets, records }: Omit<CompactionStep, 'isSweepDue'>,
-    deletedBeforeMs: number,
+    cutoffs: Cutoffs,
   ): number {
     const found = this.find(id)
     if (found === null) return 0
     if (from !== logStart(found) || to > found.end) return logStart(found)
     const retained = this.compactedOf(found)
-    retained.sweep(found.start, deletedBeforeMs, found.end, limits.sweepRowsMax)
-    for (const [i, offset] of offsets.entries()) retained.add(offset, records[i]!)
+    retained.sweep(found.start, cutoffs, found.end, limits.sweepRowsMax)
+    for (const [i, offset] of offsets.entries()) retained.add(offset, records[i]!, cutoffs.supersededMs)
     if (to > from) this.keys.rows.records.trim(partitionLog(id, found.birth), to)
     this.store(id, { ...found, compacted: retained.partTo(to) })
     return to
@@ -321,7 +326,7 @@ export class Partitions {
   }
 
   /**
-   * Like `copy`, for a compacted source: `records` are all that remain from `at` up to the last of them. They go into
+   * Like `copy`, for a source with gaps: `records` are all that remain from `at` up to the last of them. They go into
    * the compacted part, which allows gaps, so the log must be empty. Throws OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM,
    * NOT_COMPACTED.
    */
@@ -337,10 +342,11 @@ export class Partitions {
     if (logStart(found) !== found.end)
       throw new RoundhouseError('NOT_COMPACTED', { what: `partition ${id.partition}`, to: logStart(found) })
     const retained = this.compactedOf(found)
+    const supersededMs = this.keys.level >= featureLevels.exactCopies ? 0 : Number.POSITIVE_INFINITY
     let { timestampMs } = found
     for (const { offset, timestampMs: givenMs, record } of records) {
       timestampMs = Math.max(timestampMs, Math.min(givenMs, logNowMs))
-      retained.add(offset, keepRecord(record, recordStamp(timestampMs, term)))
+      retained.add(offset, keepRecord(record, recordStamp(timestampMs, term)), supersededMs)
     }
     const end = records.at(-1)!.offset + 1
     // A log cannot have gaps, so start a new one at the new end.
@@ -373,7 +379,20 @@ export class Partitions {
       this.producerTimes.drop(each)
       this.keys.rows.delete(partitionRow(each))
     }
+    for (const [row] of [...this.keys.rows.range(systemRows.settings, endOf(systemRows.settings))])
+      if (isGone(merged, readNumberKey(row, systemRows.settings.length))) this.keys.rows.delete(row)
     return dropped.length
+  }
+
+  /** Records that the stream's settings have reached this revision. A late or repeated entry never lowers it. */
+  revise(stream: number, revision: number): void {
+    if (this.isOutdated(stream, revision) || this.isGone(stream)) return
+    writeCount(this.keys.rows, settingsRow(stream), revision)
+  }
+
+  /** Whether the stream's settings are known to have changed since this revision. */
+  isOutdated(stream: number, revision: number): boolean {
+    return revision < readCount(this.keys.rows, settingsRow(stream))
   }
 
   isGone(stream: number): boolean {
@@ -412,7 +431,7 @@ export class Partitions {
     if (compacted === null || inLog > compacted.to) return inLog
     const excess = this.bytesOf(id) - bytesMax
     if (excess <= 0) return start
-    return new CompactedRows(rows, compacted).startWithout(excess, start, compacted.to, limits.rowsVisitedMax)
+    return new CompactedRows(rows, compacted).startWithout(excess, compacted.to, limits.rowsVisitedMax)
   }
 
   /** Yields all partitions of this shard in ID order. */
@@ -476,6 +495,8 @@ export function lockOf({ stream, partition }: PartitionId): string {
 export function partitionRow({ stream, partition }: PartitionId): string {
   return prefixes.partition + numberKey(stream) + numberKey(partition)
 }
+
+const settingsRow = (stream: number) => systemRows.settings + numberKey(stream)
 
 /** Decodes the key of a partition row. */
 export function partitionIdOf(row: string): PartitionId {

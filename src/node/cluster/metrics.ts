@@ -51,6 +51,7 @@ const idleRate = 0.02
 const background = new Set([
   ...['GROUP.LIST', 'GROUP.OFFSETS', 'GROUP.DESCRIBE', 'STREAM.INFO'],
   ...['STREAM.COMPACT', 'STREAM.COMPACTABLE', 'STREAM.DROP', 'STREAM.GONE', 'STREAM.RETAIN', 'STREAM.TRIM'],
+  ...['STREAM.COMPACT.CHECKED', 'STREAM.REVISE', 'STREAM.TRIM.CHECKED'],
 ])
 /** With more nodes than this, their virtual nodes are too dense to draw. */
 const ringNodesMax = 32

@@ -8,7 +8,7 @@ import {
   producerTimestampMsMax,
   RecordPositions,
 } from '../../keyspace/streams/record-positions.ts'
-import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
+import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { type Packed, PackedWalk, unpack } from '../../lib/packed.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
 import type { Hash64 } from '../../ring/ring.ts'
@@ -162,4 +162,9 @@ export function checkKeys({ name, compactAfterMs }: StreamRecord, hasKeys: boole
     what: `record for ${name}`,
     accepted: 'a record with a key, because the stream is compacted',
   })
+}
+
+export function repeatsKey(records: readonly ProducedRecord[]): boolean {
+  const keys = records.flatMap(({ key }) => (key === null ? [] : [toLatin1(key)]))
+  return new Set(keys).size < keys.length
 }

@@ -1,10 +1,19 @@
 /** Creates and changes streams through the meta shard. */
+
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { partitionerField } from '../../api/streams/partitioner.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
+import { fromUtf8 } from '../../lib/bytes.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { StreamRecord } from '../../metadata/metadata.ts'
-import { chooseSlots, partitionIn, slotsByName, slotsInAllShards } from '../../metadata/partition-slots.ts'
+import {
+  chooseSlots,
+  partitionIn,
+  partitionKey,
+  slotsByName,
+  slotsInAllShards,
+} from '../../metadata/partition-slots.ts'
 import {
   type ChangeStreamRequest,
   type CreateStreamRequest,
@@ -17,12 +26,16 @@ import {
   revisionOf,
 } from '../../metadata/streams.ts'
 import { checkConfigs, configsField, withCompression } from '../../metadata/topic-configs.ts'
+import { type Call, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
 import { named, type StreamNames } from './names.ts'
 import type { StreamChanges, StreamOptions } from './ports.ts'
 
-type Options = Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random'>
+interface Options extends Pick<NodeContext, 'metadata' | 'meta' | 'leaderOf' | 'random' | 'timeoutMsMax'> {
+  readonly router: Pick<Router, 'execute'>
+}
 
 export class CatalogChanges {
   private readonly options: Options
@@ -139,7 +152,37 @@ export class CatalogChanges {
     if (compression !== undefined) await this.setCompression(stream, compression)
     if (partitions !== undefined) await this.extend(stream, partitions)
     const request: ChangeStreamRequest = { name, id: stream.id, ...settings }
-    return this.names.note(await this.options.meta('META.STREAM.CHANGE', request))
+    const changed = this.names.note(await this.options.meta('META.STREAM.CHANGE', request))
+    // A request that changes nothing may be the retry of one that failed at this point.
+    const { retentionMs, retentionBytes } = settings
+    if ([retentionMs, retentionBytes, compactAfterMs, configs].some(each => each !== undefined))
+      await this.revise(changed)
+    return changed
+  }
+
+  /**
+   * Resolves when no shard accepts a deletion under earlier settings (commands/streams/stream-settings.ts). A partition that
+   * is added later needs no such entry, because no earlier revision has it.
+   */
+  private async revise(stream: StreamRecord): Promise<void> {
+    const { metadata, router, timeoutMsMax } = this.options
+    const { level, settings } = requireJoined(metadata())
+    if (level < featureLevels.settingsRevisions) return
+    const calls = new Map<number, Call>()
+    for (let partition = 0; partition < stream.partitions; partition++) {
+      const key = partitionKey(stream, partition)
+      const args = [key, ...[stream.id, partition, revisionOf(stream)].map(each => fromUtf8(String(each)))]
+      calls.set(shardOfSlot(slotOf(key), settings.shardCount), plainCall('STREAM.REVISE', args, timeoutMsMax))
+    }
+    try {
+      await Promise.all([...calls.values()].map(call => router.execute(call)))
+    } catch (error) {
+      if (!hasCode(error)) throw error
+      throw new RoundhouseError('OUTCOME_UNKNOWN', {
+        why: `the settings of ${stream.name} are stored, but a shard has not confirmed them (${error.message})`,
+        advice: 'repeat the change',
+      })
+    }
   }
 
   /** Throws STREAM_CHANGED instead of overwriting a concurrent change of the other configs. */

@@ -20,6 +20,7 @@ import { newProducerId } from '../../metadata/producer-ids.ts'
 import { checkStreamName, type DeleteStreamRequest } from '../../metadata/streams.ts'
 import { compressionOf, usesAppendTime } from '../../metadata/topic-configs.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import type { NewEvent } from '../event-log/ports.ts'
 import type { WaitRequest } from '../peer-methods.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
@@ -28,7 +29,15 @@ import type { Router } from '../routing/router.ts'
 import type { SlowLog } from '../slow-log/slow-log.ts'
 import type { Trace } from '../slow-log/trace.ts'
 import { AppendQueue } from './append-queue.ts'
-import { checkKeys, copyLimits, encodeBatch, hasKeys, packBatch, partitionOfKeys } from './batch.ts'
+import {
+  checkKeys,
+  copyLimits,
+  encodeBatch,
+  hasKeys,
+  packBatch,
+  partitionOfKeys,
+  repeatsKey,
+} from './batch.ts'
 import { CatalogChanges } from './catalog-changes.ts'
 import { CatalogSync } from './catalog-sync.ts'
 import { compressCopied, compressRecords } from './compress.ts'
@@ -65,6 +74,7 @@ import { StreamTails } from './tails.ts'
 export interface StreamsOptions extends NodeContext {
   readonly router: Pick<Router, 'execute'>
   readonly slowLog: Pick<SlowLog, 'onStream'>
+  readonly onEvent?: (event: NewEvent) => void
 }
 
 /** The number of partitions of one stream that are queried concurrently. */
@@ -94,6 +104,9 @@ export class Streams implements StreamService {
     this.sync = new CatalogSync(options)
     this.tails = new StreamTails(options)
     this.maintenance = new StreamMaintenance({
+      nodeId: options.nodeId,
+      names: this.names,
+      onEvent: event => options.onEvent?.(event),
       timeMs: options.timeMs,
       log: options.log,
       metadata: options.metadata,
@@ -117,12 +130,11 @@ export class Streams implements StreamService {
   static readonly sweepMs = maintenanceLimits.sweepMs
 
   retain(): void {
-    void this.maintenance.retain()
-    void this.maintenance.compact()
+    this.maintenance.startRound()
   }
 
   sweep(): void {
-    void this.maintenance.sweep()
+    this.maintenance.sweep()
   }
 
   /** Called when a local replica has applied entries. */
@@ -147,6 +159,11 @@ export class Streams implements StreamService {
   /** The number of waiting readers, including the long polls of other nodes. */
   get waiting(): number {
     return this.tails.size
+  }
+
+  /** The number of maintenance tasks that keep failing. */
+  get failing(): number {
+    return this.maintenance.failing
   }
 
   // --- Metadata -----------------------------------------------------------------------------------------------------
@@ -229,7 +246,9 @@ export class Streams implements StreamService {
   async truncate(name: string, partition: number, before: number): Promise<number> {
     const location = await this.find(name, partition)
     try {
-      return await this.count('STREAM.TRIM', location, [String(before)])
+      const start = await this.count('STREAM.TRIM', location, [String(before)])
+      this.maintenance.truncated(location)
+      return start
     } catch (error) {
       throw await this.withRange(error, location, before)
     }
@@ -414,6 +433,22 @@ export class Streams implements StreamService {
   ): Promise<number> {
     const encoded = encodeBatch(this.storable(records), copyLimits)
     const location = await this.find(name, partition)
+    if (offsets !== null && (this.options.metadata()?.level ?? 1) < featureLevels.exactCopies) {
+      // At this level, a copy with gaps keeps only the latest record of each key, so it must end with the last gap.
+      const count = offsets.findLastIndex((each, i) => each !== (offsets[i - 1] ?? offset - 1) + 1) + 1
+      const head = records.slice(0, count)
+      if (location.isCompacted !== true && repeatsKey(head))
+        requireLevel(
+          this.options.metadata(),
+          'a copy with gaps that repeats a key',
+          featureLevels.exactCopies,
+        )
+      if (count < records.length) {
+        const end =
+          count === 0 ? offset : await this.copy(name, partition, offset, head, offsets.slice(0, count))
+        return this.copy(name, partition, end, records.slice(count), null)
+      }
+    }
     const timesMs = records.map(({ timestampMs }) => timestampMs)
     const copyCall = (command: string, parts: readonly Bytes[]) =>
       plainCall(command, [...argsOf(location), text(offset), ...parts], this.options.timeoutMsMax)
@@ -439,7 +474,7 @@ export class Streams implements StreamService {
         return countOf(await this.options.router.execute(call))
       } catch (error) {
         if (!hasCode(error, 'NOT_COMPACTED')) throw await this.withRange(error, location, offset)
-        await this.maintenance.compactWhole(location)
+        await this.maintenance.spill(location)
       }
     }
   }

@@ -17,7 +17,9 @@ export const backgroundMsPerTurn = 4
 const backgroundCommands: ReadonlySet<string | null> = new Set([
   'SWEEP',
   'STREAM.TRIM',
+  'STREAM.TRIM.CHECKED',
   'STREAM.COMPACT',
+  'STREAM.COMPACT.CHECKED',
   'STREAM.DROP',
   'FLUSHALL',
   'FLUSHDB',

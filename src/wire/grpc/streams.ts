@@ -96,7 +96,9 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
       async ({ name, compression, partitions, ...retention }, { streams }) => {
         const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
         const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
+        const compactAfterMs = amountOf(retention.compactAfterMs, 'compact_after_ms')
         const stream = await streams.change(name, {
+          ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
           ...(retentionMs === undefined ? {} : { retentionMs }),
           ...(retentionBytes === undefined ? {} : { retentionBytes }),
           ...(compression === undefined ? {} : { compression }),

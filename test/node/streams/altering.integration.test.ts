@@ -8,9 +8,11 @@ import { sessionId } from '../../../src/api/sessions.ts'
 import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
+import { Nodes } from '../../../src/cli/core/connection.ts'
 import { mirrorSubcommand } from '../../../src/cli/streams/mirror.ts'
 import { streamSubcommands } from '../../../src/cli/streams/streams.ts'
 import { type Client, type ConsumeOptions, connect } from '../../../src/client/entry.ts'
+import { CopyStreamRequest, StreamsClient } from '../../../src/gen/roundhouse/v1/streams.ts'
 import { produceLimits } from '../../../src/node/streams/batch.ts'
 import { LmdbStateStore } from '../../../src/storage/state/lmdb/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
@@ -100,6 +102,39 @@ describe('the Kafka configs of a stream', () => {
       await target.streams.delete('configured')
     }
     for (const each of [original, copy]) each.close()
+  })
+})
+
+describe('a stream that is no longer compacted', () => {
+  it('keeps every record in a copy that has gaps, and in a mirror that was compacted', async () => {
+    const put = (offset: number, offsets: number[]) => {
+      const records = offsets.map(each => ({
+        key: Buffer.from('k'),
+        value: Buffer.from(`v${each}`),
+        timestampMs: 1n,
+      }))
+      const request = { name: 'once', offset: BigInt(offset), records, offsets: offsets.map(BigInt) }
+      return nodes.call(
+        'write',
+        StreamsClient,
+        streams => streams.copy,
+        CopyStreamRequest.fromPartial(request),
+      )
+    }
+    const nodes = new Nodes([from], waitMs, new AbortController().signal)
+    await source.streams.create('once')
+    await source.produce(
+      'once',
+      ['v0', 'v1'].map(value => ({ key: 'k', value })),
+    )
+    await put(2, [3, 4, 6, 7]).finally(() => nodes.close())
+    await target.streams.create('once', { compactAfterMs: 1_000 })
+    await run(to, `mirror --from ${from} --streams once --once`)
+    assert.equal((await target.streams.describe('once')).compactAfterMs, null)
+    for (const client of [source, target]) {
+      assert.deepEqual(await valuesOf(client, 'once'), ['v0', 'v1', 'v3', 'v4', 'v6', 'v7'])
+      await client.streams.delete('once')
+    }
   })
 })
 

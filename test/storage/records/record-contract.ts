@@ -286,7 +286,8 @@ export function recordContract(name: string, create: () => RecordHarness): void 
       }
       const compact = (index: number) => {
         const partitions = at(store.open(1), index)
-        partitions.compact(one, partitions.nextStep(one, Number.MAX_SAFE_INTEGER, 0), 0)
+        const cutoffs = { supersededMs: Number.MAX_SAFE_INTEGER, tombstoneMs: 0 }
+        partitions.compact(one, partitions.nextStep(one, cutoffs), cutoffs)
       }
       at(store.open(1), 5).append(one, key, [pack(keyed(0, 30))])
       await store.open(1).checkpoint(meta(5))

@@ -169,7 +169,11 @@ export interface ChangeStreamRequest {
     | number
     | undefined;
   /** As in CreateStreamRequest. It applies to new records. */
-  compression?: string | undefined;
+  compression?:
+    | string
+    | undefined;
+  /** As in CreateStreamRequest. 0 turns compaction off. */
+  compactAfterMs?: bigint | undefined;
 }
 
 export interface ChangeStreamResponse {
@@ -1360,7 +1364,14 @@ export const DescribeStreamResponse: MessageFns<DescribeStreamResponse> = {
 };
 
 function createBaseChangeStreamRequest(): ChangeStreamRequest {
-  return { name: "", retentionMs: undefined, retentionBytes: undefined, partitions: undefined, compression: undefined };
+  return {
+    name: "",
+    retentionMs: undefined,
+    retentionBytes: undefined,
+    partitions: undefined,
+    compression: undefined,
+    compactAfterMs: undefined,
+  };
 }
 
 export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
@@ -1385,6 +1396,12 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
     }
     if (message.compression !== undefined) {
       writer.uint32(42).string(message.compression);
+    }
+    if (message.compactAfterMs !== undefined) {
+      if (BigInt.asUintN(64, message.compactAfterMs) !== message.compactAfterMs) {
+        throw new globalThis.Error("value provided for field message.compactAfterMs of type uint64 too large");
+      }
+      writer.uint32(48).uint64(message.compactAfterMs);
     }
     return writer;
   },
@@ -1442,6 +1459,14 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
             message.compression = reader.string();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.compactAfterMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1468,6 +1493,9 @@ export const ChangeStreamRequest: MessageFns<ChangeStreamRequest> = {
       : undefined;
     message.partitions = object.partitions ?? undefined;
     message.compression = object.compression ?? undefined;
+    message.compactAfterMs = (object.compactAfterMs !== undefined && object.compactAfterMs !== null)
+      ? BigInt(object.compactAfterMs)
+      : undefined;
     return message;
   },
 };
