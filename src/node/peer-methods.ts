@@ -5,12 +5,14 @@
  * Names and fields are a protocol between releases: never rename one, and make a new field optional. A node of an earlier
  * release rejects a method that it does not know with UNKNOWN_COMMAND.
  */
+
 import { RoundhouseError } from '../errors.ts'
-import { type Image, isImageId, isPartName } from '../keyspace/rows/image.ts'
+import type { Image } from '../keyspace/rows/image.ts'
 import type { JoinRequest } from '../metadata/commands.ts'
 import type { NodeRecord } from '../metadata/metadata.ts'
 import type { Lag } from '../shard/catch-up/catch-up.ts'
 import type { RowsDigest } from '../shard/ports.ts'
+import { isTransfer } from '../transfer/parts.ts'
 import type { InstallOutcome, ShardBarrier, ShardCopy } from './backup/ports.ts'
 import type { NodeMetrics, VerifyResult } from './cluster/ports.ts'
 import type { Peers } from './ports.ts'
@@ -155,10 +157,7 @@ const replicaAtIndex = { group: isInteger, replica: isInteger, index: isCount }
 
 const imageRequest = {
   shard: isCount,
-  image: (value: unknown) => {
-    const { id, parts } = (value ?? {}) as Partial<Image>
-    return isImageId(id) && Array.isArray(parts) && parts.every(part => isPartName(part?.name))
-  },
+  image: (value: unknown) => isTransfer((value ?? {}) as Image),
   source: isName,
 }
 

@@ -2,6 +2,8 @@ import type { Image, ImageLoad } from '../keyspace/rows/image.ts'
 import type { RowStore } from '../keyspace/rows/row-store.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Entry, HardState, Message } from '../raft/types.ts'
+import type { Staged } from '../transfer/download.ts'
+import type { Part } from '../transfer/parts.ts'
 
 /**
  * The ports that a node's replicas depend on. `storage/` and `peer/` implement them, and the simulator has its own
@@ -162,13 +164,7 @@ export interface SnapshotManifest {
   readonly index: number
   readonly term: number
   readonly configuration: Bytes
-  readonly parts: readonly SnapshotPart[]
-}
-
-export interface SnapshotPart {
-  readonly name: string
-  readonly bytes: number
-  readonly crc: number
+  readonly parts: readonly Part[]
 }
 
 export interface Snapshot {
@@ -179,19 +175,9 @@ export interface Snapshot {
   release(): void
 }
 
-export interface StagedSnapshot {
+export interface StagedSnapshot extends Staged {
   readonly manifest: SnapshotManifest
   readonly bytesStaged: number
-  /**
-   * Extends the first incomplete part with the records that this node already has, and returns the bytes that need not be
-   * fetched. Call it before each `next`. It never rejects, and `verify` checks the result like any other.
-   */
-  reuse(): Promise<number>
-  /** The next bytes to fetch; null when all parts are complete. */
-  next(): { readonly part: string; readonly position: number; readonly length: number } | null
-  write(part: string, position: number, bytes: Bytes): void
-  /** Verifies and syncs every part. Discards those whose CRC differs and rejects with CORRUPT. They are then fetched whole. */
-  verify(): Promise<void>
   /**
    * Atomically and durably replaces the replica's rows and `checkpointed` with the snapshot's. Must follow `verify`. A
    * NO_SPACE rejection may be retried.

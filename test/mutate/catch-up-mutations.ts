@@ -36,7 +36,7 @@ export const catchUpMutations: readonly Mutation[] = [
   {
     name: 'own-records-not-reused',
     reason: 'A snapshot sends the records that the receiver already has.',
-    file: 'src/shard/catch-up/snapshot-receiver.ts',
+    file: 'src/transfer/download.ts',
     find: 'await staged.reuse()',
     replace: '0',
   },

@@ -3,7 +3,9 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { systemClock } from '../../lib/clock.ts'
 import { PullPace } from '../../shard/catch-up/pull-pace.ts'
-import type { ReplicaState, SnapshotPart, StateStore } from '../../shard/ports.ts'
+import type { ReplicaState, StateStore } from '../../shard/ports.ts'
+import { downloadStaged, type Source } from '../../transfer/download.ts'
+import type { Part } from '../../transfer/parts.ts'
 
 /** A copy of a shard that a node holds for this backup. */
 export interface CopyOfShard {
@@ -11,10 +13,18 @@ export interface CopyOfShard {
   readonly id: string
   readonly index: number
   readonly term: number
-  readonly parts: readonly SnapshotPart[]
+  readonly parts: readonly Part[]
 }
 
 export type ReadCopy = (copy: CopyOfShard, part: string, position: number, length: number) => Promise<Bytes>
+
+/** `read` has retries of its own, which can also turn to another node. */
+export function sourceOf(shard: number, copy: CopyOfShard, read: ReadCopy): Source {
+  return {
+    description: `of shard ${shard} as received from ${copy.node}`,
+    read: ({ part, position, length }) => read(copy, part, position, length),
+  }
+}
 
 const bytesPerSecondMax = 1024 ** 3
 
@@ -61,11 +71,7 @@ export class Puller {
     try {
       const { id, index, term, parts } = copy
       const staged = rows.stage({ id, index, term, parts, configuration: emptyBytes })
-      for (let wanted = staged.next(); wanted !== null; wanted = staged.next()) {
-        const { part, position, length } = wanted
-        staged.write(part, position, await read(copy, part, position, length))
-      }
-      await staged.verify()
+      await downloadStaged(sourceOf(shard, copy, read), staged)
       await staged.install()
       return await use(rows)
     } finally {

@@ -1,4 +1,4 @@
-import type { SnapshotPart } from '../../shard/ports.ts'
+import type { Part } from '../../transfer/parts.ts'
 import { type ShardEntry, sizeOf } from '../format/manifest.ts'
 import type { Amounts } from '../progress.ts'
 
@@ -19,7 +19,7 @@ export class Tally {
     this.advance(0)
   }
 
-  start(parts: readonly SnapshotPart[]): void {
+  start(parts: readonly Part[]): void {
     this.shardsLeft--
     this.knownShards++
     for (const { bytes } of parts) this.knownBytes += bytes

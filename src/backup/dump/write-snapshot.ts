@@ -1,12 +1,10 @@
 /** Writes a shard's copy into a physical backup (format/snapshot-file.ts) as it arrives from the node. */
 
-import { crc32 } from '@node-rs/crc32'
-import { RoundhouseError } from '../../errors.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { dispose } from '../../lib/disposable.ts'
-import type { SnapshotPart } from '../../shard/ports.ts'
 import { isRowsPart } from '../../storage/state/snapshots/snapshot-format.ts'
+import { damagedPart, downloadPart, noPrefix, type Prefix, type Source } from '../../transfer/download.ts'
+import type { Part } from '../../transfer/parts.ts'
 import { FrameEncoder, frameBytesMax } from '../format/frames.ts'
 import {
   type FileEntry,
@@ -18,7 +16,7 @@ import {
 import { type NewFile, writeNewFile } from '../format/new-file.ts'
 import { takeOver } from '../format/shard-file.ts'
 import type { Pace } from './pace.ts'
-import type { CopyOfShard, ReadCopy } from './pull.ts'
+import { type CopyOfShard, type ReadCopy, sourceOf } from './pull.ts'
 import { FactRows } from './shard-facts.ts'
 
 /** A shorter end of a record file stays in the shard's file until it has grown, so that pieces do not become many. */
@@ -41,11 +39,6 @@ export interface WrittenSnapshot extends FileEntry, Required<Pick<ShardEntry, 's
   readonly facts: RowStore
 }
 
-/** The first `end` bytes of a part, and their CRC. */
-type Prefix = Pick<PieceEntry, 'end' | 'crc'>
-
-const nothing: Prefix = { end: 0, crc: 0 }
-
 /** Throws CORRUPT if a part does not arrive as the node has described it. */
 export async function writeSnapshot(
   shard: number,
@@ -53,7 +46,7 @@ export async function writeSnapshot(
   run: SnapshotRun,
 ): Promise<WrittenSnapshot> {
   const writer = new PartWriter(shard, copy, run)
-  const entries = new Map<SnapshotPart, PartEntry>()
+  const entries = new Map<Part, PartEntry>()
   let facts!: RowStore
   const file = await writeNewFile(run.directory, `shard-${shardName(shard)}.blocks`, async out => {
     const rows = new FactRows(`the copy of shard ${shard} on ${copy.node}`)
@@ -69,20 +62,21 @@ export async function writeSnapshot(
 
 class PartWriter {
   private readonly shard: number
-  private readonly copy: CopyOfShard
+  private readonly source: Source
   private readonly run: SnapshotRun
   private readonly earlierPieces: ReadonlyMap<string, readonly PieceEntry[]>
 
   constructor(shard: number, copy: CopyOfShard, run: SnapshotRun) {
     this.shard = shard
-    this.copy = copy
+    this.source = { ...sourceOf(shard, copy, run.read), checkWanted: () => run.signal.throwIfAborted() }
     this.run = run
     this.earlierPieces = new Map(run.earlier?.parts.map(({ name, pieces = [] }) => [name, pieces]))
   }
 
-  async writeRows(part: SnapshotPart, out: NewFile, rows: FactRows): Promise<PartEntry> {
+  async writeRows(part: Part, out: NewFile, rows: FactRows): Promise<PartEntry> {
     const at = out.bytes
-    if (!(await this.writeRest(part, nothing, out, chunk => rows.add(chunk)))) throw this.mismatch(part)
+    if (!(await this.writeRest(part, noPrefix, out, chunk => rows.add(chunk))))
+      throw damagedPart(this.source, part.name)
     rows.endPart()
     return { ...part, at }
   }
@@ -91,20 +85,20 @@ class PartWriter {
    * Only the CRC of the whole part shows that the earlier pieces still belong to it. They do not if another node leads the
    * shard now, because each replica salts its files, or if `recover --unsafe` has lost records.
    */
-  async writeRecords(part: SnapshotPart, out: NewFile): Promise<PartEntry> {
+  async writeRecords(part: Part, out: NewFile): Promise<PartEntry> {
     const linked = await this.linkPieces(part)
     const entry =
       (await this.complete(part, linked, out)) ?? (linked.length > 0 ? await this.redo(part, out) : null)
-    if (entry === null) throw this.mismatch(part)
+    if (entry === null) throw damagedPart(this.source, part.name)
     return entry
   }
 
-  private redo(part: SnapshotPart, out: NewFile): Promise<PartEntry | null> {
+  private redo(part: Part, out: NewFile): Promise<PartEntry | null> {
     this.run.onReused(-part.bytes)
     return this.complete(part, [], out)
   }
 
-  private async linkPieces({ name, bytes }: SnapshotPart): Promise<PieceEntry[]> {
+  private async linkPieces({ name, bytes }: Part): Promise<PieceEntry[]> {
     const { earlier, directory, signal, pace, onReused } = this.run
     const linked: PieceEntry[] = []
     for (const piece of this.earlierPieces.get(name) ?? []) {
@@ -117,12 +111,8 @@ class PartWriter {
   }
 
   /** Writes what follows the pieces. Returns null if the CRC of the whole differs. */
-  private async complete(
-    part: SnapshotPart,
-    pieces: readonly PieceEntry[],
-    out: NewFile,
-  ): Promise<PartEntry | null> {
-    const before = pieces.at(-1) ?? nothing
+  private async complete(part: Part, pieces: readonly PieceEntry[], out: NewFile): Promise<PartEntry | null> {
+    const before = pieces.at(-1) ?? noPrefix
     const at = out.bytes
     if (part.bytes - before.end < pieceBytesMin) {
       // If the CRC differs, the frame stays in the shard's file, and no part refers to it.
@@ -137,46 +127,20 @@ class PartWriter {
     return isIntact ? { ...part, at, pieces: [...pieces, { ...file, end: part.bytes, crc: part.crc }] } : null
   }
 
-  /** Returns whether the CRC of the whole part is right. The next chunk is fetched while one is written. */
-  private async writeRest(
-    part: SnapshotPart,
+  /** Returns whether the CRC of the whole part is right. */
+  private writeRest(
+    part: Part,
     before: Prefix,
     out: NewFile,
     visit?: (chunk: Bytes) => void,
   ): Promise<boolean> {
-    const { signal, pace } = this.run
     const frames = new FrameEncoder()
-    let { end, crc } = before
-    let next = this.fetch(part, end)
-    while (next !== null) {
-      const chunk: Bytes = await next
-      signal.throwIfAborted()
-      end += chunk.length
-      next = this.fetch(part, end)
+    const write = async (chunk: Bytes, _: number, crc: number) => {
       const startedMs = performance.now()
-      crc = crc32(chunk, crc)
       visit?.(chunk)
       await out.write(...(await frames.encode(chunk, crc)))
-      dispose(chunk)
-      await pace(performance.now() - startedMs)
+      await this.run.pace(performance.now() - startedMs)
     }
-    return crc === part.crc
-  }
-
-  private fetch(part: SnapshotPart, position: number): Promise<Bytes> | null {
-    const length = Math.min(frameBytesMax, part.bytes - position)
-    if (length === 0) return null
-    const fetched = this.run.read(this.copy, part.name, position, length).then(chunk => {
-      if (chunk.length !== length) throw this.mismatch(part)
-      return chunk
-    })
-    // If writing fails first, nothing waits for this chunk.
-    fetched.catch(() => {})
-    return fetched
-  }
-
-  private mismatch({ name }: SnapshotPart): RoundhouseError {
-    const where = `${name} of shard ${this.shard} as received from ${this.copy.node}`
-    return new RoundhouseError('CORRUPT', { where, what: 'checksum mismatch' })
+    return downloadPart(this.source, part, frameBytesMax, write, before)
   }
 }

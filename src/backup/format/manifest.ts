@@ -6,7 +6,7 @@ import type { Partitioner } from '../../api/streams/partitioner.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { supportedLevel } from '../../feature-levels.ts'
 import type { TopicConfigs } from '../../metadata/topic-configs.ts'
-import type { SnapshotPart } from '../../shard/ports.ts'
+import type { Part } from '../../transfer/parts.ts'
 
 /**
  * The manifest lists the files of a backup directory and their checksums.
@@ -87,7 +87,7 @@ export interface PieceEntry extends FileEntry {
   readonly crc: number
 }
 
-export interface PartEntry extends SnapshotPart {
+export interface PartEntry extends Part {
   readonly pieces?: readonly PieceEntry[]
   /** The position in the shard's file of the bytes that follow the pieces. */
   readonly at: number

@@ -5,20 +5,15 @@
  * in, such as its sessions, locks and group members.
  */
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Part } from '../../transfer/parts.ts'
 import { databaseMax, databasePrefixLength } from './database-rows.ts'
 import type { RowStore } from './row-store.ts'
 import { dueKey, elementPrefixes, prefixes } from './rows.ts'
 
-export interface ImagePart {
-  readonly name: string
-  readonly bytes: number
-  readonly crc: number
-}
-
 export interface Image {
   /** 32 hexadecimal digits. The first half identifies the restore, and the second is random. */
   readonly id: string
-  readonly parts: readonly ImagePart[]
+  readonly parts: readonly Part[]
   /** No generation or partition in the rows was created above this revision. */
   readonly revision: number
   /** The number of keys of each database that has rows. */
@@ -45,10 +40,6 @@ export const imageParts = {
   /** The entry lists the parts. */
   countMax: 8_192,
 } as const
-
-export const isImageId = (id: unknown) => typeof id === 'string' && /^[0-9a-f]{32}$/.test(id)
-/** Names come from other nodes, and must not leave the image's directory. */
-export const isPartName = (name: unknown) => typeof name === 'string' && /^[a-z][a-z0-9.-]{0,99}$/.test(name)
 
 /** Every row key is in this range. */
 export const allRows = ['\x00', '\xff'] as const

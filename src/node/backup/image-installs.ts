@@ -1,10 +1,11 @@
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { featureLevels } from '../../feature-levels.ts'
-import { type Image, isImageId } from '../../keyspace/rows/image.ts'
+import type { Image } from '../../keyspace/rows/image.ts'
 import { sleep } from '../../lib/clock.ts'
 import { requireLevel } from '../../metadata/feature-level.ts'
 import type { ImageUpload } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica/replica.ts'
+import { isTransferId } from '../../transfer/parts.ts'
 import { callPeer, type ImageRequest, type PeerResponse } from '../peer-methods.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -236,6 +237,6 @@ export class ImageInstalls implements ImageService {
 }
 
 function checkedId(id: string): string {
-  if (isImageId(id)) return id
+  if (isTransferId(id)) return id
   throw new RoundhouseError('INVALID_ARGUMENT', { what: 'image ID', accepted: '32 hexadecimal digits' })
 }

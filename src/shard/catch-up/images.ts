@@ -1,18 +1,11 @@
 import { isImageEntry } from '../../commands/machine/envelope.ts'
 import { decodeImageEntry } from '../../commands/machine/image-entry.ts'
-import { hasCode, isError, RoundhouseError } from '../../errors.ts'
-import {
-  type Image,
-  type ImageLoad,
-  type ImagePart,
-  imageParts,
-  isPartName,
-} from '../../keyspace/rows/image.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { type Image, type ImageLoad, imageParts } from '../../keyspace/rows/image.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { sleep } from '../../lib/clock.ts'
-import { crc32 } from '../../lib/crc.ts'
-import { dispose } from '../../lib/disposable.ts'
 import type { Entry, Message } from '../../raft/types.ts'
+import { damagedPart, downloadPart, type Source } from '../../transfer/download.ts'
+import { isPartName } from '../../transfer/parts.ts'
 import { type HostOptions, type Loop, noSpaceRetryMs } from '../loop/host-options.ts'
 import type { Replicas } from '../loop/replicas.ts'
 import type { ImageStore } from '../ports.ts'
@@ -41,7 +34,6 @@ const idleMsMax = 60_000
 /** Rows take this much more space in the state than in an image. Record files are only linked. */
 const loadFactor = 1.25
 const retryMs = 1_000
-const fetchAttemptsMax = 3
 const scanBytes = 4 * 1024 * 1024
 
 /**
@@ -174,48 +166,22 @@ export class Images {
   private async download(image: Image, group: number, node: string, index: number): Promise<void> {
     this.requireSpace()
     await this.store.remove(image.id)
-    const request = { shard: group, snapshot: `${transferPrefix}${image.id}.${index}` }
-    for (const part of image.parts)
-      await this.downloadPart(image.id, part, (position, length) =>
-        this.fetchChunk(node, { ...request, part: part.name, position, length }),
-      )
-    await this.store.seal(image.id)
-  }
-
-  private async downloadPart(
-    id: string,
-    { name, bytes, crc }: ImagePart,
-    read: (position: number, length: number) => Promise<Bytes>,
-  ): Promise<void> {
-    const damaged = (what: string) =>
-      new RoundhouseError('CORRUPT', { where: `part ${name} of an image`, what })
-    let found = 0
-    let writing = Promise.resolve()
-    for (let position = 0; position < bytes; position += chunkBytes) {
-      const length = Math.min(chunkBytes, bytes - position)
-      // No write may outlast a failure, or it could create a file after the image was removed.
-      const [reading] = await Promise.allSettled([read(position, length), writing])
-      await writing
-      if (reading.status === 'rejected') throw reading.reason
-      if (reading.value.length !== length) throw damaged('it is truncated')
-      this.requireSpace()
-      found = crc32(reading.value, found)
-      writing = this.store.write(id, name, position, [reading.value]).then(() => dispose(reading.value))
-    }
-    await writing
-    if (found !== crc) throw damaged('checksum mismatch')
-  }
-
-  private async fetchChunk(...call: Parameters<HostOptions['fetch']>): Promise<Bytes> {
-    for (let attempt = 1; ; attempt++)
-      try {
+    const snapshot = `${transferPrefix}${image.id}.${index}`
+    const source: Source = {
+      description: 'of an image',
+      read: chunk => this.options.fetch(node, { shard: group, snapshot, ...chunk }),
+      clock: this.options.clock,
+      checkWanted: () => {
         if (this.loop.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
-        return await this.options.fetch(...call)
-      } catch (error) {
-        const isFinal = this.loop.isStopped || hasCode(error, 'NO_SUCH_TRANSFER')
-        if (isFinal || attempt === fetchAttemptsMax) throw error
-        await sleep(this.options.clock, retryMs)
-      }
+        this.requireSpace()
+      },
+    }
+    for (const part of image.parts) {
+      const write = (bytes: Bytes, position: number) =>
+        this.store.write(image.id, part.name, position, [bytes])
+      if (!(await downloadPart(source, part, chunkBytes, write))) throw damagedPart(source, part.name)
+    }
+    await this.store.seal(image.id)
   }
 
   /** An image must not take the space that the node's other writes rely on. Throws NO_SPACE. */

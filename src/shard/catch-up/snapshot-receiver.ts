@@ -1,10 +1,11 @@
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import { type Clock, sleep } from '../../lib/clock.ts'
-import { dispose } from '../../lib/disposable.ts'
+import type { Clock } from '../../lib/clock.ts'
 import type { Durations } from '../../lib/durations.ts'
 import type { Logger } from '../../lib/logger.ts'
 import type { Message, Snapshot as RaftSnapshot } from '../../raft/types.ts'
+import { downloadStaged } from '../../transfer/download.ts'
+import { type Chunk, isTransfer } from '../../transfer/parts.ts'
 import type { OnNotice } from '../loop/notices.ts'
 import type { SnapshotManifest, StagedSnapshot } from '../ports.ts'
 import { initialIndex } from '../replica/configuration.ts'
@@ -21,13 +22,7 @@ import { PullPace } from './pull-pace.ts'
  */
 export type SnapshotFetch = (
   node: string,
-  request: {
-    readonly shard: number
-    readonly snapshot: string
-    readonly part: string
-    readonly position: number
-    readonly length: number
-  },
+  request: Chunk & { readonly shard: number; readonly snapshot: string },
 ) => Promise<Bytes>
 
 interface SnapshotReceiverOptions {
@@ -66,10 +61,6 @@ interface Incoming {
 
 /** The most concurrent downloads. Each holds one chunk in memory. */
 export const incomingMax = 16
-const fetchAttemptsMax = 5
-const fetchPauseMs = 200
-/** A part that fails its checksum is fetched once more, whole. */
-const verifyAttemptsMax = 2
 
 export class SnapshotReceiver {
   private readonly options: SnapshotReceiverOptions
@@ -163,7 +154,7 @@ export class SnapshotReceiver {
     const { clock, durations } = this.options
     const startedMs = clock.now()
     try {
-      await this.pullVerified(replica, node, incoming)
+      await this.download(replica, node, incoming)
       this.complete(() => {
         if (incoming.isCanceled) return
         this.counters.received++
@@ -187,6 +178,7 @@ export class SnapshotReceiver {
       })
     } catch (error) {
       this.complete(() => {
+        if (incoming.isCanceled) return
         const { message } = error as Error
         this.options.log.warn('snapshot pull failed', {
           group: replica.group,
@@ -194,7 +186,6 @@ export class SnapshotReceiver {
           node,
           error: message,
         })
-        if (incoming.isCanceled) return
         this.cancel(replica, incoming)
         this.options.reportFailure(node, replica.group, replica.id)
         this.options.onNotice?.({ kind: 'snapshot_failed', group: replica.group, from: node, why: message })
@@ -202,52 +193,27 @@ export class SnapshotReceiver {
     }
   }
 
-  private async pullVerified(replica: Replica, node: string, incoming: Incoming): Promise<void> {
-    for (let attempt = 1; ; attempt++) {
-      await this.pullParts(replica, node, incoming)
-      if (incoming.isCanceled) return
-      try {
-        return await incoming.staged.verify()
-      } catch (error) {
-        if (!hasCode(error, 'CORRUPT') || attempt === verifyAttemptsMax || incoming.isCanceled) throw error
-        this.options.log.warn('a snapshot part is fetched again', {
-          group: replica.group,
-          error: error.message,
-        })
-      }
+  private download({ group }: Replica, node: string, incoming: Incoming): Promise<void> {
+    const { clock, log, fetch, isHurried, yieldsToClients, syncMs } = this.options
+    const { id } = incoming.staged.manifest
+    const checkWanted = () => {
+      if (incoming.isCanceled) throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
     }
-  }
-
-  private async pullParts(replica: Replica, node: string, incoming: Incoming): Promise<void> {
-    const { staged } = incoming
-    let failures = 0
-    while (!incoming.isCanceled) {
-      const reusedBytes = await staged.reuse()
-      this.counters.bytesReused += reusedBytes
-      if (reusedBytes > 0) continue
-      const next = staged.next()
-      if (next === null) return
-      try {
-        if (!this.options.isHurried(replica.group)) await this.pace.turn(next.length)
-        if (incoming.isCanceled) return
-        const sentMs = this.options.clock.now()
-        const bytes = await this.options.fetch(node, {
-          shard: replica.group,
-          snapshot: staged.manifest.id,
-          ...next,
-        })
-        if (incoming.isCanceled) return
-        staged.write(next.part, next.position, bytes)
-        this.counters.bytesReceived += bytes.length
-        dispose(bytes)
-        const { clock, yieldsToClients, syncMs } = this.options
-        this.pace.note(yieldsToClients() ? Math.max(clock.now() - sentMs, syncMs()) : 0)
-        failures = 0
-      } catch (error) {
-        if (++failures >= fetchAttemptsMax || isGoneAtSender(error)) throw error
-        await sleep(this.options.clock, fetchPauseMs)
-      }
+    const read = async (chunk: Chunk) => {
+      if (!isHurried(group)) await this.pace.turn(chunk.length)
+      checkWanted()
+      const sentMs = clock.now()
+      const bytes = await fetch(node, { shard: group, snapshot: id, ...chunk })
+      this.counters.bytesReceived += bytes.length
+      this.pace.note(yieldsToClients() ? Math.max(clock.now() - sentMs, syncMs()) : 0)
+      return bytes
     }
+    return downloadStaged({ description: 'of a snapshot', read, clock, checkWanted }, incoming.staged, {
+      onReused: bytes => {
+        this.counters.bytesReused += bytes
+      },
+      onDamaged: ({ message }) => log.warn('a snapshot part is fetched again', { group, error: message }),
+    })
   }
 
   /** Replaces the replica's rows with the staged ones. `done` runs in the loop. */
@@ -283,27 +249,16 @@ export class SnapshotReceiver {
   }
 }
 
-function isGoneAtSender(error: unknown): boolean {
-  return hasCode(error, 'NO_SUCH_TRANSFER')
-}
-
 function parseOffer(data: Bytes): Offer | null {
   try {
     const offer = JSON.parse(toUtf8(data)) as Offer
     const { manifest } = offer
     const fits =
       typeof offer.node === 'string' &&
-      /^[0-9a-f]{8,64}$/.test(manifest.id) &&
+      isTransfer(manifest) &&
       Number.isSafeInteger(manifest.index) &&
       Number.isSafeInteger(manifest.term) &&
-      typeof manifest.configuration === 'string' &&
-      manifest.parts.every(
-        part =>
-          /^[a-z0-9.-]{1,64}$/.test(part.name) &&
-          Number.isSafeInteger(part.bytes) &&
-          part.bytes >= 0 &&
-          Number.isSafeInteger(part.crc),
-      )
+      typeof manifest.configuration === 'string'
     return fits ? offer : null
   } catch {
     return null

@@ -111,7 +111,7 @@ describe('a snapshot in a backup', () => {
     ])
       await assert.rejects(
         write(contents, damage),
-        /rows\.0 of shard 0 as received from a: checksum mismatch/,
+        /rows\.0 of shard 0 as received from a: (checksum mismatch|103 bytes arrived instead of 104)/,
       )
     assert.deepEqual(await readdir(directory), [])
   })

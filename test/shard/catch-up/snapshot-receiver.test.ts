@@ -56,7 +56,7 @@ class Bench {
   )
 
   offer(term: number, index: number): void {
-    const manifest = { id: 'a'.repeat(8), index, term, configuration: '', parts: [] }
+    const manifest = { id: 'a'.repeat(32), index, term, configuration: '', parts: [] }
     const data = fromUtf8(JSON.stringify({ node: 'n2', manifest }))
     const snapshot = { meta: { index, term, confState: noConfState }, data }
     this.receiver.receive(this.replica, { kind: 'MsgSnap', term, from: 7, snapshot } as unknown as Message)

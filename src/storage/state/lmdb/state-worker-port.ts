@@ -3,7 +3,8 @@ import { RoundhouseError } from '../../../errors.ts'
 import type { Image } from '../../../keyspace/rows/image.ts'
 import { type Deferred, deferred } from '../../../lib/deferred.ts'
 import { startThread } from '../../../lib/thread.ts'
-import type { CheckpointMeta, SnapshotPart } from '../../../shard/ports.ts'
+import type { CheckpointMeta } from '../../../shard/ports.ts'
+import type { Part } from '../../../transfer/parts.ts'
 import type { PartitionRows } from '../../images/image-upload.ts'
 import type { SourceFiles } from '../../records/record-reuse.ts'
 import type { RepackJob } from '../upkeep/state-repack.ts'
@@ -23,7 +24,7 @@ export type WorkerRequest =
   /** Returns the result of `reuseRecords`. All paths are absolute. */
   | { kind: 'reuse'; path: string; bytesMax: number; sources: readonly SourceFiles[] }
   /** Returns the names of the parts that do not match the manifest. */
-  | { kind: 'verify'; files: readonly (StagedFile & SnapshotPart)[] }
+  | { kind: 'verify'; files: readonly (StagedFile & Part)[] }
   | {
       kind: 'install'
       replica: number

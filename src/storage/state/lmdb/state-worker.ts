@@ -24,8 +24,9 @@ import { FileDisk } from '../../../log/file-disk.ts'
 import { heapMapper } from '../../../log/mapped-file.ts'
 import { indexSuffix, segmentName, storeSuffix } from '../../../log/segment-context.ts'
 import { WarmSegments } from '../../../log/warm-segments.ts'
-import type { CheckpointMeta, SnapshotPart } from '../../../shard/ports.ts'
+import type { CheckpointMeta } from '../../../shard/ports.ts'
 import { freeBytes } from '../../../system/free-bytes.ts'
+import type { Part } from '../../../transfer/parts.ts'
 import { damagedImage, imageDirectory, readPatch, readRows } from '../../images/image-blocks.ts'
 import { isNoSpace } from '../../no-space.ts'
 import { generationDirectory, openLogs, parseRecordPartName } from '../../records/record-logs.ts'
@@ -189,7 +190,7 @@ class Writer {
     replica: number,
     directory: string,
     partBytes: number,
-  ): { record: CheckpointRecord; parts: SnapshotPart[] } {
+  ): { record: CheckpointRecord; parts: Part[] } {
     mkdirSync(directory, { recursive: true })
     const sink = new FileSink(directory, this.rests)
     try {
@@ -442,7 +443,7 @@ class FileSink {
     if (!(workerData as WorkerData).isTemporary) fdatasyncSync(this.file!)
   }
 
-  end(): SnapshotPart[] {
+  end(): Part[] {
     this.close()
     return this.parts
   }
@@ -482,11 +483,7 @@ function withFile(path: string, use: (read: PartReader) => void): void {
 }
 
 /** Returns the parts that do not match the manifest. If all match, syncs them and their directory. */
-function verify(
-  files: readonly (StagedFile & SnapshotPart)[],
-  rests: Throttle,
-  isTemporary: boolean,
-): string[] {
+function verify(files: readonly (StagedFile & Part)[], rests: Throttle, isTemporary: boolean): string[] {
   try {
     const broken = files.filter(
       ({ path, bytes, crc }) => statSync(path).size !== bytes || sum(path, bytes, rests) !== crc,

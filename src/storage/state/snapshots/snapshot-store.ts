@@ -5,9 +5,10 @@ import { join, resolve } from 'node:path'
 import { isError, RoundhouseError } from '../../../errors.ts'
 import { assert } from '../../../lib/assert.ts'
 import { FileDisk } from '../../../log/file-disk.ts'
-import type { Snapshot, SnapshotManifest, SnapshotPart } from '../../../shard/ports.ts'
+import type { Snapshot, SnapshotManifest } from '../../../shard/ports.ts'
 import type { FileLoader } from '../../../system/file-loader.ts'
 import { freeBytes } from '../../../system/free-bytes.ts'
+import type { Part } from '../../../transfer/parts.ts'
 import { generationDirectory, type RecordFile, recordPartName } from '../../records/record-logs.ts'
 import { filesOfLog } from '../../records/record-reuse.ts'
 import type { CheckpointRecord } from '../lmdb/checkpoint-record.ts'
@@ -71,7 +72,7 @@ export class SnapshotStore {
     const id = randomBytes(16).toString('hex')
     const directory = join(this.snapshots, id)
     const copying = this.copySpace.attempt(replica, this.base.bytesOf(replica), () =>
-      this.work.bulk.request<{ record: CheckpointRecord; parts: SnapshotPart[] }>({
+      this.work.bulk.request<{ record: CheckpointRecord; parts: Part[] }>({
         kind: 'snapshot',
         replica,
         directory,
@@ -97,11 +98,7 @@ export class SnapshotStore {
   }
 
   /** Hard-links all files first, so that they stay readable if they are unlinked, and then checksums each. */
-  private async linked(
-    replica: number,
-    directory: string,
-    files: readonly RecordFile[],
-  ): Promise<SnapshotPart[]> {
+  private async linked(replica: number, directory: string, files: readonly RecordFile[]): Promise<Part[]> {
     const named = files.map(file => ({
       name: recordPartName(file),
       path: join(this.options.directory, file.path),
@@ -109,7 +106,7 @@ export class SnapshotStore {
     }))
     if (named.length > 0)
       await this.work.during(replica, this.work.bulk.request({ kind: 'link', directory, files: named }))
-    const parts: SnapshotPart[] = []
+    const parts: Part[] = []
     // One request per file lets other replicas' installs and copies run in between.
     for (const { name, bytes } of named) {
       const path = join(directory, name)

@@ -15,7 +15,8 @@ import { assert } from '../../../lib/assert.ts'
 import type { Bytes } from '../../../lib/bytes.ts'
 import { crc32 } from '../../../lib/crc.ts'
 import { deferred } from '../../../lib/deferred.ts'
-import type { SnapshotManifest, SnapshotPart } from '../../../shard/ports.ts'
+import type { SnapshotManifest } from '../../../shard/ports.ts'
+import { type Chunk, isTransfer, type Part } from '../../../transfer/parts.ts'
 import { parseRecordPartName } from '../../records/record-logs.ts'
 import type { SourceFiles } from '../../records/record-reuse.ts'
 import type { StagedFile } from '../lmdb/state-worker-port.ts'
@@ -37,10 +38,6 @@ const progressName = 'progress'
 /** Files of at least this size are freed off the main thread, up to `heldFilesMax` of them. */
 const largeBytes = 1024 * 1024
 const heldFilesMax = 32
-
-/** Names and ids come from another node and must not escape the directory. */
-const safePart = /^[a-z0-9][a-z0-9._-]{0,63}$/i
-const safeId = /^[0-9a-f]{32}$/
 
 /** The replica's own records, and the thread that copies them. All paths are absolute. */
 export interface LocalRecords {
@@ -75,9 +72,7 @@ export class StagedFiles {
     local: LocalRecords | null = null,
     isTemporary = false,
   ) {
-    const named = new Set(manifest.parts.map(part => part.name))
-    const bad = manifest.parts.find(part => !safePart.test(part.name) || part.name === progressName)
-    if (!safeId.test(manifest.id) || bad !== undefined || named.size < manifest.parts.length)
+    if (!isTransfer(manifest) || manifest.parts.some(({ name }) => name === progressName))
       throw new RoundhouseError('CORRUPT', {
         where: 'a snapshot manifest',
         what: 'invalid snapshot id or part name',
@@ -99,7 +94,7 @@ export class StagedFiles {
     return this.progress.bytesStaged
   }
 
-  next(): { readonly part: string; readonly position: number; readonly length: number } | null {
+  next(): Chunk | null {
     return this.progress.next()
   }
 
@@ -159,7 +154,7 @@ export class StagedFiles {
   }
 
   /** Waits for all syncs, closes the files and returns them. */
-  async finished(): Promise<readonly (StagedFile & SnapshotPart)[]> {
+  async finished(): Promise<readonly (StagedFile & Part)[]> {
     assert(this.next() === null, `snapshot ${this.manifest.id} is not complete`)
     await this.settle()
     if (this.failed !== null) throw this.failed

@@ -1,6 +1,7 @@
 import { assert } from '../../../lib/assert.ts'
 import { storeHeaderBytes } from '../../../log/store.ts'
 import type { SnapshotManifest } from '../../../shard/ports.ts'
+import type { Chunk } from '../../../transfer/parts.ts'
 import { parseRecordPartName } from '../../records/record-logs.ts'
 import { fileAt, type SourceFiles } from '../../records/record-reuse.ts'
 
@@ -39,7 +40,7 @@ export class StagingProgress {
     return this.lengths.reduce((sum, length) => sum + length, 0)
   }
 
-  next(): { readonly part: string; readonly position: number; readonly length: number } | null {
+  next(): Chunk | null {
     const i = this.firstIncomplete()
     const part = this.manifest.parts[i]
     if (part === undefined) return null
