@@ -120,6 +120,8 @@ export interface ReplicaState extends RowStore {
   readonly memtableBytes: number
   /** The approximate size of the rows and stream records, including those not yet checkpointed. */
   readonly storedBytes: number
+  /** The part of `storedBytes` that is in files. */
+  readonly flushedBytes: number
   readonly rowCount: number
   /** Whether calls of this kind have recently needed data that was not in memory, on any replica of the node. */
   isCold(access: 'read' | 'write'): boolean

@@ -409,7 +409,7 @@ export class SimMachine {
   /** The size of its data shards as of their last checkpoints. */
   private get checkpointedBytes(): number {
     const replicas = [...this.node!.host.all()].filter(({ group }) => group !== metaGroup)
-    return replicas.reduce((sum, { state }) => sum + state.storedBytes - state.memtableBytes, 0)
+    return replicas.reduce((sum, { state }) => sum + state.flushedBytes, 0)
   }
 
   get address(): string {

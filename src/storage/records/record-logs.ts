@@ -279,6 +279,13 @@ export class RecordLogs implements RecordStore {
     return this.waiting
   }
 
+  /** The size that the buffered records will have in files. */
+  get unwrittenBytes(): number {
+    let bytes = 0
+    for (const { unwrittenBytes } of this.logs.values()) bytes += unwrittenBytes
+    return bytes
+  }
+
   /** The total size of all segment files. */
   get fileBytes(): number {
     let bytes = 0

@@ -1,4 +1,4 @@
-import { isError } from '../../errors.ts'
+import { hasCode, isError } from '../../errors.ts'
 import type { Image, ImageLoad } from '../../keyspace/rows/image.ts'
 import { allRows } from '../../keyspace/rows/image.ts'
 import type { RecordStore } from '../../keyspace/rows/row-store.ts'
@@ -42,6 +42,7 @@ import type { CheckpointRecord } from './lmdb/checkpoint-record.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
 import { type BaseCache, ProbedRows, probeEnded } from './pages/probed-rows.ts'
 import { keyBytesMax } from './row-codec.ts'
+import { unflushedBytes } from './unflushed-bytes.ts'
 
 /**
  * A replica's rows are three layers: the memtable, a frozen memtable, and a base of checkpointed rows. This file holds
@@ -78,7 +79,7 @@ export interface StateBase {
   ): Iterable<readonly [string, Bytes]>
   /** The key of the last row before `end`, or '' if there is none. If that row is corrupt, it returns `end`. */
   lastBefore(replica: number, end: string): string
-  /** The space that the replica's checkpointed rows take. */
+  /** The size of the replica's checkpointed rows, without the free space in their pages. */
   bytesOf?(replica: number): number
   /** Commits the rows and tombstones of the frozen `rows`, and `meta`, in one durable transaction. */
   commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void>
@@ -174,8 +175,27 @@ class LayeredState implements ReplicaState {
     return this.memtable.bytes + (this.frozen?.bytes ?? 0) + (this.logs?.waitingBytes ?? 0)
   }
 
+  get flushedBytes(): number {
+    return (this.base.bytesOf?.(this.replica) ?? 0) + (this.logs?.fileBytes ?? 0)
+  }
+
   get storedBytes(): number {
-    return (this.base.bytesOf?.(this.replica) ?? 0) + this.memtableBytes + (this.logs?.fileBytes ?? 0)
+    const { memtable, frozen, logs } = this
+    const isStored = (key: string) => this.isKnownStored(key)
+    const rowBytes =
+      unflushedBytes(memtable, isStored) + (frozen === null ? 0 : unflushedBytes(frozen, isStored))
+    return this.flushedBytes + rowBytes + (logs?.unwrittenBytes ?? 0)
+  }
+
+  /** An estimate is not worth a wait for the disk, and a damaged row is reported by the call that needs it. */
+  private isKnownStored(key: string): boolean {
+    try {
+      if (this.isReplacing || this.isCold('write') || this.isBeyondBase(key)) return false
+      return this.base.get(this.replica, key, true) !== undefined
+    } catch (error) {
+      if (!hasCode(error)) throw error
+      return false
+    }
   }
 
   get layers(): Layers {
@@ -456,11 +476,16 @@ class LayeredState implements ReplicaState {
         this.keys = new KeyIndex(this.indexBudget, false)
         this.failure = null
         this.showRecord(manifest)
-        // Close the old generation's logs. The new ones are opened on first use.
         this.logs?.close()
         this.logs = null
       }),
     )
+    // Logs that are not open have no size, and the files of the old generation stay until these are opened.
+    try {
+      if (!this.destroyed) this.openRecords()
+    } catch {
+      // Their first use opens them again, and reports the error to a caller that can handle it.
+    }
   }
 
   private showRecord(expected: CheckpointMeta): void {

@@ -199,6 +199,16 @@ export function recordContract(name: string, create: () => RecordHarness): void 
       })
     })
 
+    it('has the same size in memory, in files, and after a snapshot', async () => {
+      const [source, target] = [store.open(1), store.open(2)]
+      at(source, 5).append(one, key, [pack(some(0, 10, 'x'.repeat(10_000)))])
+      const sizes = [source.storedBytes]
+      await source.checkpoint(meta(5))
+      await moved(source, target)
+      sizes.push(source.storedBytes, target.storedBytes)
+      for (const bytes of sizes) assert.ok(bytes > 100_000 && bytes < 105_000, sizes.join())
+    })
+
     it('downloads only the records of a snapshot that it lacks', async () => {
       const [source, target] = [store.open(1), store.open(2)]
       for (let i = 0; i < 100; i += 4) {

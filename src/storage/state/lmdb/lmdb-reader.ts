@@ -38,6 +38,8 @@ export interface ReaderOptions {
 /** The main thread's handles of the replicas' databases, and its reads. Every read is checked, and marked (read-marks.ts). */
 export class LmdbReader {
   readonly cache: LmdbCache | null
+  /** A sample holds until the number of leaves or rows changes, so that an idle node reads no pages. */
+  private readonly leafFills = new WeakMap<Handle, { leafBytes: number; rows: number; fill: number }>()
   protected readonly root: Root
   private readonly directory: Rows
   protected readonly handles = new Map<number, Handle>()
@@ -137,11 +139,25 @@ export class LmdbReader {
     })
   }
 
+  /** Random inserts leave a third of each leaf free and deletions more, so equal replicas can have very different page counts. */
   bytesOf(replica: number): number {
     const handle = this.handles.get(replica)
     if (handle === undefined) return 0
-    const stats = handle.rows.getStats() as Readonly<Record<string, number>>
-    return stats.pageSize! * (stats.treeBranchPageCount! + stats.treeLeafPageCount! + stats.overflowPages!)
+    const { leafBytes, otherBytes, rows } = pagesOf(handle)
+    let known = this.leafFills.get(handle)
+    if (known?.leafBytes !== leafBytes || known.rows !== rows) {
+      const sampled = this.cache?.isAvailable ? this.cache.leafFill(replica) : null
+      known = { leafBytes, rows, fill: sampled ?? known?.fill ?? 1 }
+      this.leafFills.set(handle, known)
+    }
+    return Math.round(leafBytes * known.fill) + otherBytes
+  }
+
+  allocatedBytesOf(replica: number): number {
+    const handle = this.handles.get(replica)
+    if (handle === undefined) return 0
+    const { leafBytes, otherBytes } = pagesOf(handle)
+    return leafBytes + otherBytes
   }
 
   get(replica: number, key: string, isHeaderOnly = false): Bytes | undefined {
@@ -237,5 +253,14 @@ export class LmdbReader {
     await this.root.close()
     this.cache?.close()
     this.marks.close()
+  }
+}
+
+function pagesOf({ rows }: Handle) {
+  const stats = rows.getStats() as Readonly<Record<string, number>>
+  return {
+    leafBytes: stats.pageSize! * stats.treeLeafPageCount!,
+    otherBytes: stats.pageSize! * (stats.treeBranchPageCount! + stats.overflowPages!),
+    rows: stats.entryCount!,
   }
 }

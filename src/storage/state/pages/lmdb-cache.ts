@@ -22,6 +22,9 @@ const aheadLimits = { valueBytesMax: 2 * 1024 * 1024, rowsPerLeaf: 8 } as const
 const treeAgeMsMax = 100
 /** For that long, the walker needs no system call for the pages that it has read. */
 const heldPagesPerLevel = 251
+const sampledLeaves = 24
+/** Its multiples spread evenly at every level of a tree. */
+const goldenRatio = 0.618_033_988_7
 
 const pathIn = (dataDir: string) => join(dataDir, 'state', 'data.mdb')
 
@@ -122,6 +125,21 @@ export class LmdbCache implements BaseCache {
         return needsMore()
       }),
     )
+  }
+
+  /** How full the replica's leaves are, by a sample of those that are in the cache. Null if none is. */
+  leafFill(replica: number): number | null {
+    const missingBefore = this.missing.length
+    const fills: number[] = []
+    this.check(replica, tree => {
+      for (let i = 0; i < sampledLeaves; i++) {
+        const fill = this.walker.leafFill(tree, (i * goldenRatio) % 1)
+        if (fill !== null) fills.push(fill)
+      }
+    })
+    // No call waits for these pages.
+    this.missing.length = missingBefore
+    return fills.length === 0 ? null : fills.reduce((sum, fill) => sum + fill) / fills.length
   }
 
   readonly hasFile = (path: string, extent: Extent): boolean => {

@@ -81,6 +81,8 @@ export function integerAt(bytes: Buffer, position: number): number {
 }
 
 export const kindOf = (page: Buffer): number => page.readUInt16LE(18) & (pageFlags.branch | pageFlags.leaf)
+/** The gap between a page's pointers and its nodes. */
+export const freeBytesOf = (page: Buffer): number => page.readUInt16LE(22) - page.readUInt16LE(20)
 export const nodeCountOf = (page: Buffer): number => page.readUInt16LE(20) >> 1
 
 export function nodeAt(page: Buffer, index: number): number {

@@ -11,6 +11,7 @@ import {
   depthMax,
   firstMetaOf,
   flagsOf,
+  freeBytesOf,
   headerBytes,
   integerAt,
   keyEndOf,
@@ -121,6 +122,21 @@ export class TreeWalker {
       if (!visit(valueBytes, overflow)) return false
     }
     return true
+  }
+
+  /** The used part of the leaf at `position`, which runs from 0 to below 1. Null if a page may not be read. */
+  leafFill(tree: Tree, position: number): number | null {
+    let number = tree.root
+    for (let level = 0, left = position; number !== null; level++) {
+      const isLeaf = level === tree.depth - 1
+      const page = this.readKind(number, level, isLeaf ? pageFlags.leaf : pageFlags.branch)
+      if (page === null) break
+      if (isLeaf) return 1 - freeBytesOf(page) / this.pageBytes
+      left *= nodeCountOf(page)
+      number = childOf(page, nodeAt(page, Math.floor(left)))
+      left %= 1
+    }
+    return null
   }
 
   private readKind(number: number, level: number, kind: number): Buffer | null {

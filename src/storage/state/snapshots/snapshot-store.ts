@@ -24,7 +24,7 @@ const gonePrefix = 'gone-'
 
 /** The checkpoints that snapshots are taken from and installed in. */
 interface SnapshotBase {
-  bytesOf(replica: number): number
+  allocatedBytesOf(replica: number): number
   generationOf(replica: number): number
   declareLost(replica: number): void
   replace(
@@ -71,7 +71,7 @@ export class SnapshotStore {
     await this.work.ready()
     const id = randomBytes(16).toString('hex')
     const directory = join(this.snapshots, id)
-    const copying = this.copySpace.attempt(replica, this.base.bytesOf(replica), () =>
+    const copying = this.copySpace.attempt(replica, this.base.allocatedBytesOf(replica), () =>
       this.work.bulk.request<{ record: CheckpointRecord; parts: Part[] }>({
         kind: 'snapshot',
         replica,

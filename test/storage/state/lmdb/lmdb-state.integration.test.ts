@@ -28,6 +28,38 @@ recordContract('LmdbStateStore', () => {
   }
 })
 
+describe('the size of a replica', () => {
+  it('is that of its data, whether the rows are in memory, overwritten, scattered or freshly copied', async () => {
+    const directory = mkdtempSync(join(tmpdir(), 'state-size-'))
+    const store = new LmdbStateStore({ directory, replicasMax: 2 })
+    const [source, target] = [store.open(1), store.open(2)]
+    let index = 0
+    const checkpoint = () => source.checkpoint({ index: ++index, term: 1, configuration: fromUtf8('') })
+    const put = (from: number, to: number) => {
+      for (let i = from; i < to; i++) source.put(`k${(i * 7_919) % 10_007}`.padEnd(8), new Uint8Array(100))
+    }
+    const check = (what: string, bytes: number, rows: number) =>
+      assert.ok(Math.abs(bytes / (122 * rows) - 1) < 0.12, `${what}: ${bytes} bytes for ${rows} rows`)
+    for (let rows = 2_000; rows <= 8_000; rows += 2_000) {
+      put(rows - 2_000, rows)
+      check('inserted', source.storedBytes, rows)
+      await checkpoint()
+    }
+    put(0, 8_000)
+    check('overwritten', source.storedBytes, 8_000)
+    await checkpoint()
+    const snapshot = await source.takeSnapshot()
+    const staged = target.stage(snapshot.manifest)
+    transfer(snapshot, staged)
+    await staged.verify()
+    await staged.install()
+    snapshot.release()
+    check('copied', target.storedBytes, 8_000)
+    await store.close()
+    rmSync(directory, { recursive: true })
+  })
+})
+
 describe('a long-lived LmdbStateStore', () => {
   it('reuses the databases of destroyed replicas and replaced generations', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'state-long-'))

@@ -1,0 +1,21 @@
+import { type Memtable, rowOverheadBytes } from './memtable.ts'
+
+const sampledRowsMax = 16
+/** What a row takes on disk besides its key and value: LMDB's node and the checksum. */
+const storedOverheadBytes = 14
+
+/**
+ * Estimates how much a checkpoint of the memtable adds to the stored rows. A row that replaces a stored one adds nothing, and a
+ * sample tells how common those are. Deleted rows count until the checkpoint.
+ */
+export function unflushedBytes(memtable: Memtable, isStored: (key: string) => boolean): number {
+  const sample = { rows: 0, bytes: 0, newBytes: 0 }
+  for (const [key, value] of memtable.all()) {
+    const bytes = key.length + (value?.length ?? 0)
+    sample.bytes += bytes
+    if (value !== null && !isStored(key)) sample.newBytes += bytes
+    if (++sample.rows === sampledRowsMax) break
+  }
+  const bytes = memtable.bytes - memtable.size * (rowOverheadBytes - storedOverheadBytes)
+  return sample.newBytes === 0 ? 0 : Math.round((bytes * sample.newBytes) / sample.bytes)
+}
